@@ -88,7 +88,7 @@ test-swift:
 	$(SWIFT) build -c release --build-tests $(SWIFT_FLAGS)
 	$(SWIFT) test -c release --skip-build $(SWIFT_FLAGS) $(ARGS)
 
-# Against the programs that users run. They leave the processors idle half of the time, hence the workers.
+# Against the programs that users run. Tests wait most of the time, hence more workers than processors.
 PYTEST = RANGEKEEPER_BIN="$$($(SWIFT) build -c release --show-bin-path $(SWIFT_FLAGS))" \
     RELEASED="$(abspath $(RELEASED))" .build/venv/bin/python -m pytest
 
@@ -100,7 +100,7 @@ PYTEST = RANGEKEEPER_BIN="$$($(SWIFT) build -c release --show-bin-path $(SWIFT_F
 
 .PHONY: test-integration
 test-integration: build .build/venv
-	$(PYTEST) -n 3 --dist loadfile --no-loadscope-reorder Tests/integration
+	$(PYTEST) -n 5 --dist loadfile --no-loadscope-reorder Tests/integration
 
 .PHONY: upgrades
 upgrades: build .build/venv ## mixed clusters with work after each step; chaos of controllers, tables without a leader under kills; newer forms given to released programs; a long outage of etcd; names while leaders are cut off

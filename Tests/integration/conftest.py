@@ -112,9 +112,9 @@ def is_alive(pid):
 
 def wait_for(condition, seconds=30, what="the condition"):
     """Returns the first true value of `condition`; fails after `seconds`."""
-    end = time.monotonic() + seconds
+    began = time.monotonic()
     last = None
-    while time.monotonic() < end:
+    while time.monotonic() < began + seconds:
         try:
             last = condition()
         except (redis.RedisError, AssertionError) as error:
@@ -122,7 +122,8 @@ def wait_for(condition, seconds=30, what="the condition"):
         else:
             if last:
                 return last
-        time.sleep(0.02)
+        # Most conditions start kvctl: asked all the time they would take half a processor from the daemons.
+        time.sleep(min(0.02 + (time.monotonic() - began) / 10, 0.3))
     pytest.fail(f"{what} did not come within {seconds} s; last: {last!r}")
 
 
