@@ -105,6 +105,12 @@ public struct QuorumOperation: Sendable {
     /// Of its messages.
     public var epoch: Epoch { placement.epoch }
 
+    /// Whom a mending waits for.
+    var missing: [ReplicaID] {
+        let heard = record == nil ? answers.map(\.replica) : holders
+        return targets.filter { !heard.contains($0) }
+    }
+
     // MARK: Events
 
     public mutating func tick(now: Instant, into effects: inout [Effect]) {

@@ -15,6 +15,10 @@ public struct RangeKeeper: Sendable {
         public var hintsInterval = Nanoseconds.seconds(10)
         /// Between two comparisons of the owners.
         public var roundInterval = Nanoseconds.seconds(120)
+        /// The same while an owner is reached and does not answer.
+        public var retryInterval = Nanoseconds.seconds(30)
+        /// From the return of an owner to its comparison: routers have to find it again first.
+        public var returnTime = Nanoseconds.seconds(3)
         /// Deletes are let go when they are as old as this: writes that are under way are younger.
         public var deleteAge = Nanoseconds.seconds(60)
         /// Keys that are mended at a time.
@@ -39,8 +43,8 @@ public struct RangeKeeper: Sendable {
         case fill
         case open(ReplicaID)
         case deliver(from: ReplicaID)
-        case raise
-        case compare
+        /// Compares these owners, and may let deletes go.
+        case compare([ReplicaID])
     }
 
     private struct Question {
@@ -72,6 +76,12 @@ public struct RangeKeeper: Sendable {
         var lastKept: Bytes?
         /// It keeps nothing more behind that.
         var hasAllKept = false
+
+        /// Whose answers it lacks.
+        var missing: [ReplicaID] {
+            if let first = mending.first { return first.operation.missing }
+            return comparison?.waiting ?? round?.waiting ?? []
+        }
     }
 
     public let shard: ShardID
@@ -84,7 +94,7 @@ public struct RangeKeeper: Sendable {
     /// Substitutes that take new writes in this epoch.
     private var opened: [ReplicaID] = []
     private var hintsAt = Instant.origin
-    private var roundAt = Instant.origin
+    private var rounds: RoundSchedule
     /// Which owners a new one is filled from, and which substitute is looked at: others each time.
     private var turn = 0
     /// The newest delete as it was then, and as it was at least `deleteAge` earlier.
@@ -94,8 +104,6 @@ public struct RangeKeeper: Sendable {
     private var uncopied: KeyRange?
     /// The placement's newcomer holds what the others hold.
     public private(set) var isFilled = false
-    /// Whose answers the last round lacked; empty when it ended.
-    public private(set) var silent: [ReplicaID] = []
 
     // The pace, which whoever runs it sets before each event.
     /// Until then nothing is copied, mended or compared.
@@ -115,11 +123,13 @@ public struct RangeKeeper: Sendable {
         self.placement = placement
         self.tuning = tuning
         sampled = (now, .zero)
-        roundAt = now + tuning.roundInterval
+        rounds = RoundSchedule(placement, tuning: tuning, now: now)
         uncopied = range
     }
 
     public var epoch: Epoch { placement.epoch }
+    /// Who is away or does not answer, or was so and has not been compared since.
+    public var silent: [ReplicaID] { rounds.awaited }
 
     // MARK: Events
 
@@ -127,12 +137,27 @@ public struct RangeKeeper: Sendable {
     public mutating func place(_ placement: QuorumPlacement) {
         guard placement.epoch > self.placement.epoch else { return }
         self.placement = placement
+        rounds.place(placement, interrupted: compared != nil)
         job = nil
         isResting = false
         opened = []
         uncopied = range
         isFilled = false
-        silent = []
+    }
+
+    /// No connection leads to these members now, or it broke since the last call. All others are reached.
+    public mutating func miss(_ replicas: [ReplicaID], now: Instant) {
+        rounds.miss(replicas, now: now)
+        // One that is back before the end would count as compared.
+        if compared?.contains(where: replicas.contains) == true {
+            job = nil
+            rounds.fail(for: [], now: now)
+        }
+    }
+
+    /// The owners that are being compared.
+    private var compared: [ReplicaID]? {
+        if case .compare(let owners) = job?.purpose { owners } else { nil }
     }
 
     /// `newestDelete`: of those that an owner has not let go.
@@ -221,33 +246,33 @@ public struct RangeKeeper: Sendable {
         }
         guard placement.isSettled else { return }
         // Neither substitutes nor owners keep the others waiting for ever.
-        if now >= hintsAt, hintsAt <= roundAt {
-            if let closed = placement.substitutes.first(where: { !opened.contains($0) }) {
-                let owner = placement.owners[turn % placement.owners.count]
+        if now >= hintsAt, hintsAt <= rounds.dueAt {
+            let present = placement.owners.filter { !rounds.away.contains($0) }
+            if !present.isEmpty,
+                let closed = placement.substitutes.first(where: {
+                    !opened.contains($0) && !rounds.away.contains($0)
+                })
+            {
+                let owner = present[turn % present.count]
                 hintsAt = now + tuning.patience
                 return begin(.open(closed), RangeRound(opening: closed, from: owner))
             }
-            if !opened.isEmpty {
+            // A substitute forgets only what all owners have.
+            if !opened.isEmpty, present == placement.owners {
                 // One after the other, each as often as the interval says.
                 hintsAt = now + Nanoseconds(tuning.hintsInterval.count / UInt64(opened.count))
                 return begin(.deliver(from: opened[turn % opened.count]))
             }
         }
-        guard now >= roundAt else { return }
-        roundAt = now + tuning.roundInterval
-        // While somebody is away no delete can go, and the others are compared all the same.
-        guard silent.isEmpty, oldDelete != .zero else {
-            silent = []
-            return begin(.compare, RangeRound(comparing: placement))
+        if let round = rounds.next(in: placement, floor: oldDelete, now: now) {
+            // Owners take the first step of each.
+            begin(.compare(round.members), round)
         }
-        begin(.raise, RangeRound(raising: oldDelete, in: placement))
     }
 
     private mutating func giveUp(_ given: Job, now: Instant) {
         job = nil
-        silent = given.comparison?.waiting ?? given.round?.waiting ?? []
-        // It may have been a sudden end: the next attempt need not wait for a whole interval.
-        if given.purpose == .raise { roundAt = now + tuning.silenceMax }
+        if case .compare = given.purpose { rounds.fail(for: given.missing, now: now) }
     }
 
     private mutating func end(_ purpose: Purpose, into effects: inout [Effect]) {
@@ -258,8 +283,8 @@ public struct RangeKeeper: Sendable {
             effects.append(.filled)
         case .open(let substitute): opened.append(substitute)
         case .deliver: break
-        case .raise, .compare:
-            silent = []
+        case .compare(let owners):
+            rounds.didCompare(owners, in: placement)
             effects.append(.compared)
         }
     }

@@ -56,8 +56,8 @@ public struct RangeRound: Sendable {
     }
 
     /// Finds what owners hold differently, and nothing more.
-    public init(comparing placement: QuorumPlacement) {
-        self.init([(.compare, placement.owners)])
+    public init(comparing owners: [ReplicaID]) {
+        self.init([(.compare, owners)])
     }
 
     /// Gives `newcomer` all that `sources` hold: as many of the placement's readers as a read needs. Then the placement

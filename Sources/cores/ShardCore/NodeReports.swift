@@ -260,7 +260,7 @@ public struct RangeReport: Hashable, Sendable {
     public var kept: UInt32
     /// When the oldest delete came that it cannot let go yet, in nanoseconds since 1970; 0 for none.
     public var oldestDelete: UInt64
-    /// Of who looks after the shard: whose answers the newest round waits for.
+    /// Of who looks after the shard: who is away or does not answer, or was so and has not been compared since.
     public var silent: [ReplicaID]
 
     public init(

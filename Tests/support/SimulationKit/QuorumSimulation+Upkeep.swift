@@ -21,6 +21,8 @@ extension QuorumSimulation {
             tuning.hintsInterval = .milliseconds(40)
             tuning.roundInterval = .milliseconds(60)
         }
+        tuning.retryInterval = tuning.roundInterval
+        tuning.returnTime = tuning.roundInterval
         var terms = options.terms
         if canary == .oneSource { terms.reads = 1 }
         return SimulatedKeeper(
@@ -32,6 +34,8 @@ extension QuorumSimulation {
     func keep(_ place: Int) {
         heap.push(.upkeep(place), at: now + (isLoaded ? 10 : 50) + random.below(20))
         var effects: [RangeKeeper.Effect] = []
+        let away = placement.members.filter { !members[self.place($0)].isUp }
+        keepers[place].core.miss(away, now: instant)
         keepers[place].core.tick(newestDelete: newest(), now: instant, into: &effects)
         carryOut(effects, of: place)
     }

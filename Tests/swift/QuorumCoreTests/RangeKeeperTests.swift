@@ -10,10 +10,14 @@ import Testing
         var core: QuorumReplica
         var records: [Bytes: QuorumRecord] = [:]
         var isUp = true
+        /// Its node can be reached, whether it answers or not.
+        var isConnected = true
+        var isFull = false
 
         mutating func answer(_ request: QuorumRequest) -> QuorumAnswer.Content {
             guard request.epoch == core.epoch else { return .key(.notTaken) }
             switch request.content {
+            case .key(_, .store) where isFull: return .key(.notTaken)
             case .key(let key, let asked):
                 let (reply, record) = core.answer(
                     asked, epoch: request.epoch, held: records[key], wallClock: 1)
@@ -103,6 +107,7 @@ import Testing
             while now < end {
                 now = now + .milliseconds(100)
                 var effects: [RangeKeeper.Effect] = []
+                keeper.miss(placement.members.filter { hosts[$0]?.isConnected != true }, now: now)
                 keeper.tick(newestDelete: newestDelete, now: now, into: &effects)
                 while !effects.isEmpty {
                     let batch = effects
@@ -125,6 +130,13 @@ import Testing
             keeper.receive(
                 QuorumAnswer(number: request.number, epoch: placement.epoch, content: content),
                 now: now, into: &effects)
+        }
+
+        func set(_ replicas: UInt32..., away: Bool) {
+            for replica in replicas {
+                hosts[ReplicaID(replica)]!.isUp = !away
+                hosts[ReplicaID(replica)]!.isConnected = !away
+            }
         }
 
         func records(_ replica: UInt32) -> [Bytes: QuorumRecord] {
@@ -168,6 +180,53 @@ import Testing
             #expect(Array(world.records(replica).keys) == [key(20)])
         }
         #expect(world.keeper.silent.isEmpty)
+    }
+
+    /// No substitute has what it lacks.
+    @Test func anOwnerThatIsBackGetsItsWritesAndDeletesAtOnce() {
+        let world = World()
+        for number in 0..<100 { world.write(key(number), [1], at: 10, on: [1, 2, 3]) }
+        world.run(seconds: 10)
+        world.set(3, away: true)
+        for number in 50..<150 {
+            world.write(key(number), number < 100 ? nil : [2], at: 11, on: [1, 2])
+        }
+        world.run(seconds: 10)
+        world.set(3, away: false)
+        world.run(seconds: 1)
+        #expect(world.keeper.silent == [ReplicaID(3)])
+        world.run(seconds: 4)
+        #expect(world.records(3) == world.records(1))
+        #expect(world.keeper.silent.isEmpty)
+    }
+
+    /// It may be the one that was away.
+    @Test func aNewKeeperComparesAtOnce() {
+        let world = World()
+        world.write(key(1), [1], at: 10, on: [2, 3])
+        #expect(world.keeper.silent == world.placement.owners)
+        world.run(seconds: 5)
+        #expect(world.records(1).count == 1 && world.keeper.silent.isEmpty)
+    }
+
+    enum Trouble: CaseIterable { case away, mute, full }
+
+    @Test(arguments: Trouble.allCases)
+    func oneOwnerDoesNotKeepTheOthersApart(trouble: Trouble) {
+        let world = World()
+        switch trouble {
+        case .away: world.set(3, away: true)
+        case .mute: world.hosts[ReplicaID(3)]!.isUp = false
+        case .full: world.hosts[ReplicaID(3)]!.isFull = true
+        }
+        for number in 0..<500 { world.write(key(number), [1], at: 10, on: [1]) }
+        world.run(seconds: 20)
+        #expect(world.records(2).count == 500)
+        #expect(world.keeper.silent == [ReplicaID(3)])
+        world.set(3, away: false)
+        world.hosts[ReplicaID(3)]!.isFull = false
+        world.run(seconds: 45)
+        #expect(world.records(3).count == 500 && world.keeper.silent.isEmpty)
     }
 
     @Test func whatASubstituteKeepsGoesToItsOwners() {

@@ -39,7 +39,7 @@ struct OwnerMetrics: Sendable {
         let awaited = awaited
         registry.collector(
             "kvcontroller_awaited_shards", .gauge,
-            "Shards whose newest comparison lacks an answer of this node."
+            "Shards that wait for this node to be compared with the others."
         ) { acting.isOn ? awaited.samples.withLock { $0 } : [] }
     }
 

@@ -332,6 +332,7 @@ final class NodeServer: LoopService {
 
     private func peerLost(_ peer: NodeID, _ reason: DatabaseError?) {
         controllers.reportUnreachable(peer)
+        keepers.didLose(peer)
         for replica in replicas.elements {
             for member in replica.core.membership.all where member.node == peer {
                 replica.step(.unreachable(member.replica))

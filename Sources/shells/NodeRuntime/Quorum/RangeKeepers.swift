@@ -46,6 +46,8 @@ final class RangeKeepers {
     private(set) var hintBytes: UInt64 = 0
     /// When another node's keeper asked for a shard last, or this node was first there. For look-up only.
     private var heardAt: [ShardID: Instant] = [:]
+    /// Connections that broke since the last look: a node may be back by now. For look-up only.
+    private var lost: Set<NodeID> = []
     private var tickAt = Instant.origin
     private var lookAt = Instant.origin
     /// Of all that is copied, mended and compared from here.
@@ -98,6 +100,8 @@ final class RangeKeepers {
     /// Another node looks after the shard.
     func didHear(of shard: ShardID, at now: Instant) { heardAt[shard] = now }
 
+    func didLose(_ peer: NodeID) { lost.insert(peer) }
+
     private func isNeglected(_ shard: ShardID, now: Instant) -> Bool {
         guard let heard = heardAt[shard] else {
             heardAt[shard] = now
@@ -133,6 +137,7 @@ final class RangeKeepers {
             reports.remove(known.report.shard)
             heardAt[known.report.shard] = nil
         }
+        lost = []
         let old = node.now
         sent = sent.filter { old - $0.value.at < Self.answerTime }
     }
@@ -153,8 +158,14 @@ final class RangeKeepers {
                 tuning: tuning, now: node.now)
             kept.set(Kept(replica: replica.id, keeper: keeper), for: shard)
         }
+        let away = held.placement.members.filter { member in
+            guard member != replica.id else { return false }
+            return node.home(of: member, held).map { lost.contains($0) || !node.peers.isOpen($0) }
+                ?? true
+        }
         kept.update(shard) { one in
             one.keeper.place(held.placement)
+            one.keeper.miss(away, now: node.now)
             one.newestDelete = ranges.newestDelete(in: shard)
         }
     }
