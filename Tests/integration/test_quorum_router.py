@@ -2,6 +2,7 @@
 
 import pytest
 import redis
+from conftest import wait_for
 from fake_quorum import KEEP, QuorumCluster
 from test_router import Router
 
@@ -106,7 +107,7 @@ def test_what_needs_a_leader_is_refused(start):
         pipeline.hget("t", "a")
         pipeline.execute()
     with pytest.raises(redis.ResponseError, match="CONTEXT is for tables with CONFLICTS KEEP"):
-        client.execute_command("KV.PUT", "t", "a", "2", "CONTEXT", "k00000000")
+        client.execute_command("KV.PUT", "t", "a", "2", "CONTEXT", "k" + 16 * "0")
     assert client.hget("t", "a") == b"1"
 
 
@@ -144,6 +145,16 @@ def test_kept_conflicts_come_with_a_context(start):
     for wrong in ("", "x", "k", "k01", execute("KV.PUT", "t", "b", "1")):
         with pytest.raises(redis.ResponseError, match="a context is what KV.GET answers"):
             execute("KV.PUT", "t", "a", "1", "CONTEXT", wrong)
+    for command in (("KV.PUT", "t", "b", "2"), ("KV.DEL", "t", "b")):
+        with pytest.raises(redis.ResponseError, match="that of another key"):
+            execute(*command, "CONTEXT", context)
+    assert execute("KV.GET", "t", "b")[0] == [b"1"]
+
+
+def test_a_router_has_its_number_before_the_first_write(start):
+    """There may be no controller then."""
+    cluster, _ = start()
+    wait_for(lambda: cluster.numbers == 1_001, what="the request for a number")
 
 
 def test_a_new_map_is_followed(start):

@@ -1,6 +1,7 @@
 """Tables without a leader on real processes: kills and frozen nodes, and what each level promises then."""
 
 import random
+import time
 
 import pytest
 import redis
@@ -45,6 +46,36 @@ def test_both_of_two_writes_are_kept(client):
     execute("KV.DEL", "kept", "k", "CONTEXT", context)
     assert execute("KV.GET", "kept", "k") is None
     client.delete("kept")
+
+
+def test_kvctl_shows_and_replaces_what_is_kept(cluster, client):
+    client.execute_command("KV.CREATE", "kept-kvctl", "CONSISTENCY", "QUORUM", "CONFLICTS", "KEEP", "VRANGES", "1")
+    for value in ("tea", "milk"):
+        cluster.json("put", "kept-kvctl", "k", value)
+    shown = cluster.kvctl("get", "kept-kvctl", "k")
+    assert shown.returncode == 0 and sorted(shown.stdout.split()) == ["milk", "tea"], shown
+    cluster.json("put", "kept-kvctl", "k", "both", "--replaces", shown.stderr.split()[-1])
+    record = cluster.json("get", "kept-kvctl", "k")
+    assert record["values"] == [{"value": "both"}]
+    assert cluster.json("del", "kept-kvctl", "k", "--replaces", record["context"]) == {"deleted": True}
+    assert cluster.kvctl("get", "kept-kvctl", "k").returncode == 1
+    client.delete("kept-kvctl")
+
+
+def test_load_and_records_are_counted(cluster, client):
+    client.execute_command("KV.CREATE", "counted", "CONSISTENCY", "QUORUM", "VRANGES", "1")
+    client.hset("counted", mapping={number: "v" for number in range(30)})
+    client.hdel("counted", *range(20))
+
+    def shard():
+        for _ in range(200):
+            client.hset("counted", "hot", "v")
+            client.hget("counted", "hot")
+        return next((one for one in cluster.json("top", "--once", "--limit", "1000")["shards"]
+                     if one["table"] == "counted" and one.get("hottest") and one["records"] == 11), None)
+    counted = wait_for(shard, 60, "the hot key, and records without the deleted ones")
+    assert counted["hottest"] == "hot" and counted["reads"] > 0 and counted["writes"] > 0, counted
+    client.delete("counted")
 
 
 def test_an_export_is_a_copy_to_come_back_to(cluster, client, tmp_path):
@@ -119,6 +150,11 @@ def kept(cluster):
     return metrics(cluster, "controller-1", "kvcontroller_kept_writes")["kvcontroller_kept_writes"]
 
 
+def awaited(cluster):
+    """For how many shards owners are still to be compared."""
+    return sum(metrics(cluster, "controller-1", "kvcontroller_awaited_shards").values())
+
+
 def owners(cluster, table):
     """Of each shard."""
     holders = {group["id"]: [replica["node"] for replica in group["replicas"] if replica["role"] == "owner"]
@@ -133,7 +169,6 @@ def all_records(client, table):
 
 @pytest.mark.long
 @pytest.mark.fault
-@pytest.mark.xfail(reason="an owner that was away may show deleted records for longer than substitutes keep writes")
 def test_a_sloppy_table_takes_writes_while_two_of_three_owners_are_gone(five_nodes):
     cluster = five_nodes
     cluster.wait_until_risen()
@@ -157,7 +192,9 @@ def test_a_sloppy_table_takes_writes_while_two_of_three_owners_are_gone(five_nod
     wait_for(lambda: kept(cluster) > 0, what="kept writes")
     for owner in away:
         cluster.start(owner)
-    wait_for(lambda: kept(cluster) == 0 and cluster.kvctl("doctor").returncode == 0, 60, "the owners' records")
+    # Until they have said what they lack.
+    time.sleep(2)
+    wait_for(lambda: kept(cluster) == awaited(cluster) == 0 and cluster.kvctl("doctor").returncode == 0, 58, "the owners' records")
     # Each owner has them all: it is left with a substitute that keeps nothing.
     last, *others = owners(cluster, "loose")[0]
     cluster.kill(*others)

@@ -13,7 +13,7 @@ public struct QuorumEffects: Sendable {
     public var endings: [Ending] = []
     /// The map is too old: ask the controller for what changed.
     public var wantsMapRefresh = false
-    /// Writes wait for this router's number: ask a controller for one, then call `setNumber`.
+    /// Writes need this router's number: ask a controller for one, then call `setNumber`.
     public var wantsNumber = false
 
     /// What a client gets.
@@ -21,6 +21,9 @@ public struct QuorumEffects: Sendable {
         public var destination: Destination
         public var result: Result
         public var submitted: Instant
+        public var table: TableID
+        /// Routed; empty for a list.
+        public var key: Bytes
     }
 
     public enum Result: Sendable {
@@ -329,6 +332,8 @@ public struct QuorumRouter {
     public mutating func follow(
         _ map: ClusterMap, now: Instant, into effects: inout QuorumEffects
     ) {
+        // Not only at the first write: there may be no controller then.
+        if !hasNumber, !map.owners.isEmpty { effects.wantsNumber = true }
         for node in links.keys {
             links[node]!.isNear = !zone.isEmpty && map.nodes[node]?.zone == zone
         }
@@ -536,7 +541,8 @@ public struct QuorumRouter {
         if waiting[destination.client] == 0 { waiting[destination.client] = nil }
         effects.endings.append(
             QuorumEffects.Ending(
-                destination: destination, result: result, submitted: one.submitted))
+                destination: destination, result: result, submitted: one.submitted,
+                table: one.table, key: one.key))
     }
 
     private mutating func remove(_ serial: UInt64) {

@@ -78,7 +78,9 @@ enum LoadReport {
         for group in groups {
             table.add(
                 [
-                    group["id"].text, group["leader"].string ?? palette.bad("none"),
+                    group["id"].text,
+                    group["leader"].string
+                        ?? (group["leaderless"] == true ? "-" : palette.bad("none")),
                     operations(group), Quantity.count(group["reads"].int),
                     Quantity.count(group["writes"].int), group["shards"].text,
                     Quantity.count(group["records"].int), Quantity.bytes(group["bytes"].int),

@@ -102,7 +102,8 @@ enum OperationReport {
         guard let shard = work["shard"].int else {
             let places = [entry["from"].string, entry["to"].string].compactMap { $0 }
                 .joined(separator: " to ")
-            return (entry["group"].int.map { "group \($0): " } ?? "") + places
+            guard let group = entry["group"].int else { return places }
+            return "group \(group)" + (places.isEmpty ? "" : ": \(places)")
         }
         var text = "shard \(shard) of \(work["table"].text)"
         if let cut = work["cut"].string { text += " at \(TextTable.shortened(cut))" }

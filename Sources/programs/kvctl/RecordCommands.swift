@@ -11,25 +11,31 @@ extension Command {
     ]
     private static let condition = Flag.option(
         "if", "SEQUENCER", "only when the record still has this sequencer (0: no record)")
+    private static let context = Flag.option(
+        "replaces", "CONTEXT", "in place of the values that get told with it (--conflicts keep)")
 
     static let recordCommands: [Command] = [
         Command(
             path: ["get"], summary: "the value of a key",
-            details: "Exits 1 when there is no record. -o json adds the sequencer.",
+            details: """
+                Exits 1 when there is no record. -o json adds the sequencer. Of a table that keeps
+                conflicts: all values, the newest last (--raw: that alone), and their context.
+                """,
             positionals: tableAndKey, flags: [.toggle("raw", "no line feed behind the value")],
             examples: ["get stocks A --dir /tmp/rk", "get stocks A --dir /tmp/rk -o json"], run: get
         ),
         Command(
             path: ["put"], summary: "set the value of a key; prints the record's sequencer",
             details: "The value - is read from standard input. A condition that fails exits 7.",
-            positionals: tableAndKey + [Positional(name: "VALUE|-")], flags: [condition],
+            positionals: tableAndKey + [Positional(name: "VALUE|-")], flags: [condition, context],
             examples: [
                 "put stocks A 120 --dir /tmp/rk", "put pages index - --dir /tmp/rk < index.html",
                 "put stocks A 121 --if 189d8a3c5e1f0000-00000000-00000001 --dir /tmp/rk",
             ],
             run: put),
         Command(
-            path: ["del"], summary: "delete a key", positionals: tableAndKey, flags: [condition],
+            path: ["del"], summary: "delete a key", positionals: tableAndKey,
+            flags: [condition, context],
             examples: ["del stocks A --dir /tmp/rk"], run: delete),
         Command(
             path: ["list"], summary: "records in the order of their keys",
@@ -50,6 +56,9 @@ extension Command {
     private static func get(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let (table, key) = (invocation.positionals[0], invocation.positionals[1])
         let reply = try ask(invocation, ["KV.GET", table, key].map(bytes))
+        if let fields = reply.elements, fields.count == 2, let values = fields[0].elements {
+            return try show(values, of: key, context: fields[1].text ?? "", invocation)
+        }
         guard let fields = reply.elements, fields.count >= 2, case .bulk(let value) = fields[0]
         else {
             guard reply == .null else { throw unexpected(reply) }
@@ -60,6 +69,29 @@ extension Command {
             Terminal.data(record.encoded(pretty: true))
         } else {
             Terminal.data(raw: invocation.has("raw") ? value : value + [0x0A])
+        }
+        return .ok
+    }
+
+    /// Values that did not know of each other.
+    private static func show(
+        _ replies: [RESPReply], of key: String, context: String, _ invocation: Invocation
+    ) throws(Failure) -> ExitCode {
+        let values = try replies.map { (reply) throws(Failure) in
+            guard case .bulk(let value) = reply else { throw unexpected(reply) }
+            return value
+        }
+        if invocation.wantsJSON {
+            let json: JSONValue = [
+                "key": .string(KeyText.escaped(bytes(key))), "context": .string(context),
+                "values": .array(values.map { .object(fields(of: $0)) }),
+            ]
+            Terminal.data(json.encoded(pretty: true))
+        } else if invocation.has("raw") {
+            Terminal.data(raw: values.last ?? [])
+        } else {
+            for value in values { Terminal.data(raw: value + [0x0A]) }
+            Terminal.say("to replace or delete what was shown: --replaces \(context)")
         }
         return .ok
     }
@@ -102,6 +134,9 @@ extension Command {
             }
             let sequencer = condition == "0" ? Sequencer.zero.description : condition
             command += [bytes("IF"), bytes(sequencer)]
+        }
+        if let context = invocation.string("replaces") {
+            command += ["CONTEXT", context].map(bytes)
         }
         return try ask(invocation, command)
     }
@@ -159,19 +194,18 @@ extension Command {
         Failure(.failure, "the router's answer is not understood: \(reply)")
     }
 
-    /// A record as JSON: text with \xNN for what is not printable ASCII; the exact bytes in base64
-    /// where the value is not UTF-8.
+    /// A record as JSON; the key with \xNN for what is not printable ASCII.
     private static func record(key: Bytes, value: Bytes, sequencer: String) -> JSONValue {
-        var fields: [String: JSONValue] = [
-            "key": .string(KeyText.escaped(key)), "sequencer": .string(sequencer),
-        ]
-        if let text = String(validating: value, as: UTF8.self) {
-            fields["value"] = .string(text)
-        } else {
-            fields["value"] = .null
-            fields["valueBase64"] = .string(Data(value).base64EncodedString())
-        }
-        return .object(fields)
+        var record = fields(of: value)
+        record["key"] = .string(KeyText.escaped(key))
+        record["sequencer"] = .string(sequencer)
+        return .object(record)
+    }
+
+    /// The exact bytes in base64 where the value is not UTF-8.
+    private static func fields(of value: Bytes) -> [String: JSONValue] {
+        if let text = String(validating: value, as: UTF8.self) { return ["value": .string(text)] }
+        return ["value": .null, "valueBase64": .string(Data(value).base64EncodedString())]
     }
 }
 

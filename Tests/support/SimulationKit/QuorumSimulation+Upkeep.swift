@@ -34,8 +34,11 @@ extension QuorumSimulation {
     func keep(_ place: Int) {
         heap.push(.upkeep(place), at: now + (isLoaded ? 10 : 50) + random.below(20))
         var effects: [RangeKeeper.Effect] = []
-        let away = placement.members.filter { !members[self.place($0)].isUp }
-        keepers[place].core.miss(away, now: instant)
+        // To the others connections seem to stand.
+        if place == 0 {
+            let away = placement.members.filter { !members[self.place($0)].isUp }
+            keepers[place].core.miss(away, now: instant)
+        }
         keepers[place].core.tick(newestDelete: newest(), now: instant, into: &effects)
         carryOut(effects, of: place)
     }

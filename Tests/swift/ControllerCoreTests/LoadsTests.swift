@@ -16,6 +16,29 @@ import Testing
             group: GroupID(group), epoch: Epoch(epoch), state: .active)
     }
 
+    @Test func whatOwnersCountAddsUp() {
+        var loads = Loads()
+        func tell(_ node: UInt32, reads: UInt32, writes: UInt32, at seconds: UInt64) {
+            let load = ShardLoad(
+                shard: ShardID(7), epoch: Epoch(1), reads: reads, writes: writes,
+                hottest: [UInt8(node)], hottestPercent: 50)
+            loads.share(
+                GroupLoad(group: GroupID(1), reads: reads, writes: writes),
+                load.operations == 0 ? [] : [load], of: NodeID(node),
+                now: Instant(nanoseconds: 0) + .seconds(seconds))
+        }
+        tell(1, reads: 10, writes: 0, at: 1)
+        tell(2, reads: 20, writes: 100, at: 1)
+        tell(1, reads: 15, writes: 0, at: 2)
+        #expect(loads.groups[GroupID(1)] == GroupLoad(group: GroupID(1), reads: 35, writes: 100))
+        #expect(loads.operations(of: ShardID(7)) == 135 && loads.shards[ShardID(7)]?.hottest == [2])
+        // The other one has not been heard for long.
+        tell(1, reads: 15, writes: 0, at: 10)
+        #expect(loads.operations(of: GroupID(1)) == 15 && loads.operations(of: ShardID(7)) == 15)
+        tell(1, reads: 0, writes: 0, at: 11)
+        #expect(loads.shards.isEmpty)
+    }
+
     @Test func requestsGoWhereTheKeysGo() {
         let start = Instant(nanoseconds: 100_000_000_000)
         var known = Shards(nil, [shard(1, in: 1, epoch: 1)])

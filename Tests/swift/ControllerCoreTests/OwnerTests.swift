@@ -479,6 +479,17 @@ import Testing
         #expect(simulation.violations == [])
     }
 
+    /// Two of five nodes are lost for good, and the substitute's is the only one left for a third owner.
+    @Test func aSubstituteOfASloppyTableThatKeepsNothingMakesRoomForAnOwner() throws {
+        let (simulation, group, _) = try Self.bereft(
+            seed: 21, nodes: 5, wish: QuorumWish(isSloppy: true))
+        #expect(simulation.store.durable.groups.first { $0.group.id == group }?.others.count == 1)
+        simulation.operate(10, .revive(group, from: nil))
+        simulation.run(for: .seconds(60))
+        #expect(Self.owners(simulation, of: group).count == 3, "\(Self.outcomes(simulation))")
+        #expect(simulation.violations == [])
+    }
+
     @Test func whatConcernsLeadersIsRefused() throws {
         let simulation = Self.cluster(seed: 16)
         let state = simulation.store.durable

@@ -31,7 +31,7 @@ public struct ShardPattern: Hashable, Sendable {
     public var shard: Shard
     public var load: ShardLoad
     public var pattern: LoadPattern
-    /// Other shards of its group have a tenth of the requests or more: it could go elsewhere.
+    /// Other shards of its group have a tenth of the requests or more, and it could go elsewhere.
     public var hasCompany: Bool
 }
 
@@ -49,7 +49,7 @@ extension Controller {
             let all = loads.operations(of: shard.group)
             return ShardPattern(
                 shard: shard, load: load, pattern: pattern,
-                hasCompany: (all - min(load.operations, all)) * 10 >= all)
+                hasCompany: table.quorum == nil && (all - min(load.operations, all)) * 10 >= all)
         }
         return Array(
             found.sorted {

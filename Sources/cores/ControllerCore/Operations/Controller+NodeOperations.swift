@@ -26,7 +26,11 @@ extension Controller {
         }
         try checkUnoccupied(node)
         guard !node.groups.isEmpty else {
-            throw DatabaseError(.refused, "\(name) holds no replica: there is nothing to replace")
+            throw DatabaseError(
+                .refused,
+                hasSubstitute(node.record.id)
+                    ? "\(name) has only substitutes, which are not replaced: kvctl drain \(name)"
+                    : "\(name) holds no replica: there is nothing to replace")
         }
         // Groups without a majority wait for it, the others need not.
         let able = node.groups.filter { id in

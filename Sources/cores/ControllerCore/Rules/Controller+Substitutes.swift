@@ -19,19 +19,18 @@ extension Controller {
         for group in groups.elements where !group.record.isLed && group.record.state == .active {
             // Whoever changes its owners goes first.
             guard !group.isStoring, operations.working(on: group.record.id) == nil else { continue }
-            let free = freeNodes(besides: group, now: now)
-            if let place = group.stored.others.first(where: { mayLeave($0, group, free, now: now) })
-            {
+            if let place = group.stored.others.first(where: { mayLeave($0, group, now: now) }) {
                 var next = group.current
                 next.place(next.group.placements, others: next.others.filter { $0 != place })
                 store(
                     next, without: place, "substitutes for nobody any more", now: now,
                     into: &effects)
             } else if group.stored.others.count < Self.substitutesMax,
+                // One node stays free for the next owner, and one for each that lacks.
+                case let free = freePlaces(of: group, most: 2 + group.lacking, now: now),
                 free.count > 1 + group.lacking
             {
-                // One node stays free for the next owner, and one for each that lacks.
-                guard var place = placeOfSubstitute(of: group, free, now: now) else { continue }
+                var place = free[0]
                 place.replica = IDAllocators.take(&ids.replica)
                 // Not `place`: it has yet to be created.
                 var next = group.current
@@ -45,7 +44,7 @@ extension Controller {
     }
 
     /// Whether a node has a substitute, which may keep writes for others.
-    func hasSubstitute(_ node: NodeID) -> Bool {
+    public func hasSubstitute(_ node: NodeID) -> Bool {
         groups.elements.contains { group in group.stored.others.contains { $0.node == node } }
     }
 
@@ -87,35 +86,30 @@ extension Controller {
         }.map { $0.record.with($0.placement.substituting(wanted)) }
     }
 
-    /// Where a replica of the group could go.
-    private func freeNodes(besides group: GroupStatus, now: Instant) -> [NodeID] {
-        nodes.elements.filter { node in
-            node.isEligible && !group.stored.places.contains { $0.node == node.record.id }
-        }.map(\.record.id)
-    }
-
-    /// In another zone than the others where that is possible, and on a node that has much already: whoever has little
-    /// stays free for owners.
-    private func placeOfSubstitute(
-        of group: GroupStatus, _ free: [NodeID], now: Instant
-    ) -> Placement? {
-        let places = places(now: now)
+    /// Where a replica of the group could go, the best for a substitute first: in another zone than the others where that is
+    /// possible, and on a node that has much already. Whoever has little stays free for owners.
+    private func freePlaces(of group: GroupStatus, most: Int, now: Instant) -> [Placement] {
         let others = group.stored.places.map(\.node)
+        let free = nodes.elements.filter { $0.isEligible && !others.contains($0.record.id) }
+            .map(\.record.id)
+        guard !free.isEmpty else { return [] }
+        let places = places(now: now)
         func rank(_ id: NodeID) -> (Int, Int, NodeID) {
             (places.neighbours(of: id, among: others), -(nodes[id]?.replicas ?? 0), id)
         }
-        return free.sorted { rank($0) < rank($1) }.lazy.compactMap { id in
-            places.best(
-                for: ReplicaPlaces.Wish(
-                    group: group.record.id, preference: .share, beside: others, only: id)
-            ).place
-        }.first
+        var found: [Placement] = []
+        for id in free.sorted(by: { rank($0) < rank($1) }) where found.count < most {
+            let wish = ReplicaPlaces.Wish(
+                group: group.record.id, preference: .share, beside: others, only: id)
+            if let place = places.best(for: wish).place { found.append(place) }
+        }
+        return found
     }
 
     /// A substitute of a sloppy table may have what nobody else has: it stays until it has handed that over, or an operator
     /// drains its node though that is gone.
     private func mayLeave(
-        _ place: Placement, _ group: GroupStatus, _ free: [NodeID], now: Instant
+        _ place: Placement, _ group: GroupStatus, now: Instant
     ) -> Bool {
         guard let node = nodes[place.node] else { return true }
         let isDiskLost =
@@ -125,9 +119,9 @@ extension Controller {
         let isSloppy = shards.contains { status in
             self.shards[status.shard].flatMap { tables[$0.table]?.quorum?.isSloppy } == true
         }
-        let areOwnersThere =
-            group.lacking == 0
-            && group.record.placements.allSatisfy { nodes[$0.node]?.isLive == true }
+        let areOwnersUp = group.record.placements.allSatisfy { nodes[$0.node]?.isLive == true }
+        let isInTheWay =
+            (group.lacking > 0 || !areOwnersUp) && freePlaces(of: group, most: 1, now: now).isEmpty
         if isSloppy {
             // Unless it says so it may keep something.
             let keepsNothing = shards.allSatisfy { status in
@@ -135,8 +129,9 @@ extension Controller {
                 return report?.kept == 0 && report?.epoch == status.placement.epoch
             }
             let isGone = node.downSince.map { now - $0 >= Self.lossPatience } ?? false
-            return node.isHeld && (isGone || keepsNothing && areOwnersThere)
+            return node.isHeld && isGone
+                || keepsNothing && areOwnersUp && (node.isHeld || isInTheWay)
         }
-        return node.isHeld || node.health == .down || !areOwnersThere && free.isEmpty
+        return node.isHeld || node.health == .down || isInTheWay
     }
 }

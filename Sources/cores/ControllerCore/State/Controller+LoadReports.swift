@@ -4,16 +4,26 @@ import KVBase
 import ShardCore
 
 extension Controller {
-    /// Keeps what a node tells of the load on what it leads.
+    /// Keeps what a node tells of the load on what it leads or owns.
     mutating func observe(_ load: LoadReport, of node: NodeID, now: Instant) {
+        let led = load.groups.filter { groups[$0.group]?.leader.node == node }
+        let owned = load.groups.filter { groups[$0.group]?.record.isLed == false }
         let own = LoadReport(
-            groups: load.groups.filter { groups[$0.group]?.leader.node == node },
+            groups: led,
             shards: load.shards.filter { report in
-                shards[report.shard].map { groups[$0.group]?.leader.node == node } ?? false
+                guard let group = shards[report.shard].flatMap({ groups[$0.group] }) else {
+                    return false
+                }
+                return group.leader.node == node
+                    || owned.contains { $0.group == group.record.id }
             })
         loads.take(own, of: node, now: now) { shard in
             let leader = shards[shard].flatMap { groups[$0.group]?.leader.node }
             return leader != nil && leader != node
+        }
+        for group in owned {
+            let named = own.shards.filter { shards[$0.shard]?.group == group.group }
+            loads.share(group, named, of: node, now: now)
         }
         noteHotGroups(own, now: now)
         observe(load.heat)

@@ -1,4 +1,4 @@
-// Requests to groups and shards, as their leaders told last.
+// Requests to groups and shards, as their leaders or owners told last.
 
 import KVBase
 import ShardCore
@@ -20,6 +20,8 @@ public struct Loads: Sendable {
     /// Of those that have any.
     public private(set) var shards = SortedRecords<ShardID, ShardLoad>()
     private var reports = SortedRecords<NodeID, Report>()
+    /// What the loads of groups without a leader add up from.
+    private var owners = SortedRecords<GroupID, OwnerLoads>()
     /// Shards that were cut or moved, and when: their load is an estimate until a leader names them.
     private var estimates: [(shard: ShardID, at: Instant)] = []
 
@@ -56,6 +58,22 @@ public struct Loads: Sendable {
         estimates.removeAll { named.contains($0.shard) || shards[$0.shard] == nil }
         for load in report.shards { shards.set(load, for: load.shard) }
         reports.set(Report(at: now, shards: named), for: node)
+    }
+
+    /// After `take`: what the node told of a group without a leader, and of its shards, is its part only.
+    mutating func share(
+        _ group: GroupLoad, _ named: [ShardLoad], of node: NodeID, now: Instant
+    ) {
+        var parts = owners[group.group] ?? OwnerLoads()
+        let former = parts.shards
+        parts.take(group, named, of: node, now: now, ageMax: Self.ageMax)
+        owners.set(parts, for: group.group)
+        groups.set(parts.total(of: group.group), for: group.group)
+        let present = parts.shards
+        for load in former where !present.contains(where: { $0.shard == load.shard }) {
+            shards.remove(load.shard)
+        }
+        for load in present { shards.set(load, for: load.shard) }
     }
 
     /// Of stored shards, before they are taken into `known`. Leaders tell a moment later how much it really is;
@@ -104,6 +122,10 @@ public struct Loads: Sendable {
         }
     }
 
-    mutating func forget(_ group: GroupID) { groups.remove(group) }
+    mutating func forget(_ group: GroupID) {
+        groups.remove(group)
+        owners.remove(group)
+    }
+
     mutating func forget(_ shard: ShardID) { shards.remove(shard) }
 }

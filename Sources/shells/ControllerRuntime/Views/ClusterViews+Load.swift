@@ -15,6 +15,7 @@ struct TopView: Encodable {
     struct GroupLine: Encodable {
         var id: UInt32
         var leader: Nullable<String>
+        var leaderless: Bool?
         /// Requests per second; nil when its leader has not reported them.
         var reads: UInt32?
         var writes: UInt32?
@@ -104,7 +105,8 @@ extension ClusterViews {
         let load = controller.loads.groups[id]
         let leader = group.flatMap { $0.hasLeader ? nodeName($0.leader.node) : nil }
         return TopView.GroupLine(
-            id: id.rawValue, leader: Nullable(leader), reads: load?.reads,
+            id: id.rawValue, leader: Nullable(leader),
+            leaderless: group?.record.isLed == false ? true : nil, reads: load?.reads,
             writes: load?.writes, shards: controller.shards.count(in: id), bytes: total.bytes,
             records: total.records)
     }

@@ -300,7 +300,7 @@ extension ClusterViews {
             ? "start it again"
             : "its connection is still open, so it hangs or its machine does: end it, then start it again"
         if node.replicas == 0 {
-            return "\(start); if it is gone for good: kvctl node remove \(name)"
+            return "\(start); if it is gone for good: \(removal(of: node))"
         }
         if controller.isHeardByLeaders(node.record.id) {
             return "it runs, and answers the leaders of its groups: check the network between it "
@@ -311,12 +311,19 @@ extension ClusterViews {
             : "\(start): nobody can take over what it holds now, see: kvctl why node \(name)"
     }
 
-    /// The same for one that was sent away: a start alone changes nothing.
+    /// Of a node that holds no replica.
+    private func removal(of node: NodeStatus) -> String {
+        let name = node.record.name
+        let drain = controller.hasSubstitute(node.record.id) ? "kvctl drain \(name), then " : ""
+        return drain + "kvctl node remove \(name)"
+    }
+
+    /// As `remedy`, for one that was sent away: a start alone changes nothing.
     private func wayBack(of node: NodeStatus) -> String {
         let name = node.record.name
         let other =
             node.replicas == 0
-            ? "kvctl node remove \(name)"
+            ? removal(of: node)
             : node.groups.contains(where: controller.canReplace)
                 ? "kvctl replace \(name)" : "add a node, nobody can take over what it holds now"
         return "if it is to come back: kvctl join-token --role node --name \(name); if not: "

@@ -50,9 +50,9 @@ extension NodeServer {
 
     // MARK: Load
 
-    /// Of the groups that are led here, in order of their ids.
+    /// Of the groups that are led here, or have no leader, in order of their ids.
     var groupTotals: [LoadMeter.GroupTotals] {
-        replicas.elements.filter { $0.isLed && $0.isLeader && !$0.isFailed }.map {
+        replicas.elements.filter { $0.isLeader && !$0.isFailed }.map {
             LoadMeter.GroupTotals(
                 group: $0.group, reads: $0.admittedReads, writes: $0.admittedWrites)
         }

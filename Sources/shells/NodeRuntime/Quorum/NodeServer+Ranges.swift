@@ -33,6 +33,7 @@ extension NodeServer {
         guard epoch == request.epoch else {
             return answer(asker, request.number, epoch, .key(.notTaken))
         }
+        if case .router = asker, held?.isSubstitute == false { countLoad(request, in: replica) }
         do throws(DatabaseError) {
             guard request.content.mayChange else {
                 metrics.rangeReads.increment()
@@ -57,6 +58,25 @@ extension NodeServer {
         } catch {
             if error.fault != nil { replica.disk.report(error) }
             answer(asker, request.number, epoch, .key(.notTaken))
+        }
+    }
+
+    /// So that the counts of all owners add up to what clients asked for: a read where its value is wanted, a write, which
+    /// all of them get, where the shard is looked after. A page of a list counts at each owner that reads it.
+    private func countLoad(_ request: QuorumRequest, in replica: GroupReplica) {
+        guard let owned = replica.store.state.shards[request.shard] else { return }
+        func count(_ key: Bytes, isWrite: Bool, bytes: Int) {
+            key.withUnsafeBytes {
+                replica.count(owned, routedKey: $0, isWrite: isWrite, bytes: key.count + bytes)
+            }
+        }
+        switch request.content {
+        case .key(let key, .ask(withValues: true)): count(key, isWrite: false, bytes: 0)
+        case .key(let key, .store(let record, isNew: true)) where keepers.keeps(request.shard):
+            count(key, isWrite: true, bytes: record.values.first?.bytes.count ?? 0)
+        case .key(let key, .put(let value, _)): count(key, isWrite: true, bytes: value?.count ?? 0)
+        case .page: replica.countList([owned], from: [])
+        default: break
         }
     }
 

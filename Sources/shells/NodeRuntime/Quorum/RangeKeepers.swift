@@ -97,6 +97,8 @@ final class RangeKeepers {
 
     // MARK: Who keeps what
 
+    func keeps(_ shard: ShardID) -> Bool { kept[shard] != nil }
+
     /// Another node looks after the shard.
     func didHear(of shard: ShardID, at now: Instant) { heardAt[shard] = now }
 

@@ -105,13 +105,17 @@ final class GroupReplica {
     /// after it waited for the former owner was counted before.
     func count(_ operation: Operation, _ owned: OwnedShard) {
         guard !operation.flags.contains(.previousImported) else { return }
-        if operation.code.isWrite { admittedWrites += 1 } else { admittedReads += 1 }
-        let bytes = operation.key.count + operation.value.count
+        count(
+            owned, routedKey: store.key.routedKey, isWrite: operation.code.isWrite,
+            bytes: operation.key.count + operation.value.count)
+    }
+
+    func count(_ owned: OwnedShard, routedKey: UnsafeRawBufferPointer, isWrite: Bool, bytes: Int) {
+        if isWrite { admittedWrites += 1 } else { admittedReads += 1 }
         node.tableLoads.add(
             to: owned.shard.table, operations: 1, records: 1, received: bytes)
         node.load.count(
-            owned, group: group, isWrite: operation.code.isWrite, bytes: bytes,
-            routedKey: store.key.routedKey)
+            owned, group: group, isWrite: isWrite, bytes: bytes, routedKey: routedKey)
     }
 
     /// Counts one page of a list.

@@ -112,7 +112,7 @@ extension NodeServer {
         let range = StorageLayout.range(store, owned.shard.table, owned.shard.range)
         do throws(DatabaseError) {
             try view.scan(range) { key, value in
-                report.records += 1
+                if StoredRecord(value)?.isTombstone != true { report.records += 1 }
                 let bytes = UInt64(key.count + value.count)
                 report.bytes += bytes
                 if let first = try? StoredRecord(value)?.value.firstDeadline() {

@@ -45,13 +45,18 @@ extension ClientSession {
     /// KV.PUT and KV.DEL with a context; `value` nil deletes.
     func put(
         _ value: UnsafeRawBufferPointer?, _ command: ParsedCommand, _ route: ClusterMap.Route,
-        _ context: [Sequencer]
+        _ context: ReadContext
     ) {
         guard keepsConflicts(route) else { return reply(Self.takesNoContext) }
         guard collecting == nil else { return reply(Self.needsLeader("a transaction")) }
+        guard let key = router.core.map.tables[route.table]?.partitioning.routedKey(command[2]),
+            context.isOf(key, in: route.table)
+        else {
+            return reply(DatabaseError(.invalidRequest, "the context is that of another key"))
+        }
         let slot = openSlot(value == nil ? .kvDel : .kvPut)
         submit(
-            .put(value.map { Bytes($0) }, context: context), route, command[2],
+            .put(value.map { Bytes($0) }, context: context.marks), route, command[2],
             Destination(client, slot, 0))
     }
 
@@ -65,23 +70,12 @@ extension ClientSession {
     // MARK: Contexts
 
     /// What a put or delete replaces: the values of the read that gave `text`. Nil after an error reply.
-    func context(_ text: UnsafeRawBufferPointer) -> [Sequencer]? {
-        let marks = KeyCursor.key(of: text)?.withUnsafeBytes { bytes -> [Sequencer]? in
-            var reader = ByteReader(bytes)
-            let marks = try? reader.readList(elementBytesMin: Sequencer.byteCount) {
-                (reader) throws(DatabaseError) in try reader.readSequencer()
-            }
-            return reader.isAtEnd ? marks : nil
+    func context(_ text: UnsafeRawBufferPointer) -> ReadContext? {
+        if let context = KeyCursor.key(of: text)?.withUnsafeBytes({ ReadContext($0) }) {
+            return context
         }
-        if let marks { return marks }
         reply(DatabaseError(.invalidRequest, "a context is what KV.GET answers behind the values"))
         return nil
-    }
-
-    private static func text(ofContext marks: [Sequencer]) -> Bytes {
-        var writer = ByteWriter()
-        writer.write(list: marks) { $0.write($1) }
-        return KeyCursor.text(of: writer.take())
     }
 
     func keepsConflicts(_ route: ClusterMap.Route) -> Bool {
@@ -118,7 +112,8 @@ extension ClientSession {
                 return receive(destination, .nothing)
             }
             if id == .kvGet, ring[destination.slot].tally == Self.tellsContext {
-                return tell(record, destination)
+                let context = ReadContext(record.marks, of: ending.key, in: ending.table)
+                return tell(record, context, destination)
             }
             // A `look` begins with the flags of the value, which never expires.
             answer(
@@ -136,7 +131,7 @@ extension ClientSession {
     /// The tally of a KV.GET that is answered with all values, and a context for the next put.
     static let tellsContext: UInt32 = 2
 
-    private func tell(_ record: QuorumRecord, _ destination: Destination) {
+    private func tell(_ record: QuorumRecord, _ context: ReadContext, _ destination: Destination) {
         var values: [Bytes] = []
         for value in record.values where !values.contains(value.bytes) {
             values.append(value.bytes)
@@ -149,7 +144,7 @@ extension ClientSession {
             writer.array(count: 2)
             writer.array(count: values.count)
             for value in values { writer.bulk(value) }
-            writer.bulk(Self.text(ofContext: record.marks))
+            writer.bulk(KeyCursor.text(of: context.bytes))
         }
     }
 

@@ -61,7 +61,7 @@ extension ClientSession {
             "KV.PUT table key value [IF sequencer|ABSENT] [ACKS LEADER|MAJORITY|ALL] "
                 + "[CONTEXT context]")
         guard command.count >= 4 else { return reply(usage) }
-        var context: [Sequencer]?
+        var context: ReadContext?
         var expected: Sequencer?
         var acks: WriteAcks?
         for place in stride(from: 4, to: command.count, by: 2) {
@@ -142,7 +142,7 @@ extension ClientSession {
 
     func kvDel(_ command: ParsedCommand) {
         var expected: Sequencer?
-        var context: [Sequencer]?
+        var context: ReadContext?
         if command.count == 5, command.argument(3, is: "IF") {
             guard let given = Sequencer(command.text(4)) else { return refuseSequencer() }
             expected = given

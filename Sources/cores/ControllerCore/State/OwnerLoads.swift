@@ -1,0 +1,48 @@
+// Requests to a group without a leader, of which each owner counts a part.
+
+import KVBase
+import ShardCore
+
+struct OwnerLoads: Sendable {
+    private struct Part: Sendable {
+        var node: NodeID
+        var at: Instant
+        var group: GroupLoad
+        var shards: [ShardLoad]
+    }
+
+    private var parts = SortedRecords<NodeID, Part>()
+
+    /// Replaces what the node told before. What others told `ageMax` ago says nothing any more.
+    mutating func take(
+        _ group: GroupLoad, _ shards: [ShardLoad], of node: NodeID, now: Instant,
+        ageMax: Nanoseconds
+    ) {
+        parts.set(Part(node: node, at: now, group: group, shards: shards), for: node)
+        for old in parts.elements where now - old.at > ageMax { parts.remove(old.node) }
+    }
+
+    func total(of group: GroupID) -> GroupLoad {
+        let told = parts.elements.map(\.group)
+        return GroupLoad(
+            group: group, reads: Self.sum(told.map(\.reads)), writes: Self.sum(told.map(\.writes)))
+    }
+
+    /// In order of their ids. Which keys are asked for is known from the owner that counted most.
+    var shards: [ShardLoad] {
+        let told = parts.elements.flatMap(\.shards).sorted {
+            ($0.shard, $1.operations) < ($1.shard, $0.operations)
+        }
+        return told.reduce(into: []) { totals, load in
+            guard let last = totals.last, last.shard == load.shard else {
+                return totals.append(load)
+            }
+            totals[totals.count - 1].reads = Self.sum([last.reads, load.reads])
+            totals[totals.count - 1].writes = Self.sum([last.writes, load.writes])
+        }
+    }
+
+    private static func sum(_ rates: [UInt32]) -> UInt32 {
+        UInt32(clamping: rates.reduce(UInt64(0)) { $0 + UInt64($1) })
+    }
+}

@@ -1,0 +1,40 @@
+// What a client brings back from a read of a table that keeps conflicts.
+
+import KVBase
+
+/// Marks of one key would cover values of another that nobody has read, so a context says whose it is.
+public struct ReadContext: Hashable, Sendable {
+    /// `QuorumRecord.marks`.
+    public let marks: [Sequencer]
+    private let owner: UInt32
+
+    public init(_ marks: [Sequencer], of routedKey: Bytes, in table: TableID) {
+        self.marks = marks
+        var writer = ByteWriter()
+        writer.write(table)
+        owner = UInt32(
+            truncatingIfNeeded: (writer.bytes + routedKey).withUnsafeBytes { stableHash($0) })
+    }
+
+    /// Nil: not what `bytes` gives.
+    public init?(_ bytes: UnsafeRawBufferPointer) {
+        var reader = ByteReader(bytes)
+        let marks = try? reader.readList(elementBytesMin: Sequencer.byteCount) {
+            (reader) throws(DatabaseError) in try reader.readSequencer()
+        }
+        guard let marks, let owner = try? reader.readUInt32(), reader.isAtEnd else { return nil }
+        self.marks = marks
+        self.owner = owner
+    }
+
+    public var bytes: Bytes {
+        var writer = ByteWriter()
+        writer.write(list: marks) { $0.write($1) }
+        writer.write(owner)
+        return writer.take()
+    }
+
+    public func isOf(_ routedKey: Bytes, in table: TableID) -> Bool {
+        self == ReadContext(marks, of: routedKey, in: table)
+    }
+}
