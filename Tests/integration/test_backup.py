@@ -157,10 +157,10 @@ def test_what_is_gone_from_the_place_is_noticed(tmp_path):
 def test_moments_and_places_as_operators_write_them(tmp_path):
     empty = tmp_path / "empty"
     empty.mkdir()
-    for moment in "10m", "1h30m", "7d", "2026-11-29", "2026-11-29T12:00:00Z", "4711":
+    for moment in "10m", "1h30m", "7d", "2026-11-29", "2026-11-29T12:00:00Z", "2026-11-29T13:00:00+01:00", "4711":
         result = run("kvctl", "backup", "show", "--from", empty, "--at", moment)
         assert "holds no snapshot" in result.stderr, result.stderr
-    for moment in "1w", "h", "yesterday":
+    for moment in "1w", "h", "yesterday", "2026-11-29 12:00:00", "2026-11-29T12:00:00", "2026-11-29T12:00:00Z+02:00":
         result = run("kvctl", "backup", "show", "--from", empty, "--at", moment)
         assert result.returncode == 2 and "1h30m, 7d" in result.stderr, result.stderr
     result = run("kvctl", "backup", "list", "--from", "s3://bucket?endpoint=http://127.0.0.1:1")

@@ -1,7 +1,10 @@
 """Tables without a leader on real processes: kills and frozen nodes, and what each level promises then."""
 
+import os
 import random
+import shutil
 import time
+from pathlib import Path
 
 import pytest
 import redis
@@ -95,6 +98,10 @@ def test_an_export_is_a_copy_to_come_back_to(cluster, client, tmp_path):
     imported = cluster.kvctl("import", "kept-copy", file)
     assert imported.returncode == 0, imported.stderr
     assert client.hgetall("kept-copy") == before
+    expiring = tmp_path / "expiring.csv"
+    expiring.write_text("key,value,ends\nlasts,1,\nexpires,2,2100-01-01T00:00:00Z\n")
+    refused = cluster.kvctl("import", "kept-copy", expiring, "--deadline", "ends")
+    assert refused.returncode == 7 and "line 3" in refused.stderr and client.hget("kept-copy", "lasts") is None, refused
 
 
 @pytest.mark.long
@@ -138,6 +145,32 @@ def test_what_was_deleted_while_a_node_was_away_stays_deleted(fresh_cluster):
         assert client.hlen("t") == 100
         assert set(client.hvals("t")) == {away.encode()}
         assert client.hmget("t", [f"key {number}" for number in range(100)]) == [None] * 100
+
+
+@pytest.mark.long
+@pytest.mark.fault
+def test_full_disks_are_named_and_keys_stay_readable(tmp_path, small_disk):
+    for cluster in _running(tmp_path / "cluster", "--nodes", "3", "--spares", "0"):
+        cluster.wait_until_risen()
+        client = cluster.redis(timeout=20)
+        client.execute_command("KV.CREATE", "t", "CONSISTENCY", "QUORUM", "VRANGES", "1")
+        client.hset("t", "k", 1)
+        for node in NODES[:2]:
+            disk = Path(cluster.daemons[node]["data"][0])
+            cluster.kill(node)
+            small_disk(disk, "400m")
+            cluster.start(node)
+            # Too little for clients, enough for copies.
+            with open(disk / "ballast", "wb") as ballast:
+                os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(disk).free - (18 << 20))
+
+        def is_refused():
+            try:
+                client.hset("t", "k", 2)
+            except redis.ResponseError as error:
+                return str(error).startswith("UNKNOWN") and "is full" in str(error)
+        wait_for(is_refused, what="an answer that names the disk")
+        assert [client.hget("t", "k") for _ in range(6)] == [b"2"] * 6
 
 
 @pytest.fixture

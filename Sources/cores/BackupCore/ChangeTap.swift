@@ -346,7 +346,7 @@ public struct ChangeTap: Sendable {
         return needed
     }
 
-    /// `problem`: why nothing can be stored.
+    /// `problem`: why the last attempt to store failed. Without a duty none follows that would show it to be over.
     public func report(_ problem: String, at now: Instant) -> BackupReport {
         BackupReport(
             duties: groups.elements.compactMap { held in
@@ -357,7 +357,8 @@ public struct ChangeTap: Sendable {
                         lag: held.pieces.first.map { now - $0.since } ?? .zero, gap: held.gap)
                 }
             },
-            lacking: groups.elements.filter { !$0.isJoined }.map(\.group), problem: problem,
+            lacking: groups.elements.filter { !$0.isJoined }.map(\.group),
+            problem: groups.elements.contains { $0.duty != nil } ? problem : "",
             heldBytes: UInt64(heldBytes), spooledBytes: spooledBytes)
     }
 }

@@ -85,6 +85,9 @@ public struct QuorumOperation: Sendable {
     /// Who has `record`, or what replaced it, on disk in this epoch.
     private var holders: [ReplicaID] = []
     private var isAnswered = false
+    /// Who has no room for it, and what one of them said.
+    private var full: [ReplicaID] = []
+    public private(set) var lackOfRoom: DatabaseError?
 
     /// The first `tick` sends the first messages. `count`: a write stands for so many that followed each other, and is the
     /// last one.
@@ -131,6 +134,7 @@ public struct QuorumOperation: Sendable {
         self.placement = placement
         answers = []
         holders = []
+        full = []
         if isAnswered {
             phase = .over
         } else if case .mend = goal {
@@ -149,6 +153,17 @@ public struct QuorumOperation: Sendable {
         _ reply: KeyReply, from replica: ReplicaID, epoch: Epoch, clock: inout Clock, now: Instant,
         into effects: inout [Effect]
     ) {
+        var reply = reply
+        if case .refused(let error) = reply, error.code == .overloaded {
+            reply = .notTaken
+            lackOfRoom = error
+            if !full.contains(replica) { full.append(replica) }
+            if let outcome = outcomeWithoutRoom(error, at: replica) {
+                finish(outcome, into: &effects)
+                phase = .over
+                return
+            }
+        }
         if putter == replica, phase == .asking {
             hearPut(reply, epoch: epoch, now: now, into: &effects)
             return
@@ -305,6 +320,18 @@ public struct QuorumOperation: Sendable {
             terms.isSloppy ? placement.substitutes.count { replicas.contains($0) } : 0
         return sets.allSatisfy { set in
             set.count { replicas.contains($0) } + spare >= needed(terms.among(set.count))
+        }
+    }
+
+    /// Nil while enough others may have room for the write.
+    private func outcomeWithoutRoom(_ error: DatabaseError, at replica: ReplicaID) -> Outcome? {
+        switch (goal, phase) {
+        case (.put, .asking) where putter == replica:
+            return placement.readers.allSatisfy(full.contains) ? .refused(error) : nil
+        case (.write, .storing), (.put, .storing):
+            let able = placement.members.filter { holders.contains($0) || !full.contains($0) }
+            return isEnough(able, of: placement.sets, \.writes) ? nil : .unknown
+        default: return nil
         }
     }
 

@@ -27,7 +27,7 @@ public enum KeyReply: Hashable, Sendable {
     /// Nothing was done, and another replica or another moment may do it. Whoever could not send a request says this in
     /// the replica's place.
     case notTaken
-    /// Nothing was done, and nothing will be.
+    /// Nothing was done, and nothing will be; `overloaded`: by this replica, whose disk is full.
     case refused(DatabaseError)
 }
 

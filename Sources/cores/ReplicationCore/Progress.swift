@@ -31,6 +31,8 @@ public struct FollowerProgress: Sendable {
     var activeAt: Instant
     /// The newest of the leader's own instants that came back in an accepted heartbeat; nil: none.
     public internal(set) var acknowledgedAt: Instant?
+    /// Since when it answers heartbeats, lacks entries and takes none.
+    private(set) var stalledSince: Instant?
     /// While a snapshot is on its way, and until what was logged meanwhile has arrived: entries above it are
     /// kept for this follower. nil: no more are kept for it than for any other.
     private(set) var keptFrom: LogIndex?
@@ -52,6 +54,7 @@ public struct FollowerProgress: Sendable {
         guard index > match else { return }
         match = index
         activeAt = now
+        stalledSince = nil
         if next <= match { next = match.next() }
         var answered = 0
         while answered < inFlight.count, inFlight[answered] <= index { answered += 1 }
@@ -93,6 +96,7 @@ public struct FollowerProgress: Sendable {
     /// Accepted a heartbeat, and holds the log up to `match`. `last`: the end of the leader's.
     mutating func heard(match: LogIndex, last: LogIndex, interval: Nanoseconds, now: Instant) {
         matched(match, now: now)
+        stalledSince = self.match < last ? stalledSince ?? now : nil
         if state == .replicate, next <= last || !inFlight.isEmpty, now - activeAt > interval * 4 {
             // Messages were lost, or the follower's disk is slow: the answer to a probe will tell.
             probe(from: self.match.next())

@@ -16,13 +16,14 @@ extension Replica {
         }
     }
 
-    /// A voter for which a write to all of them would have to wait: it is silent, or far behind.
+    /// A voter for which a write to all of them would have to wait: it is silent, takes nothing, or is far behind.
     public func straggler(at now: Instant) -> ReplicaID? {
         guard let leadership else { return nil }
         return otherVoters.first { replica in
             guard let place = leadership.place(of: replica) else { return true }
             let follower = leadership.followers[place]
-            let heard = max(leadership.since, follower.acknowledgedAt ?? .origin)
+            let heard =
+                follower.stalledSince ?? max(leadership.since, follower.acknowledgedAt ?? .origin)
             // Of a new leader's followers nothing is known before their first answer.
             let isBehind =
                 follower.match > .none

@@ -131,21 +131,22 @@ enum QuorumWork {
     private static func result(
         of outcome: QuorumOperation.Outcome, _ operation: QuorumOperation
     ) -> QuorumEffects.Result {
-        switch outcome {
+        let cause =
+            operation.lackOfRoom.map { "too few replicas have taken it: \($0.message)" }
+            ?? isUnavailable.message
+        return switch outcome {
         case .read(let holding):
             .found(holding.record.flatMap { $0.values.isEmpty ? nil : $0 })
         case .written(let sequencer): .written(sequencer, hadValue: operation.hadValue)
         case .unavailable:
             .failed(
-                operation.goal == .read
-                    ? isUnavailable
-                    : DatabaseError(
-                        isUnavailable.code, isUnavailable.message + "; nothing was written"))
+                DatabaseError(
+                    .unavailable, cause + (operation.goal == .read ? "" : "; nothing was written")))
         case .unknown:
             .failed(
                 DatabaseError(
                     .unknownOutcome,
-                    "too few replicas have answered in time; the write may take effect yet"))
+                    cause + "; the write may take effect yet"))
         case .refused(let error): .failed(error)
         case .mended: preconditionFailure("no client mends")
         }

@@ -79,22 +79,36 @@ extension Invocation {
     func moment() throws(Failure) -> BackupMoment {
         guard let text = string("at") else { return .newest }
         if let revision = UInt64(text) { return .revision(Revision(revision)) }
-        let date =
-            (try? Date(text, strategy: .iso8601))
-            ?? (try? Date(text, strategy: .iso8601.year().month().day()))
-        if let date, (0..<1e12).contains(date.timeIntervalSince1970) {
+        if let date = Clock.date(text) {
             return .time(UInt64(date.timeIntervalSince1970 * 1_000) + 999)
         }
         guard let ago = Quantity.seconds(text), text.last?.isLetter == true else {
             throw usage(
-                "--at takes a revision, a time in UTC (2026-03-01T12:00:00Z or 2026-03-01), or how long "
-                    + "ago in ms, s, m, h and d (10m, 1h30m, 7d), not '\(text)'")
+                "--at takes a revision, a time with its zone (2026-03-01T12:00:00Z, 2026-03-01T13:00:00+01:00), a day in "
+                    + "UTC (2026-03-01), or how long ago in ms, s, m, h and d (10m, 1h30m, 7d), not '\(text)'"
+            )
         }
         return .time(UInt64(max(0, Date.now.timeIntervalSince1970 - ago) * 1_000))
     }
 }
 
 enum Clock {
+    /// A day, or a time with its zone. The parsers alone would take any text that begins with a day for its midnight.
+    static func date(_ text: String) -> Date? {
+        let date: Date? =
+            if text.wholeMatch(of: /\d{4}-\d\d?-\d\d?/) != nil {
+                try? Date(text, strategy: .iso8601.year().month().day())
+            } else if text.wholeMatch(of: /[\d-]+T[\d:]+(\.\d+)?(Z|[+-][\d:]+)/) != nil {
+                try? Date(
+                    text,
+                    strategy: Date.ISO8601FormatStyle(
+                        includingFractionalSeconds: text.contains(".")))
+            } else {
+                nil
+            }
+        return date.flatMap { (0..<1e12).contains($0.timeIntervalSince1970) ? $0 : nil }
+    }
+
     /// Milliseconds since 1970.
     static var now: UInt64 { UInt64(max(0, Date.now.timeIntervalSince1970) * 1_000) }
 

@@ -203,12 +203,13 @@ extension Invocation {
             return "ago:\(UInt64(ago * 1_000))"
         }
         // As the controllers write times.
-        let exact = Date.ISO8601FormatStyle(includingFractionalSeconds: true)
-        if text.contains("."), let date = try? Date(text, strategy: exact) {
-            return "time:\(UInt64(max(0, date.timeIntervalSince1970) * 1_000 + 0.5))"
+        if text.contains("."), let date = Clock.date(text) {
+            return "time:\(UInt64(date.timeIntervalSince1970 * 1_000 + 0.5))"
         }
-        guard case .time(let time) = try moment() else {
-            throw usage("--at takes a time, how long ago (10m), or a sequencer, not '\(text)'")
+        guard case .time(let time) = try? moment() else {
+            throw usage(
+                "--at takes a time with its zone (2026-03-01T12:00:00Z, 2026-03-01T13:00:00+01:00), how long ago "
+                    + "(10m), or a sequencer, not '\(text)'")
         }
         return "time:\(time)"
     }

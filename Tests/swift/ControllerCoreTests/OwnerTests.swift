@@ -490,6 +490,17 @@ import Testing
         #expect(simulation.violations == [])
     }
 
+    @Test func noMaintenanceStopsATableThatWritesToAllOwners() throws {
+        let simulation = Self.cluster(seed: 22, nodes: 3, isEmpty: true)
+        simulation.request(1, Self.create(wish: QuorumWish(writes: 3)))
+        simulation.run(for: .seconds(5))
+        simulation.operate(10, .maintenance(node: "node-1", for: .seconds(60)))
+        simulation.run(for: .seconds(1))
+        let answer = try #require(simulation.operationAnswers[RequestID(10)])
+        let error = #expect(throws: DatabaseError.self) { try answer.get() }
+        #expect(error?.message.contains("drain the node instead") == true)
+    }
+
     @Test func whatConcernsLeadersIsRefused() throws {
         let simulation = Self.cluster(seed: 16)
         let state = simulation.store.durable

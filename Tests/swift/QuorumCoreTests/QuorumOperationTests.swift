@@ -60,11 +60,11 @@ private struct Bench {
         }
     }
 
-    /// There is no connection to this replica.
-    mutating func refuse(_ replica: Int) {
+    /// There is no connection to this replica, or it says why not.
+    mutating func refuse(_ replica: Int, _ reply: KeyReply = .notTaken) {
         var effects: [QuorumOperation.Effect] = []
         operation.receive(
-            .notTaken, from: replicas[replica - 1].id, epoch: operation.epoch, clock: &clock,
+            reply, from: replicas[replica - 1].id, epoch: operation.epoch, clock: &clock,
             now: now, into: &effects)
         perform(effects)
     }
@@ -234,6 +234,28 @@ private struct Bench {
         bench.answer(1, 2)
         #expect(bench.outcomes == [.mended])
         #expect(bench.held == [new, new, new, nil])
+    }
+
+    private let full = DatabaseError(.full, "the disk is full")
+
+    @Test func aWriteEndsAtOnceWhenTooFewHaveRoom() {
+        var bench = Bench(.write([1]))
+        bench.tick()
+        bench.answer(1, 2)
+        bench.refuse(1, .refused(full))
+        #expect(bench.outcomes == [])
+        bench.refuse(2, .refused(full))
+        #expect(bench.outcomes == [.unknown] && bench.operation.lackOfRoom == full)
+    }
+
+    @Test func aPutGoesToAnOwnerThatHasRoom() {
+        var bench = Bench(.put([1], context: []))
+        bench.tick()
+        bench.refuse(1, .refused(full))
+        bench.refuse(2, .refused(full))
+        #expect(bench.outcomes == [] && bench.sent.map(\.to) == [1, 2, 3])
+        bench.refuse(3, .refused(full))
+        #expect(bench.outcomes == [.refused(full)])
     }
 
     @Test func aReadBeginsAnewInAnotherPlacement() {

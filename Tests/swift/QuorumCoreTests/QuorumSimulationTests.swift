@@ -37,7 +37,7 @@ import Testing
     }
 
     /// These show in one of several hundred runs; the search begins shortly before it.
-    private static let rarelySeen: [QuorumCanary: UInt64] = [.unprovenFloor: 120, .anyEpoch: 650]
+    private static let rarelySeen: [QuorumCanary: UInt64] = [.unprovenFloor: 320, .anyEpoch: 320]
 
     /// A simulation that cannot fail shows nothing; nor does one that fails without the fault.
     @Test(arguments: QuorumCanary.allCases) func findsWhatIsBroken(canary: QuorumCanary) throws {

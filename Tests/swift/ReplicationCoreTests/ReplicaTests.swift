@@ -393,6 +393,28 @@ struct ReplicaTests {
         #expect(age.map { $0 > .milliseconds(250) && $0 < .milliseconds(256) } == true)
     }
 
+    /// Its disk is full.
+    @Test func aFollowerThatAnswersAndTakesNothingIsAStraggler() {
+        var leader = Driven()
+        leader.lead()
+        leader.step(.propose([[1]]))
+        func beat(matches: [UInt64]) {
+            for (replica, match) in zip([2, 3] as [UInt32], matches) {
+                leader.receive(
+                    .heartbeatResponse(
+                        term: leader.replica.term, accepted: true, sentAt: leader.now, round: 0,
+                        match: LogIndex(match)), from: replica)
+            }
+        }
+        beat(matches: [2, 1])
+        #expect(leader.replica.straggler(at: leader.now) == nil)
+        leader.now = leader.now + .seconds(2)
+        beat(matches: [2, 1])
+        #expect(leader.replica.straggler(at: leader.now) == ReplicaID(3))
+        beat(matches: [2, 2])
+        #expect(leader.replica.straggler(at: leader.now) == nil)
+    }
+
     @Test func aLeaderKnowsWhatEveryVoterHas() {
         var leader = Driven()
         leader.lead()

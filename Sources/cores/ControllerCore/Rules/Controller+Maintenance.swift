@@ -2,6 +2,7 @@
 // none comes, no replica is placed there, and repair leaves its replicas alone meanwhile.
 
 import KVBase
+import QuorumCore
 import ShardCore
 
 extension Controller {
@@ -116,7 +117,8 @@ extension Controller {
         store(transaction, then: .nodeChanged(.maintenance, request), into: &effects)
     }
 
-    /// Whether the group goes on while the node is away: with a majority of replicas that lack nothing.
+    /// Whether the group goes on while the node is away: with a majority of replicas that lack nothing, and as
+    /// many as its tables without a leader ask for.
     private func checkStands(
         _ id: GroupID, without node: NodeID, unreached: [NodeID]
     ) throws(DatabaseError) {
@@ -124,7 +126,13 @@ extension Controller {
         let places = group.record.placements
         let others = places.indices.filter { places[$0].node != node }
         let ways = others.compactMap { remedy(for: $0, in: group, unreached: unreached) }
-        guard others.count - ways.count <= places.count / 2 else { return }
+        let needed = owners.of(id).reduce(places.count / 2 + 1) { needed, status in
+            let terms = shards[status.shard].flatMap {
+                tables[$0.table]?.quorum?.among(places.count)
+            }
+            return max(needed, terms?.writes ?? 0, terms?.reads ?? 0)
+        }
+        guard others.count - ways.count < needed else { return }
         throw DatabaseError(
             .refused,
             "group \(id) would have \(others.count - ways.count) of \(places.count) replicas left; "

@@ -15,6 +15,8 @@ final class TableConnection {
     let table: Bytes
     /// Number of the table in its cluster, which no later one of the same name has.
     private(set) var number = ""
+    private(set) var hasLeader = true
+    private(set) var keepsConflicts = false
     private var router: RouterConnection?
     private let signals = SignalWatch()
 
@@ -74,14 +76,19 @@ final class TableConnection {
         }
         // Names and values in turn.
         let fields = reply.elements ?? []
-        let place = stride(from: 0, to: fields.count - 1, by: 2).first { fields[$0].text == "id" }
-        guard let found = place.flatMap({ fields[$0 + 1].text }) else {
+        func field(_ name: String) -> String? {
+            stride(from: 0, to: fields.count - 1, by: 2).first { fields[$0].text == name }
+                .flatMap { fields[$0 + 1].text }
+        }
+        guard let found = field("id") else {
             throw Failure(.failure, "the router's answer is not understood: \(reply)")
         }
         guard number.isEmpty || number == found else {
             throw Failure(.refused, "the table was dropped, and there is a new one of its name")
         }
         number = found
+        hasLeader = field("consistency") != "QUORUM"
+        keepsConflicts = field("conflicts") == "KEEP"
         return router
     }
 

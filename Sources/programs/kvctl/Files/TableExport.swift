@@ -73,6 +73,10 @@ struct TableExport {
                 "there are records that expire, and the file does not say when: --deadline NAME adds a column"
             )
         }
+        if connection.keepsConflicts {
+            Terminal.say(
+                "the table keeps conflicts: of several values of a key the file has the newest")
+        }
         if note != nil {
             let json: JSONValue = [
                 "records": .integer(Int64(noted.records)), "before": .integer(Int64(earlier)),

@@ -170,6 +170,12 @@ struct TableImport {
         var bytes = 0
         var shown: [FileRecord] = []
         while let record = try source.next() {
+            guard record.deadline == nil || connection.hasLeader else {
+                throw Failure(
+                    .refused,
+                    "\(source.file.name), line \(record.line): records of a table without a leader do not "
+                        + "expire; leave --deadline out")
+            }
             bytes += record.key.count + record.value.count
             if isDryRun, shown.count < Self.recordsShown { shown.append(record) }
             if source.mark.records % 1_000 == 0 {

@@ -46,11 +46,8 @@ extension NodeServer {
             }
             metrics.rangeWrites.increment()
             if case .copies = request.content { times.noteDisturbance(at: now) }
-            let isFull =
-                replica.disk.lackOfRoom != nil
-                || held?.isSubstitute == true && keepers.hintBytes >= settings.hintsBytes
-            if request.content.needsRoom, isFull {
-                return answer(asker, request.number, epoch, .key(.notTaken))
+            if let refusal = lackOfRoom(for: request, in: replica) {
+                return answer(asker, request.number, epoch, .key(refusal))
             }
             let step = RangeStep(
                 shard: request.shard, epoch: request.epoch, .request(request.content))
@@ -59,6 +56,19 @@ extension NodeServer {
             if error.fault != nil { replica.disk.report(error) }
             answer(asker, request.number, epoch, .key(.notTaken))
         }
+    }
+
+    /// What another owner has already may take more of a disk than a new write, as followers do: else it could not be read.
+    private func lackOfRoom(for request: QuorumRequest, in replica: GroupReplica) -> KeyReply? {
+        guard request.content.needsRoom else { return nil }
+        if replica.store.ranges?[request.shard]?.isSubstitute == true {
+            let isFull = replica.disk.lackOfRoom != nil || keepers.hintBytes >= settings.hintsBytes
+            return isFull ? .notTaken : nil
+        }
+        if case .key(_, .store(_, isNew: false)) = request.content, !replica.disk.isSpent {
+            return nil
+        }
+        return replica.disk.lackOfRoom.map { .refused($0) }
     }
 
     /// So that the counts of all owners add up to what clients asked for: a read where its value is wanted, a write, which
