@@ -52,7 +52,7 @@ def test_both_of_two_writes_are_kept(client):
 
 
 def test_kvctl_shows_and_replaces_what_is_kept(cluster, client):
-    client.execute_command("KV.CREATE", "kept-kvctl", "CONSISTENCY", "QUORUM", "CONFLICTS", "KEEP", "VRANGES", "1")
+    client.execute_command("KV.CREATE", "kept-kvctl", "CONSISTENCY", "QUORUM", "CONFLICTS", "KEEP", "VRANGES", "2")
     for value in ("tea", "milk"):
         cluster.json("put", "kept-kvctl", "k", value)
     shown = cluster.kvctl("get", "kept-kvctl", "k")
@@ -66,7 +66,7 @@ def test_kvctl_shows_and_replaces_what_is_kept(cluster, client):
 
 
 def test_load_and_records_are_counted(cluster, client):
-    client.execute_command("KV.CREATE", "counted", "CONSISTENCY", "QUORUM", "VRANGES", "1")
+    client.execute_command("KV.CREATE", "counted", "CONSISTENCY", "QUORUM", "VRANGES", "2")
     client.hset("counted", mapping={number: "v" for number in range(30)})
     client.hdel("counted", *range(20))
 
@@ -75,9 +75,11 @@ def test_load_and_records_are_counted(cluster, client):
             client.hset("counted", "hot", "v")
             client.hget("counted", "hot")
         return next((one for one in cluster.json("top", "--once", "--limit", "1000")["shards"]
-                     if one["table"] == "counted" and one.get("hottest") and one["records"] == 11), None)
-    counted = wait_for(shard, 60, "the hot key, and records without the deleted ones")
-    assert counted["hottest"] == "hot" and counted["reads"] > 0 and counted["writes"] > 0, counted
+                     if one["table"] == "counted" and one.get("hottest") == "hot"), None)
+    counted = wait_for(shard, 60, "the hot key")
+    assert counted["reads"] > 0 and counted["writes"] > 0, counted
+    wait_for(lambda: sum(one.get("records") or 0 for one in cluster.json("shards", "counted")["shards"]) == 11, 60,
+             "records without the deleted ones")
     client.delete("counted")
 
 
@@ -99,7 +101,7 @@ def test_an_export_is_a_copy_to_come_back_to(cluster, client, tmp_path):
     assert imported.returncode == 0, imported.stderr
     assert client.hgetall("kept-copy") == before
     expiring = tmp_path / "expiring.csv"
-    expiring.write_text("key,value,ends\nlasts,1,\nexpires,2,2100-01-01T00:00:00Z\n")
+    expiring.write_text("key,value,ends\nlasts,1,\nexpires,2,4102444800000\n")
     refused = cluster.kvctl("import", "kept-copy", expiring, "--deadline", "ends")
     assert refused.returncode == 7 and "line 3" in refused.stderr and client.hget("kept-copy", "lasts") is None, refused
 
@@ -153,7 +155,7 @@ def test_full_disks_are_named_and_keys_stay_readable(tmp_path, small_disk):
     for cluster in _running(tmp_path / "cluster", "--nodes", "3", "--spares", "0"):
         cluster.wait_until_risen()
         client = cluster.redis(timeout=20)
-        client.execute_command("KV.CREATE", "t", "CONSISTENCY", "QUORUM", "VRANGES", "1")
+        client.execute_command("KV.CREATE", "t", "CONSISTENCY", "QUORUM", "VRANGES", "2")
         client.hset("t", "k", 1)
         for node in NODES[:2]:
             disk = Path(cluster.daemons[node]["data"][0])
