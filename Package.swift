@@ -101,7 +101,7 @@ package.targets += libraries(
         "RouterCore": ["KVBase", "QuorumCore", "ShardCore", "ValueCore"],
         "ControllerCore": ["KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore"],
         "MetadataCore": ["KVBase", "ReplicationCore"],
-        "BackupCore": ["KVBase", "ReplicationCore", "ShardCore"],
+        "BackupCore": ["KVBase", "ReplicationCore", "QuorumCore", "ShardCore"],
         "FleetCore": ["KVBase", "ShardCore", "ControllerCore"],
     ])
 
@@ -132,8 +132,8 @@ package.targets += libraries(
         "ObjectStore": ["KVBase", "Checksum", "Cryptography", "HTTPClient"],
         "MetadataBackup": ["KVBase", "Checksum", "Compression", "ObjectStore"],
         "DataBackup": [
-            "KVBase", "ReplicationCore", "ShardCore", "BackupCore", "NodeCore", "Checksum",
-            "Compression", "Cryptography", "ObjectStore",
+            "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "NodeCore",
+            "Checksum", "Compression", "Cryptography", "ObjectStore",
         ],
     ])
 
@@ -229,9 +229,12 @@ package.targets += tests([
     "SecurityCoreTests": ["KVBase", "SecurityCore"],
     "CryptographyTests": ["KVBase", "SecurityCore", "Cryptography"],
     "NodeCoreTests": [
-        "KVBase", "ReplicationCore", "ShardCore", "ValueCore", "NodeCore", "SimulationKit",
+        "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "BackupCore",
+        "NodeCore", "SimulationKit",
     ],
-    "BackupCoreTests": ["KVBase", "ReplicationCore", "ShardCore", "BackupCore", "SimulationKit"],
+    "BackupCoreTests": [
+        "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "SimulationKit",
+    ],
     "RouterCoreTests": ["KVBase", "ShardCore", "ValueCore", "NodeCore", "RouterCore"],
     "ControllerCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",

@@ -203,23 +203,3 @@ def test_damage_is_named_and_passed_by(backed_up):
     cluster.restore(moment, "t", "before")
     cluster.wait_for_tables("before")
     assert cluster.records("before") == records
-
-
-def test_tables_without_a_leader_are_said_to_be_left_out(backed_up):
-    cluster = backed_up
-    made = cluster.work("table", "create", "carts", "--consistency", "quorum", "--vranges", "4")
-    assert "'carts' has no leader, so it is not in the backup" in made.stderr
-    cluster.work("table", "create", "range")
-    with cluster.redis() as client:
-        client.hset("carts", "a", 1)
-        client.hset("range", "a", 1)
-    ended = cluster.work("data-backup", "now")
-    assert "but for tables without a leader (carts)" in ended.stdout + ended.stderr
-    status = cluster.work("data-backup", "status").stdout
-    assert "tables without a leader: carts" in status and "of writes to other tables" in status
-    assert cluster.json("data-backup", "status")["tablesWithout"] == ["carts"]
-    assert "not stored: no leader" in cluster.work("data-backup", "list").stdout
-    assert "RK068" in cluster.kvctl("doctor").stdout
-    for refused in [("restore-table", "carts", "--at", "1ms", "--as", "old"), ("data-backup", "drill", "carts")]:
-        result = cluster.kvctl(*refused)
-        assert result.returncode == 7 and "no leader" in result.stderr, result.stderr

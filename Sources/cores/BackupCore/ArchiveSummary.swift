@@ -52,9 +52,11 @@ extension Coverage {
     }
 
     /// Ranges of a table of which the way ends before `moment`, or at a hole, in order.
-    public func ends(of table: TableID, before moment: Sequencer) -> [End] {
+    public func ends(
+        of table: TableID, in range: KeyRange = .all, before moment: Sequencer
+    ) -> [End] {
         var ends: [End] = []
-        for (interval, bases) in basesByInterval(of: table) {
+        for (interval, bases) in basesByInterval(of: table, in: range) {
             let (known, reason): (Sequencer, CoverageGap.Reason?)
             switch state(of: interval, table, bases, at: nil) {
             case .success(let found): (known, reason) = (found.walk.known, found.walk.obstacle)

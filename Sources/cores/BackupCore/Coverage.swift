@@ -16,12 +16,13 @@ public struct Coverage {
         var isUsable = true
     }
 
-    let archive: Archive
+    public let archive: Archive
     let logs: LogIndexes
     /// In order of where they start.
     private let bases: [TableID: [Base]]
     /// Where keys may begin to go another way.
     private let cuts: [TableID: [Bytes]]
+    let ownerships: Ownerships
 
     public init(_ archive: Archive) {
         self.archive = archive
@@ -57,6 +58,7 @@ public struct Coverage {
                 cut(part.table, part.range)
             }
         }
+        ownerships = Ownerships(archive)
         self.bases = bases.mapValues { list in
             list.sorted { compareBytes($0.range.start, $1.range.start) < 0 }
         }
@@ -109,16 +111,19 @@ public struct Coverage {
         )
     }
 
-    /// From when on, and up to when, all of a table can be had without a break; nil when nothing of it can.
-    public func span(of table: TableID) -> ClosedRange<Sequencer>? {
+    /// From when on, and up to when, all of a table can be had without a break; nil when nothing of it can. `moment`: nothing later
+    /// is looked at.
+    public func span(
+        of table: TableID, in range: KeyRange = .all, until moment: Sequencer = .highest
+    ) -> ClosedRange<Sequencer>? {
         var (oldest, newest) = (Sequencer.zero, Sequencer.highest)
-        for (interval, bases) in basesByInterval(of: table) {
-            let usable = bases.filter(\.isUsable)
+        for (interval, bases) in basesByInterval(of: table, in: range) {
+            let usable = bases.filter { $0.isUsable && $0.start.floor <= moment }
             guard let last = usable.first else { return nil }
             var trail = Trail()
             func end(from base: Base) -> Walk {
                 logs.walk(
-                    interval.start, of: table, from: base.start, until: .highest, along: &trail)
+                    interval.start, of: table, from: base.start, until: moment, along: &trail)
             }
             let way = end(from: last)
             // The oldest one whose way leads as far.
@@ -130,12 +135,12 @@ public struct Coverage {
     }
 
     /// Each gap leads to the next place to look at: a backup with more of them in a row is hardly one.
-    private static let triesMax = 64
+    static let triesMax = 64
 
     // MARK: Helpers
 
     /// Every gap of the range, or the plan.
-    private func survey(
+    func survey(
         _ table: TableID, _ range: KeyRange, at moment: Sequencer?
     ) -> (plan: RestorePlan?, gaps: [CoverageGap]) {
         var pieces: [RestorePlan.Piece] = []

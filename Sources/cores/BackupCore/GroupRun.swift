@@ -96,6 +96,8 @@ public struct RangeEvent: Hashable, Sendable {
         case activated(from: GroupID, floor: Sequencer)
         /// The table was dropped. A former copy of keys that are elsewhere goes without a word.
         case dropped
+        /// In a stream: who holds the keys from here on.
+        case placed(Ownership)
     }
 
     public var index: LogIndex

@@ -212,7 +212,7 @@ struct LogIndexes {
                     return walk
                 }
                 switch event.kind {
-                case .created: continue
+                case .created, .placed: continue
                 case .dropped:
                     if heir != nil { continue }
                     walk.known = event.sequencer.previous

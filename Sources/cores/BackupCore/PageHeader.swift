@@ -19,10 +19,13 @@ public struct PageHeader: Hashable, Sendable {
     public var records: UInt64
     /// `RecordDigest.value` over the records.
     public var digest: UInt64
+    /// Every page of a stream has it, and no other one.
+    public var ownership: Ownership?
 
     public init(
         table: TableID, partitioning: Partitioning, range: KeyRange, group: GroupID,
-        position: LogPosition, floor: Sequencer, records: UInt64, digest: UInt64
+        position: LogPosition, floor: Sequencer, records: UInt64, digest: UInt64,
+        ownership: Ownership? = nil
     ) {
         self.table = table
         self.partitioning = partitioning
@@ -32,6 +35,7 @@ public struct PageHeader: Hashable, Sendable {
         self.floor = floor
         self.records = records
         self.digest = digest
+        self.ownership = ownership
     }
 }
 

@@ -1,6 +1,7 @@
 // What may be deleted: never the last way to a state that is to be had.
 
 import KVBase
+import ShardCore
 
 /// Clocks that say how late it is. One that jumped must not age a backup.
 public struct RetentionClocks: Hashable, Sendable {
@@ -50,11 +51,18 @@ extension Coverage {
     /// come back.
     public func surplus(before horizon: Sequencer) -> [String] {
         var needs = Needs()
+        let ended = streams(endedBefore: horizon)
         for table in tables {
             for (interval, bases) in basesByInterval(of: table) {
                 var ways: [KeptWay] = []
+                let isOver =
+                    ended.contains(table)
+                    && bases.first.map { isOutlived(interval.start, $0.partitioning, at: horizon) }
+                        == true
                 // A moment within a span cannot be had, one behind it can: the way has to lead over it.
-                keep(interval.start, of: table, bases, at: horizon, until: nil, &ways, &needs)
+                if !isOver {
+                    keep(interval.start, of: table, bases, at: horizon, until: nil, &ways, &needs)
+                }
                 for moment in archive.kept.map(\.moment) where moment < horizon {
                     let early = bases.filter { $0.start.floor <= moment }
                     keep(interval.start, of: table, early, at: moment, until: moment, &ways, &needs)

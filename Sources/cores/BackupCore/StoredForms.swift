@@ -31,6 +31,7 @@ private enum RangeEventCode: UInt8 {
     case fenced = 2
     case activated = 3
     case dropped = 4
+    case placed = 5
 }
 
 extension RangeEvent {
@@ -52,6 +53,9 @@ extension RangeEvent {
             writer.write(group)
             writer.write(floor)
         case .dropped: writer.write(RangeEventCode.dropped.rawValue)
+        case .placed(let ownership):
+            writer.write(RangeEventCode.placed.rawValue)
+            ownership.encode(into: &writer)
         }
     }
 
@@ -66,6 +70,7 @@ extension RangeEvent {
         case .activated:
             kind = .activated(from: try reader.read(), floor: try reader.readSequencer())
         case .dropped: kind = .dropped
+        case .placed: kind = .placed(try Ownership(from: &reader))
         }
     }
 }
@@ -155,6 +160,7 @@ extension PageHeader {
         writer.write(floor)
         writer.write(records)
         writer.write(digest)
+        ownership?.encode(into: &writer)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -166,6 +172,7 @@ extension PageHeader {
         floor = try reader.readSequencer()
         records = try reader.readUInt64()
         digest = try reader.readUInt64()
+        ownership = table.isStream ? try Ownership(from: &reader) : nil
     }
 }
 

@@ -1,6 +1,7 @@
 // Which tables there were when, for those who restore by name.
 
 import KVBase
+import QuorumCore
 import ShardCore
 
 extension Archive {
@@ -34,8 +35,15 @@ extension Archive {
         /// When the last shard of each was made.
         var creations: [TableID: Sequencer] = [:]
         for event in sets.lazy.flatMap(\.runs).flatMap(\.events) {
-            guard case .created = event.kind else { continue }
-            creations[event.table] = max(creations[event.table] ?? .zero, event.sequencer)
+            let table: TableID
+            switch event.kind {
+            case .created where !event.table.isStream: table = event.table
+            // Replicas come later too, and restored shards are not whole when they are made: neither have this epoch.
+            case .placed(let ownership) where ownership.placement.epoch == Epoch(1):
+                table = StreamKey.table(of: event.range.start)
+            default: continue
+            }
+            creations[table] = max(creations[table] ?? .zero, event.sequencer)
         }
         for place in tables.indices {
             let entry = tables[place]
@@ -62,12 +70,15 @@ extension Archive {
         }.map(\.table)
         let known = Set(tables.map(\.table.id))
         var unnamed: [TableID: Partitioning] = [:]
-        for header in pages.map(\.header) where !known.contains(header.table) {
+        for header in pages.map(\.header)
+        where !known.contains(header.table) && !header.table.isStream {
             unnamed[header.table] = header.partitioning
         }
         var dropped: Set<TableID> = []
         for event in sets.flatMap(\.runs).flatMap(\.events)
-        where !known.contains(event.table) && event.sequencer <= moment ?? .highest {
+        where !known.contains(event.table) && !event.table.isStream
+            && event.sequencer <= moment ?? .highest
+        {
             switch event.kind {
             case .created(let partitioning): unnamed[event.table] = partitioning
             case .dropped: dropped.insert(event.table)
@@ -79,7 +90,39 @@ extension Archive {
                 Table(
                     id: $0.key, name: "recovered-\($0.key)", partitioning: $0.value, engine: .lsm,
                     replicas: 3, state: .active)
+            } + unnamedInStreams(besides: known, at: moment ?? .highest)
+    }
+
+    /// Those without a leader, of which some replica has not dropped its shards.
+    private func unnamedInStreams(besides known: Set<TableID>, at moment: Sequencer) -> [Table] {
+        /// By table and stream.
+        var partitionings: [[TableID]: Partitioning] = [:]
+        var terms: [TableID: QuorumTerms] = [:]
+        var dropped: Set<[TableID]> = []
+        for page in pages where page.header.table.isStream && page.header.floor <= moment {
+            let table = StreamKey.table(of: page.header.range.start)
+            partitionings[[table, page.header.table]] = page.header.partitioning
+            terms[table] = page.header.ownership?.terms
+        }
+        for event in sets.lazy.flatMap(\.runs).flatMap(\.events)
+        where event.table.isStream && event.sequencer <= moment {
+            let table = StreamKey.table(of: event.range.start)
+            switch event.kind {
+            case .created(let partitioning): partitionings[[table, event.table]] = partitioning
+            case .placed(let ownership): terms[table] = ownership.terms
+            case .dropped: dropped.insert([table, event.table])
+            default: break
             }
+        }
+        var tables: [TableID: Table] = [:]
+        for (pair, partitioning) in partitionings where !dropped.contains(pair) {
+            let id = pair[0]
+            guard !known.contains(id), let terms = terms[id] else { continue }
+            tables[id] = Table(
+                id: id, name: "recovered-\(id)", partitioning: partitioning, engine: .lsm,
+                replicas: UInt8(terms.copies), state: .active, quorum: terms)
+        }
+        return tables.values.sorted { $0.id < $1.id }
     }
 
     /// Times of tables that had this name, the newest last.

@@ -48,7 +48,8 @@ extension SimulatedFleet {
         case .removeReplica(let id, let replica, _):
             if nodes[place].replicas[id]?.replica == replica { nodes[place].replicas.remove(id) }
         case .shard(let group, let command): return carryOut(command, in: group)
-        case .createShard, .dropShard, .holdCopy, .setAside, .write, .mark, .renewPages, .hold:
+        case .createShard, .dropShard, .holdCopy, .setAside, .write, .mark, .renewPages, .hold,
+            .refill:
             break
         }
         return (nil, .zero)

@@ -47,6 +47,13 @@ public enum StorageLayout {
                 ?? key(store, TableID(table.rawValue + 1), []))
     }
 
+    /// Records that lie in a range of a stream (`StreamKey`).
+    public static func range(_ store: StoreID, ofStream range: KeyRange) -> KeyRange {
+        KeyRange(
+            start: bigEndian(store.rawValue) + StreamKey.stored(range.start),
+            end: range.end.map { bigEndian(store.rawValue) + StreamKey.stored($0) })
+    }
+
     /// Everything in a store, state included.
     public static func range(_ store: StoreID) -> KeyRange {
         KeyRange(start: bigEndian(store.rawValue), end: bigEndian(store.rawValue + 1))

@@ -49,9 +49,12 @@ public struct NodeCommand: Hashable, Sendable {
         /// more deletes it. `isFirst`: the replica was made with the table, so that it lacks nothing. Nodes of level 4 do
         /// not know it.
         case hold(Shard, Partitioning, ReplicaID, QuorumPlacement, QuorumTerms, isFirst: Bool)
+        /// To one owner of a shard without a leader that is being restored: for `holdTime`, go on giving its owners these
+        /// records; none of `awaited` may lack one. Not durable. Nodes of level 4 do not know it.
+        case refill(ShardID, ReplicaID, from: ArchivedRecords, awaited: [ReplicaID])
     }
 
-    /// How long one `holdCopy` holds.
+    /// How long one `holdCopy` or `refill` holds.
     public static let holdTime = Nanoseconds.seconds(3)
 
     /// Names the command in its outcome. Unique per controller term.
@@ -189,6 +192,12 @@ public struct NodeCommands: Hashable, Sendable {
                 placement.encode(into: &writer)
                 terms.encode(into: &writer)
                 writer.write(isFirst)
+            case .refill(let shard, let replica, let records, let awaited):
+                writer.write(UInt8(24))
+                writer.write(shard)
+                writer.write(replica)
+                records.encode(into: &writer)
+                writer.write(list: awaited) { $0.write($1) }
             }
         }
         guard let duties else { return }
@@ -243,6 +252,12 @@ public struct NodeCommands: Hashable, Sendable {
                     try Shard(from: &reader), try Partitioning(from: &reader), try reader.read(),
                     try QuorumPlacement(from: &reader),
                     try QuorumTerms(from: &reader), isFirst: try reader.readBool())
+            case 24:
+                action = .refill(
+                    try reader.read(), try reader.read(), from: try ArchivedRecords(from: &reader),
+                    awaited: try reader.readList(elementBytesMin: 4) {
+                        (reader) throws(DatabaseError) in try reader.read()
+                    })
             case let kind: throw DatabaseError(.malformed, "node command of kind \(kind)")
             }
             return NodeCommand(id: id, action: action)
@@ -306,6 +321,7 @@ extension NodeCommand {
         case .hold(let shard, _, _, let placement, _, _):
             128 + bytes(shard.range)
                 + 4 * (placement.sets.joined().count + placement.substitutes.count)
+        case .refill(_, _, let records, let awaited): 128 + bytes(records.keys) + 4 * awaited.count
         case .write(let operation): 64 + operation.count
         case .removeReplica(_, _, let reason), .setAside(_, _, let reason): 64 + reason.utf8.count
         case .nominate, .transferLeadership, .addLearner, .removeLearner, .shard, .holdCopy, .mark:

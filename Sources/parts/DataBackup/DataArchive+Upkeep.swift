@@ -3,6 +3,7 @@
 import BackupCore
 import KVBase
 import ObjectStore
+import ShardCore
 
 extension DataArchive {
     /// Of a part that a fold makes, about.
@@ -50,7 +51,8 @@ extension DataArchive {
         }
         let id = newID(.fold)
         let set = ChangeSet(name: id.name, folding: sets, parts: parts)
-        var last = ObjectWriter(id, seal)
+        var last = ObjectWriter(
+            id, seal, hasStreams: set.runs.contains { $0.group.isStream })
         try storeSurely(id.name, try last.finish(Self.description(of: set)))
         return set
     }
@@ -84,7 +86,9 @@ extension DataArchive {
                 try end(&writer, &stored)
             }
             table = change.table
-            if writer == nil { writer = ObjectWriter(newID(.part), seal) }
+            if writer == nil {
+                writer = ObjectWriter(newID(.part), seal, hasStreams: table.isStream)
+            }
             try writer?.add(change)
         }
         try end(&writer, &stored)

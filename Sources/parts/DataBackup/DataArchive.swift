@@ -4,6 +4,7 @@ import BackupCore
 import Compression
 import KVBase
 import ObjectStore
+import ShardCore
 import Synchronization
 
 /// Where data is backed up to, with the keys that it is encrypted with.
@@ -82,7 +83,9 @@ public final class DataArchive: Sendable {
     public func encodeChanges(
         _ runs: [(run: GroupRun, changes: ChangeList)]
     ) throws(DatabaseError) -> (name: String, bytes: Bytes, set: ChangeSet) {
-        var writer = ObjectWriter(newID(.changes), seal, level: Zstd.levelFast)
+        var writer = ObjectWriter(
+            newID(.changes), seal, hasStreams: runs.contains { $0.run.group.isStream },
+            level: Zstd.levelFast)
         var all = ChangeList()
         for (_, changes) in runs { all.append(contentsOf: changes) }
         try all.forEachVersion { (change) throws(DatabaseError) in try writer.add(change) }

@@ -22,12 +22,16 @@ struct ObjectSeal: Sendable {
 
 struct Trailer: Hashable {
     static let magic: UInt64 = 0x3130_4154_4144_4B52  // "RKDATA01"
+    /// The same where something is of a table without a leader: who does not know of streams must not take them for tables.
+    static let streamMagic: UInt64 = 0x3230_4154_4144_4B52  // "RKDATA02"
     static let byteCount = 109
     static let saltByteCount = 32
     /// The number of the contents among the blocks, for the cipher.
     static let contentsNumber = UInt32.max
 
     var id: ObjectID
+    var hasStreams = false
+    var ownMagic: UInt64 { hasStreams ? Self.streamMagic : Self.magic }
     /// Of the master key; 0: it is not encrypted.
     var key: UInt64
     var salt: Bytes
@@ -60,7 +64,7 @@ struct Trailer: Hashable {
         writer.write(contentsChecksum)
         // A later version may be longer: its length and magic stand where these do, under the same checksum.
         writer.write(UInt32(Self.byteCount))
-        writer.write(Self.magic)
+        writer.write(ownMagic)
         writer.write(crc32c(writer.bytes))
         return writer.take()
     }
@@ -76,9 +80,9 @@ struct Trailer: Hashable {
         guard length >= 16, length <= tail.count,
             crc32c(Bytes(tail.suffix(length).dropLast(4))) == checksum
         else { throw damaged("it does not end as it should") }
-        guard magic == Self.magic, length == Self.byteCount else {
+        guard [Self.magic, Self.streamMagic].contains(magic), length == Self.byteCount else {
             throw FormVersion.newer(
-                "the object \(name) of the data backup", magic: magic, known: Self.magic)
+                "the object \(name) of the data backup", magic: magic, known: Self.streamMagic)
                 ?? damaged("it is something else")
         }
         guard let id = ObjectID(name) else { throw damaged("it was renamed") }
@@ -105,13 +109,16 @@ struct Trailer: Hashable {
             found.contentsPlainBytes <= Self.contentsBytesMax
         else { throw damaged("its lengths do not fit together") }
         self = found
+        hasStreams = magic == Self.streamMagic
     }
 
     init(
-        id: ObjectID, key: UInt64, salt: Bytes, objectBytes: UInt64 = 0, contentsBytes: UInt64 = 0,
+        id: ObjectID, hasStreams: Bool = false, key: UInt64, salt: Bytes, objectBytes: UInt64 = 0,
+        contentsBytes: UInt64 = 0,
         contentsPlainBytes: UInt64 = 0, contentsChecksum: UInt32 = 0
     ) {
         self.id = id
+        self.hasStreams = hasStreams
         self.key = key
         self.salt = salt
         self.objectBytes = objectBytes

@@ -24,19 +24,20 @@ struct ObjectWriter {
     private var blockRows: UInt32 = 0
     private var lastKey: Bytes = []
 
-    /// `level`: of compression.
+    /// `hasStreams`: what is in it or described by it is of tables without a leader, or some of it. `level`: of compression.
     init(
-        _ id: ObjectID, _ seal: ObjectSeal, level: Int32 = Zstd.levelDefault
+        _ id: ObjectID, _ seal: ObjectSeal, hasStreams: Bool, level: Int32 = Zstd.levelDefault
     ) {
         self.id = id
         self.level = level
         trailer = Trailer(
-            id: id, key: seal.keys.newest, salt: SecureRandom.bytes(Trailer.saltByteCount))
+            id: id, hasStreams: hasStreams, key: seal.keys.newest,
+            salt: SecureRandom.bytes(Trailer.saltByteCount))
         guard let cipher = BlockCipher(trailer, seal.keys) else {
             preconditionFailure("the newest key is there")
         }
         self.cipher = cipher
-        output.write(Trailer.magic)
+        output.write(trailer.ownMagic)
     }
 
     /// About what it would be now.

@@ -15,7 +15,9 @@ public struct PageWriter {
     /// milliseconds since 1970.
     public init(_ header: PageHeader, for archive: DataArchive, now: UInt64) {
         self.header = header
-        object = ObjectWriter(ObjectID(.page, of: archive.seal.cluster, at: now), archive.seal)
+        object = ObjectWriter(
+            ObjectID(.page, of: archive.seal.cluster, at: now), archive.seal,
+            hasStreams: header.table.isStream)
     }
 
     /// About what it would be now, compressed.
@@ -30,6 +32,14 @@ public struct PageWriter {
             ChangeList.Change(
                 table: header.table, key: routedKey, sequencer: sequencer, record: body))
         digest.add(routedKey, sequencer, body)
+    }
+
+    public mutating func add(_ record: RecordChange) throws(DatabaseError) {
+        try record.key.withRawBytes { (key) throws(DatabaseError) in
+            try (record.record ?? []).withRawBytes { (body) throws(DatabaseError) in
+                try add(key, record.sequencer, body)
+            }
+        }
     }
 
     /// The object with what it is. `end`: the page has every record below it; nil: all.

@@ -15,6 +15,7 @@ struct StoredObject {
     /// By kind.
     let description: Bytes
     let blocks: [BlockPlace]
+    private let magic: UInt64
     private let cipher: BlockCipher
     private let source: Source
     /// What came with the first look: small objects are there whole.
@@ -35,6 +36,7 @@ struct StoredObject {
         }
         self.cipher = cipher
         id = trailer.id
+        magic = trailer.ownMagic
         bytes = trailer.objectBytes
         let end = Int(bytes) - Trailer.byteCount
         let range = end - Int(trailer.contentsBytes)..<end
@@ -93,7 +95,7 @@ struct StoredObject {
 
     /// Of the whole object: the one thing that no checksum covers.
     func beginsRight(_ object: Bytes) -> Bool {
-        object.starts(with: withUnsafeBytes(of: Trailer.magic.littleEndian) { Bytes($0) })
+        object.starts(with: withUnsafeBytes(of: magic.littleEndian) { Bytes($0) })
     }
 
     /// The rows of some blocks, one behind the other, by one call to the store.

@@ -125,10 +125,15 @@ enum ClusterRestoreReport {
                 Quantity.bytes(entry["bytes"].int),
             ])
         }
+        let lacks = plan["tables"].elements.compactMap { entry in
+            entry["mayLack"].string.map {
+                palette.warning("table \(entry["table"].text) may lack \($0)")
+            }
+        }
         return [
             "cluster \(plan["cluster"].text), of which something was stored last at "
                 + Clock.text(plan["newest"].int)
-        ] + table.lines(palette)
+        ] + table.lines(palette) + lacks
             + plan["problems"].elements.map { palette.bad($0["problem"].text) }
     }
 

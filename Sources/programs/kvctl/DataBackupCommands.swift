@@ -174,6 +174,9 @@ extension Command {
             print(plan["result"], invocation, DataBackupReport.plan)
             return .ok
         }
+        if let lack = plan["result"]["mayLack"].string {
+            Terminal.say("kvctl: '\(name)' may lack \(lack)")
+        }
         return try start("table.restore", ["job": plan["job"]], invocation)
     }
 
@@ -226,13 +229,11 @@ enum DataBackupReport {
             : lag < 1_000
                 ? "less than a second"
                 : "the last \(Quantity.duration(seconds: Double(lag) / 1_000))"
-        let leftOut = status["tablesWithout"].elements.map(\.text)
-        let others = leftOut.isEmpty ? "" : " to other tables"
         var lines = [
             "destination  \(status["destination"].text)"
                 + (status["isEncrypted"].bool == true ? ", encrypted" : ", not encrypted"),
             "at risk      " + (lacksAll || lag > 2_000 ? palette.warning(risk) : palette.good(risk))
-                + " of writes\(others), if all nodes were lost now",
+                + " of writes, if all nodes were lost now",
             "goes back    to \(Clock.text(status["oldest"].int)); "
                 + "\(Quantity.duration(seconds: Double(status["keepSeconds"].int ?? 0))) are kept",
             "holds        \(Quantity.of(status["objects"].int ?? 0, "object")), "
@@ -241,12 +242,6 @@ enum DataBackupReport {
             "verified     " + trial(status["lastVerify"], palette),
             "drill        " + trial(status["lastDrill"], palette),
         ]
-        if !leftOut.isEmpty {
-            lines.insert(
-                "not in it    "
-                    + palette.warning("tables without a leader: \(leftOut.joined(separator: ", "))")
-                    + "; keep copies: kvctl export", at: 1)
-        }
         if let problem = status["retentionProblem"].string, !problem.isEmpty {
             lines.append("keeps more   " + palette.warning(problem))
         }
@@ -302,12 +297,11 @@ enum DataBackupReport {
         for entry in list["tables"].elements {
             let until = entry["until"].int ?? 0
             let oldest = entry["oldest"].int ?? 0
-            let nothing = entry["isStored"].bool == false ? "not stored: no leader" : "nothing"
             table.add([
                 entry["name"].text, entry["id"].text,
                 "\(entry["partitioning"].text) \(entry["engine"].text)",
                 until == 0 ? "-" : Clock.text(until),
-                oldest == 0 ? palette.bad(nothing) : Clock.text(oldest),
+                oldest == 0 ? palette.bad("nothing") : Clock.text(oldest),
                 oldest == 0 ? "-" : Clock.text(entry["newest"].int),
             ])
         }
@@ -344,10 +338,11 @@ enum DataBackupReport {
             "  moment   \(plan["moment"].text)",
             "  makes    \(plan["partitioning"].text) \(plan["engine"].text), "
                 + "\(Quantity.of(plan["shards"].int ?? 0, "shard")), "
-                + "\(plan["replicas"].text) replicas",
+                + "\(plan["replicas"].text) replicas"
+                + (plan["isLeaderless"].bool == true ? " without a leader" : ""),
             "  reads    \(Quantity.bytes(plan["bytes"].int))",
             "  takes    " + (time ?? "not known: no copy was timed yet"),
-        ]
+        ] + (plan["mayLack"].string.map { ["  may lack " + palette.warning($0)] } ?? [])
     }
 
     static func kit(_ status: JSONValue, _ palette: Palette) -> [String] {

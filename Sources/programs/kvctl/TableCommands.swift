@@ -16,8 +16,7 @@ extension Command {
 
                 With --consistency quorum a hash table has no leader: a write is done when --write of its
                 --replicas have it on disk, and a read asks --read of them; both are a majority by default.
-                Terms under which reads may miss acknowledged writes need --weak. Such tables are not in the
-                backup of the data: keep copies with kvctl export.
+                Terms under which reads may miss acknowledged writes need --weak.
                 """,
             positionals: [Positional(name: "NAME")],
             flags: [
@@ -114,12 +113,6 @@ extension Command {
                     ? "'\(name)' has a leader: it was there, or the controller is of an earlier version"
                     : "the controller is of an earlier version and made '\(name)' with a leader: drop it, and "
                         + "upgrade the controllers first")
-        }
-        // It is refused where there is no backup of the data.
-        if isQuorum, (try? cluster.call("data-backup.status")) != nil {
-            Terminal.say(
-                "kvctl: '\(name)' has no leader, so it is not in the backup of the data: keep copies with kvctl "
-                    + "export")
         }
         if invocation.wantsJSON {
             Terminal.data(result.encoded(pretty: true))

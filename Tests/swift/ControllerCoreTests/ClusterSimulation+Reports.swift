@@ -48,7 +48,7 @@ extension ClusterSimulation {
                         mapRevision: .none, loopDelay: node.loopDelay, disks: disks(of: node),
                         replicas: reports,
                         shards: sizes(of: node),
-                        load: load(of: node), copies: copies(of: node),
+                        load: load(of: node), copies: copies(of: node) + refills(of: node),
                         digests: isSilentAboutMoves
                             ? [] : node.digests.keys.sorted().compactMap { node.digests[$0] },
                         marked: node.levels.marked,

@@ -15,6 +15,8 @@ struct SimulatedRange {
     /// Heartbeats since it could begin to fill the newcomer.
     var beats = 0
     var filled = Epoch.none
+    /// Until then it tells that it has given the owners a restored shard's records.
+    var refilledUntil = Instant.origin
 }
 
 extension ClusterSimulation {
@@ -47,6 +49,24 @@ extension ClusterSimulation {
         guard let replica else { return DatabaseError(.fenced, "no replica of its group") }
         nodes[index].ranges[replica]?.remove(shard.id)
         return nil
+    }
+
+    func refill(_ shard: ShardID, _ replica: ReplicaID, at index: Int) -> DatabaseError? {
+        guard var range = nodes[index].ranges[replica]?[shard] else {
+            return DatabaseError(.unavailable, "it does not hold the shard")
+        }
+        if !holdsCopies { range.refilledUntil = now + NodeCommand.holdTime }
+        nodes[index].ranges[replica]?.set(range, for: shard)
+        return nil
+    }
+
+    func refills(of node: SimNode) -> [CopyReport] {
+        node.ranges.keys.sorted().flatMap { Array(node.ranges[$0]!.elements) }
+            .filter { now < $0.refilledUntil }.map { range in
+                CopyReport(
+                    shard: range.shard.id, epoch: range.shard.epoch, isWhole: true, bytes: 1_000,
+                    records: 100, isThrottled: false)
+            }
     }
 
     /// What the replica has on disk of the shard, wherever it is.

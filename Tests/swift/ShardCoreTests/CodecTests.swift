@@ -144,6 +144,12 @@ import Testing
                         shard, .hash(virtualRanges: 8), ReplicaID(4), placement,
                         QuorumTerms(conflicts: .keep),
                         isFirst: true)),
+                NodeCommand(
+                    id: 18,
+                    action: .refill(
+                        ShardID(2), ReplicaID(4),
+                        from: ArchivedRecords(cluster: 7, table: TableID(5), moment: .zero),
+                        awaited: [ReplicaID(4), ReplicaID(6)])),
             ])
         let duty = BackupDuty(
             group: GroupID(4), number: 5, stored: LogIndex(6), storedTerm: Term(7))

@@ -83,32 +83,32 @@ extension Controller {
         let id = status.record.id
         var marks = status.marks ?? SortedRecords()
         var missing = 0
-        for group in groups.elements where group.record.state == .active && group.record.isLed {
-            let groupID = group.record.id
-            var mark = marks[groupID] ?? GroupMark()
-            if let loggedAt = mark.loggedAt, mark.through == nil,
-                let index = group.placementIndex(node: group.leader.node),
-                let report = group.reports[index], group.reportedAt[index] > loggedAt
+        for log in backedUpLogs {
+            var mark = marks[log.id] ?? GroupMark()
+            if let loggedAt = mark.loggedAt, mark.through == nil, let told = log.told,
+                told.at > loggedAt
             {
-                mark.through = report.commit
+                mark.through = told.commit
             }
             if let through = mark.through {
-                if dataBackup[groupID]?.stored ?? .none < through { missing += 1 }
+                if dataBackup[log.id]?.stored ?? .none < through { missing += 1 }
             } else {
                 missing += 1
-                if mark.loggedAt == nil, now >= mark.sendAgainAt, let leader = serving(groupID) {
-                    _ = outbox.command(leader, .mark(groupID), .marked(id, groupID))
+                if mark.loggedAt == nil, now >= mark.sendAgainAt, let writer = log.writer {
+                    _ = outbox.command(writer, .mark(log.group), .marked(id, log.id))
                     mark.sendAgainAt = now + settings.commandTimeout
                 }
             }
-            marks.set(mark, for: groupID)
+            marks.set(mark, for: log.id)
         }
+        let reached = marks.count - missing
+        missing += groupsLackingStreams.count
         let note =
             missing == 0 ? "" : "changes of \(plural(missing, "group")) are still to be stored"
         operations.update(id) { status in
             status.marks = marks
             status.note = note
-            status.reached = UInt64(marks.count - missing)
+            status.reached = UInt64(reached)
         }
         return missing == 0
     }
@@ -116,10 +116,42 @@ extension Controller {
     /// Nobody waits for it: whoever wants the moment looks into the backup.
     mutating func markLogs() {
         guard isActing, level >= .fourth, hasDataBackup else { return }
-        for group in groups.elements {
-            guard let leader = serving(group.record.id) else { continue }
-            _ = outbox.command(leader, .mark(group.record.id), .hold)
+        for log in backedUpLogs {
+            guard let writer = log.writer else { continue }
+            _ = outbox.command(writer, .mark(log.group), .hold)
         }
+    }
+
+    private struct BackedUpLog {
+        /// As the backup knows it.
+        var id: GroupID
+        var group: GroupID
+        /// Who logs entries; nil: nobody at present.
+        var writer: NodeID?
+        /// How far it is committed, and when that was heard.
+        var told: (commit: LogIndex, at: Instant)?
+    }
+
+    /// Of each group its log, without a leader those of the replicas that send.
+    private var backedUpLogs: [BackedUpLog] {
+        var logs: [BackedUpLog] = []
+        for group in groups.elements where group.record.state == .active && group.record.isLed {
+            let id = group.record.id
+            var log = BackedUpLog(id: id, group: id, writer: serving(id))
+            if let index = group.placementIndex(node: group.leader.node),
+                let report = group.reports[index]
+            {
+                log.told = (report.commit, group.reportedAt[index])
+            }
+            logs.append(log)
+        }
+        for backup in dataBackup.elements where backup.group.isStream && !backup.isAway {
+            logs.append(
+                BackedUpLog(
+                    id: backup.group, group: backup.source, writer: backup.node,
+                    told: backup.replica.map { (commit: $0.commit, at: $0.at) }))
+        }
+        return logs
     }
 
     mutating func markOutcome(

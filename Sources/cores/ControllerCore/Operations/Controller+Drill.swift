@@ -28,7 +28,8 @@ extension Controller {
             guard named.quorum == nil else {
                 throw DatabaseError(
                     .refused,
-                    "table \(name) has no leader: such tables are not in the backup of the data")
+                    "table \(name) has no leader, so there is no one state of it to compare with: try it with kvctl "
+                        + "restore-table")
             }
             table = named
         } else {
@@ -141,7 +142,7 @@ extension Controller {
                     into: &effects)
             case .waits(let text):
                 operations.note(text, of: id)
-                if part.lacksDigests(settings.digestPatience, now: now) {
+                if now - part.since >= settings.digestPatience * 4 {
                     enter(.verifying, part.shard, of: id, now: now)
                 }
             }

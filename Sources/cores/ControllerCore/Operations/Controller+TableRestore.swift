@@ -4,6 +4,7 @@
 // cancelled leaves nothing. Once all shards are whole, and the same on all replicas, the table gets its name and appears.
 
 import KVBase
+import QuorumCore
 import ShardCore
 
 extension Controller {
@@ -23,7 +24,8 @@ extension Controller {
         if let objection = TableRules.objection(
             to: .create(
                 name: wanted.name, partitioning: table.partitioning, engine: table.engine,
-                replicas: table.replicas, splitPoints: wanted.cuts, ifMissing: false),
+                replicas: table.replicas, splitPoints: wanted.cuts, ifMissing: false,
+                quorum: table.quorum.map { QuorumWish(writes: $0.writes, reads: $0.reads) }),
             splitBytesMax: settings.splitBytesMax, recordBytesMax: settings.recordBytesMax,
             at: level)
         {
@@ -96,6 +98,10 @@ extension Controller {
             takers = change.newGroups.map(\.group.id)
         }
         change.hidden = try newShards(of: table, ranges, on: takers)
+        if table.quorum != nil {
+            // By the first epoch a backup tells tables that are whole from their beginning.
+            change.owners = firstOwners(of: change.hidden, in: change.newGroups, epoch: Epoch(2))
+        }
         change.hiddenTable = table
         tables.reserve(table)
     }
@@ -223,6 +229,7 @@ extension Controller {
         _ part: RestoreProgress.Part, _ shard: Shard, _ table: Table, _ record: OperationRecord,
         _ work: TableRestore, now: Instant
     ) -> PartState {
+        guard table.quorum == nil else { return refill(part, shard, table, record, work, now: now) }
         let id = record.id
         switch (part.phase, part.isConfirmed) {
         case (.taking, false):
@@ -253,6 +260,47 @@ extension Controller {
         case (.finishing, true): return .isWhole(shard.restored(at: shard.epoch.next()))
         case (.declining, _): break
         }
+        return .goesOn
+    }
+
+    /// Without a leader one owner reads the records, and stores them on all that are there.
+    private mutating func refill(
+        _ part: RestoreProgress.Part, _ shard: Shard, _ table: Table, _ record: OperationRecord,
+        _ work: TableRestore, now: Instant
+    ) -> PartState {
+        let id = record.id
+        if let report = shards.copies[shard.id] {
+            guard !report.isWhole else {
+                operations.update(id) { status in
+                    status.restore?.records? += report.records
+                    status.restore?.bytes += report.bytes
+                }
+                return .isWhole(shard.restored(at: shard.epoch))
+            }
+            operations.note(report.problem, of: id)
+        }
+        guard !operations.isHeldBack(record), let status = owners[shard.id],
+            let group = groups[shard.group]
+        else { return .goesOn }
+        let live = group.record.placements.enumerated().filter { index, place in
+            nodes[place.node]?.isLive == true && group.reports[index]?.state == .active
+        }.map(\.element)
+        let holding = live.filter { status.settled.contains($0.replica) }
+        let able = holding.filter { nodes[$0.node]?.backup != nil }
+        let readers = able.isEmpty ? holding : able
+        guard isReady(status, table), !readers.isEmpty else {
+            if live.count < group.record.placements.count {
+                operations.note("group \(shard.group) has too few live owners", of: id)
+            }
+            return .goesOn
+        }
+        let reader = readers[Int(shard.id.rawValue) % readers.count]
+        var records = work.records
+        if let proof = part.proof { records.moment = proof.floor }
+        tell(
+            part, shard,
+            .refill(shard.id, reader.replica, from: records, awaited: live.map(\.replica)),
+            to: reader.node, of: id, now: now)
         return .goesOn
     }
 
@@ -328,16 +376,16 @@ extension Controller {
         tell(part, shard, .shard(shard.group, .verify(shard.id, shard.epoch)), of: id, now: now)
     }
 
-    /// Sends the command of a part's phase when it is due.
+    /// Sends the command of a part's phase when it is due. `node`: nil for the leader.
     mutating func tell(
         _ part: RestoreProgress.Part, _ shard: Shard, _ action: NodeCommand.Action,
-        of id: OperationID, now: Instant
+        to node: NodeID? = nil, of id: OperationID, now: Instant
     ) {
         guard now >= part.sendAgainAt else { return }
-        guard let leader = serving(shard.group) else {
+        guard let target = node ?? serving(shard.group) else {
             return operations.note("group \(shard.group) has no serving leader", of: id)
         }
-        let sent = outbox.command(leader, action, .restored(id, part.shard))
+        let sent = outbox.command(target, action, .restored(id, part.shard))
         let again = now + settings.commandTimeout
         var surplus: UInt64 = 0
         operations.update(id) { status in
@@ -453,7 +501,7 @@ extension Controller {
         guard now - status.reachedAt >= DataBackup.lagMax else { return }
         if hasDataBackup {
             let groups = Set(shards.elements.filter { $0.table == table.id }.map(\.group))
-            let due = dataBackup.elements.filter { groups.contains($0.group) }
+            let due = dataBackup.elements.filter { groups.contains($0.source) && !$0.isAway }
                 .reduce(0) { $0 + UInt64($1.report?.pagesDue ?? 1) }
             guard due == 0 else {
                 return operations.note(
@@ -517,7 +565,9 @@ extension Controller {
     ) {
         let id = status.record.id
         if status.restore == nil {
-            let parts = shards.elements.filter { $0.table == work.table && $0.state == .creating }
+            // Owners have theirs as those of any table, and drop them with it.
+            let parts = shards.elements
+                .filter { $0.table == work.table && $0.state == .creating && owners[$0.id] == nil }
                 .map { RestoreProgress.Part($0.id, .declining) }
             operations.update(id) { $0.restore = RestoreProgress(parts) }
         }

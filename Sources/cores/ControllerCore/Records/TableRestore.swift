@@ -18,6 +18,8 @@ public struct RestoreRequest: Hashable, Sendable {
     public var bytes: UInt64
     /// It gets the id that it had, if that is free: names in a table of names go by it.
     public var keepsID: Bool
+    /// Else it is sloppy or weak, and so many replicas were away that they alone may have had some write.
+    public var hasEveryWrite = true
 
     public init(
         records: ArchivedRecords, source: Table, name: String, cuts: [Bytes] = [],

@@ -33,7 +33,8 @@ extension Controller {
             node.backup = report
             if isFirst { node.dutiesToldAt = .origin }
         }
-        for duty in report?.duties ?? [] where groups[duty.group] != nil {
+        for duty in report?.duties ?? []
+        where groups[duty.group] != nil || dataBackup[duty.group] != nil {
             dataBackup.observe(duty, from: node, now: now)
         }
     }
@@ -44,14 +45,15 @@ extension Controller {
             now - actingSince >= settings.takeOverGrace
         else { return }
         rules.dutiesAt = now + Self.dutyInterval
-        for backup in dataBackup.elements where groups[backup.group] == nil {
+        for backup in dataBackup.elements where groups[backup.source] == nil {
             dataBackup.forget(backup.group)
         }
+        var changed = assignStreams(now: now)
         // For look-up only.
         var counts: [NodeID: Int] = [:]
         var late: Set<NodeID> = []
         var isSomethingStored = false
-        for backup in dataBackup.elements {
+        for backup in dataBackup.elements where !backup.group.isStream {
             counts[backup.node, default: 0] += 1
             if backup.lateSince != nil { late.insert(backup.node) }
             if backup.report != nil, backup.lateSince == nil { isSomethingStored = true }
@@ -60,7 +62,6 @@ extension Controller {
         for node in nodes.elements {
             lacking[node.record.id] = node.backup.map { Set($0.lacking) }
         }
-        var changed: Set<NodeID> = []
         for group in groups.elements where group.record.state == .active && group.record.isLed {
             let id = group.record.id
             dataBackup.add(id, now: now)
@@ -130,15 +131,19 @@ extension Controller {
     /// Has keys copied anew where what the backup has of them does not lead to the present, though their group is stored.
     mutating func renewPages(of holes: [BackupHole]) {
         guard isActing, level >= .fourth else { return }
-        for hole in holes {
+        for hole in holes where hole.table.isStream {
+            let id = GroupID(stream: hole.table)
+            guard let backup = dataBackup[id], !backup.isAway, isToRenew(hole, backup) else {
+                continue
+            }
+            _ = outbox.command(backup.node, .renewPages(id, hole.table, hole.range), .hold)
+        }
+        for hole in holes where !hole.table.isStream {
             for shard in shards.elements
             where shard.table == hole.table && shard.range.overlaps(hole.range) {
-                // While copies are under way there they may be what is missing.
-                guard let backup = dataBackup[shard.group], let report = backup.report,
-                    report.pagesDue == 0, nodes[backup.node]?.isLive == true,
-                    report.mark.time
-                        > hole.known.time + (hole.isCut ? 0 : DataBackup.arrivalMax)
-                else { continue }
+                guard let backup = dataBackup[shard.group], isToRenew(hole, backup) else {
+                    continue
+                }
                 let isInside = compareBytes(shard.range.start, hole.range.start) < 0
                 let range = KeyRange(
                     start: isInside ? hole.range.start : shard.range.start, end: shard.range.end)
@@ -146,6 +151,14 @@ extension Controller {
                     backup.node, .renewPages(shard.group, shard.table, range), .hold)
             }
         }
+    }
+
+    /// While copies are under way there they may be what is missing.
+    private func isToRenew(_ hole: BackupHole, _ backup: GroupBackup) -> Bool {
+        guard let report = backup.report, report.pagesDue == 0,
+            nodes[backup.node]?.isLive == true
+        else { return false }
+        return report.mark.time > hole.known.time + (hole.isCut ? 0 : DataBackup.arrivalMax)
     }
 
     /// In about so many seconds copies lead on from behind the holes. `clock`: nanoseconds since 1970.

@@ -12,6 +12,7 @@ extension Controller {
         _ report: ReplicaReport, of node: NodeID, now: Instant,
         into effects: inout ControllerEffects
     ) {
+        if report.role == .leaderless { dataBackup.observe(report, now: now) }
         for range in report.ranges {
             owners.take(range, from: report.replica, now: now)
         }

@@ -22,7 +22,9 @@ extension Controller {
     /// Keeps what is told of copies and digests; the operations that wait for it go on at once.
     mutating func observeMoves(_ heartbeat: NodeHeartbeat, of node: NodeID) {
         for report in heartbeat.copies {
-            guard let shard = shards[report.shard], groups[shard.group]?.leader.node == node,
+            // Without a leader any owner may be told to restore it.
+            guard let shard = shards[report.shard], let group = groups[shard.group],
+                group.record.isLed ? group.leader.node == node : shard.state == .creating,
                 shards.take(report)
             else { continue }
             touchMove(of: report.shard)

@@ -99,13 +99,15 @@ extension Controller {
     }
 
     /// Those of new shards. Everybody begins with nothing, as there is nothing yet.
-    func firstOwners(of shards: [Shard], in newGroups: [GroupRecord]) -> [OwnerRecord] {
+    func firstOwners(
+        of shards: [Shard], in newGroups: [GroupRecord], epoch: Epoch = Epoch(1)
+    ) -> [OwnerRecord] {
         shards.compactMap { shard in
             let group =
                 newGroups.first { $0.group.id == shard.group } ?? groups[shard.group]?.current
             guard let group else { return nil }
             let placement = QuorumPlacement(
-                epoch: Epoch(1), owners: group.group.placements.map(\.replica),
+                epoch: epoch, owners: group.group.placements.map(\.replica),
                 substitutes: group.substitutes)
             return OwnerRecord(
                 shard: shard.id, placement: placement,
@@ -137,7 +139,7 @@ extension Controller {
 
     /// Whether everybody who can has the first placement, and these are enough to fill others from. When writes need more
     /// of them they wait for repair, which begins once the table is there.
-    private func isReady(_ status: OwnerStatus, _ table: Table) -> Bool {
+    func isReady(_ status: OwnerStatus, _ table: Table) -> Bool {
         guard let terms = table.quorum, let group = groups[status.group] else { return false }
         let isSomebodyLate = status.members.contains { member in
             !member.isSettled && !member.isRefused

@@ -6,7 +6,16 @@ import ShardCore
 
 /// Who sends the changes of one group, and what was heard of it last.
 public struct GroupBackup: Sendable {
+    /// As the backup knows it: without a leader each replica is one.
     public let group: GroupID
+    /// Whose log it is.
+    public let source: GroupID
+    /// Of a stream: the only one that has this log sends nothing.
+    public internal(set) var isAway = false
+    /// And enough other owners do.
+    public internal(set) var isSpared = false
+    /// Of a stream: what its replica told last, and when.
+    var replica: (commit: LogIndex, isActive: Bool, at: Instant)?
     /// `.none`: nobody can at present.
     public internal(set) var node = NodeID.none
     /// Of the duty; 0 before the first one.
@@ -29,6 +38,7 @@ public struct GroupBackup: Sendable {
 
     /// Changes that are younger than this may be lost with all nodes.
     public func lag(now: Instant) -> Nanoseconds {
+        guard !isSpared else { return .zero }
         guard let report else { return now - since }
         // What it tells of is that old already; a node that says nothing more has something to send, perhaps.
         let silence = now - reportedAt
@@ -48,7 +58,7 @@ public struct GroupBackup: Sendable {
 /// Keys of which the backup leads no further than to a moment.
 public struct BackupHole: Sendable {
     public var table: TableID
-    /// Of routed keys.
+    /// Of routed keys, or of a stream's.
     public var range: KeyRange
     /// Zero: to none.
     public var known: Sequencer
@@ -60,6 +70,11 @@ public struct BackupHole: Sendable {
         self.range = range
         self.known = known
         self.isCut = isCut
+    }
+
+    /// Whose records these are: of a stream the table that it is of.
+    public var source: TableID {
+        table.isStream ? StreamKey.table(of: range.start) : table
     }
 }
 
@@ -89,9 +104,10 @@ public struct DataBackup: RecordKeeper, Sendable {
         return term.rawValue << 32 | issued
     }
 
-    mutating func add(_ group: GroupID, now: Instant) {
+    /// `source`: nil for the same.
+    mutating func add(_ group: GroupID, of source: GroupID? = nil, now: Instant) {
         guard records[group] == nil else { return }
-        var backup = GroupBackup(group: group)
+        var backup = GroupBackup(group: group, source: source ?? group)
         backup.since = now
         records.set(backup, for: group)
     }
@@ -123,6 +139,13 @@ public struct DataBackup: RecordKeeper, Sendable {
             }
             backup.lateSince =
                 backup.lag(now: now) > Self.lagMax ? backup.lateSince ?? now : nil
+        }
+    }
+
+    /// Takes in what a replica without a leader tells of its log.
+    mutating func observe(_ report: ReplicaReport, now: Instant) {
+        update(GroupID(streamOf: report.replica)) { backup in
+            backup.replica = (report.commit, report.state == .active, now)
         }
     }
 

@@ -137,22 +137,23 @@ final class DataBackupKeeper {
         let inUse =
             (plans.values.flatMap(\.requests).map(\.records.moment)
             + [controller.oldestMomentInUse].compactMap { $0 }).min()
-        let leftOut = present.filter { $0.quorum != nil }.map(\.name).sorted()
         let operations = waiting
         waiting = []
+        let streams = controller.backedUpStreams
         let stored = Self.stored(as: controller)
         let awaited = operations.isEmpty ? [:] : stored
         let known = knownLongSince(stored, now: now)
         upkeep.run("data-catalogue") { () throws(DatabaseError) -> Summary in
             try Self.expect(awaited, in: archive)
             return try Self.keep(
-                archive, present, clocks, keep: keep.count, inUse: inUse, stored: known)
+                archive, present, clocks, keep: keep.count, inUse: inUse, streams: streams,
+                stored: known)
         } _: { [unowned self] result in
             isUnderWay = false
             switch result {
             case .success(var found):
                 if known.isEmpty { found.placeProblem = summary?.placeProblem }
-                found.holes.removeAll { settled[$0.table] == nil }
+                found.holes.removeAll { settled[$0.source] == nil }
                 (summary, problem) = (found, nil)
                 if isTorn || !found.holes.isEmpty { nextAt = now + Self.holesInterval }
                 // Nodes store an object a second each: what they bring in the meantime may be more than a round.
@@ -166,22 +167,18 @@ final class DataBackupKeeper {
             for operation in operations {
                 ended(
                     operation,
-                    result.map { found in
-                        "everything is in \(place.store.description)"
-                            + (leftOut.isEmpty
-                                ? ""
-                                : ", but for tables without a leader (\(leftOut.joined(separator: ", ")))")
-                            + ": \(found.objects) objects"
+                    result.map {
+                        "everything is in \(place.store.description): \($0.objects) objects"
                     })
             }
         }
     }
 
-    /// The last entries of the groups, by the word of the nodes that store them.
+    /// The last entries of the groups, by the word of the nodes that store them. What a lost replica stored may be gone by now.
     private static func stored(as controller: Controller) -> [GroupID: LogIndex] {
         var stored: [GroupID: LogIndex] = [:]
         for backup in controller.dataBackup.elements
-        where controller.groups[backup.group]?.record.state == .active {
+        where controller.groups[backup.source]?.record.state == .active && !backup.isSpared {
             stored[backup.group] = backup.stored
         }
         return stored
@@ -221,10 +218,12 @@ final class DataBackupKeeper {
     /// For so long a directory on the network may show what it held before.
     private static let mountPatience = Nanoseconds.seconds(40)
 
-    /// One round: fold, delete what is too old, and say what there is. `stored`: what nodes have said to be here.
+    /// One round: fold, delete what is too old, and say what there is. `streams`: what has to be there of tables without a leader.
+    /// `stored`: what nodes have said to be here.
     static func keep(
         _ archive: DataArchive, _ present: [Table], _ clocks: RetentionClocks, keep: UInt64,
-        inUse: Sequencer?, stored: [GroupID: LogIndex] = [:], folds: Int = DataBackupKeeper.foldsMax
+        inUse: Sequencer?, streams: [(stream: TableID, range: KeyRange)] = [],
+        stored: [GroupID: LogIndex] = [:], folds: Int = DataBackupKeeper.foldsMax
     ) throws(DatabaseError) -> Summary {
         var known = try archive.load()
         _ = known.note(present, at: Sequencer(endOf: clocks.controller))
@@ -263,16 +262,23 @@ final class DataBackupKeeper {
         if let obstacle { throw obstacle }
         (summary.objects, summary.bytes) = known.size
         let coverage = Coverage(known)
-        let oldest = present.compactMap { coverage.span(of: $0.id)?.lowerBound.time }.min()
+        let spans = present.map { coverage.span(of: $0) }
+        let oldest = spans.compactMap { $0?.lowerBound.time }.min()
         summary.oldest = (oldest ?? 0) / 1_000_000
         let current = Sequencer(endOf: clocks.controller - min(clocks.controller, Self.markTime))
-        // Of tables without a leader nothing is stored, and nothing will come.
-        summary.holes = present.filter { $0.quorum == nil }.flatMap { table in
-            coverage.ends(of: table.id, before: current).map {
-                BackupHole(
-                    table: table.id, range: $0.range, known: $0.known, isCut: $0.isCut)
+        func holes(_ table: TableID, in range: KeyRange = .all) -> [BackupHole] {
+            coverage.ends(of: table, in: range, before: current).map {
+                BackupHole(table: table, range: $0.range, known: $0.known, isCut: $0.isCut)
             }
         }
+        summary.holes = zip(present, spans).flatMap { table, span in
+            guard table.quorum != nil else { return holes(table.id) }
+            // One replica may lack something that others have.
+            let known = span?.upperBound ?? .zero
+            return known < current
+                ? [BackupHole(table: table.id, range: .all, known: known, isCut: true)] : []
+        }
+        summary.holes += streams.flatMap { holes($0.stream, in: $0.range) }
         return summary
     }
 

@@ -30,7 +30,7 @@ struct RestoreInquiry: Sendable {
         let named = archive.tables(at: moment).first { $0.name == table }
         guard let source = named else { throw noTable(archive.entries(named: table)) }
         let request = try plan(source, Coverage(archive))
-        if let moment, let clock,
+        if let moment, let clock, source.quorum == nil,
             let ahead = archive.ahead(
                 of: clock, source.id, source.partitioning == .range ? keys : .all, at: moment)
         {
@@ -46,12 +46,7 @@ struct RestoreInquiry: Sendable {
     private func plan(
         _ source: Table, _ coverage: Coverage
     ) throws(DatabaseError) -> RestoreRequest {
-        guard source.quorum == nil else {
-            throw DatabaseError(
-                .refused,
-                "table \(table) had no leader: such tables are not in the backup of the data. What kvctl export "
-                    + "wrote comes back with kvctl import")
-        }
+        guard source.quorum == nil else { return try planCopies(source, coverage) }
         let range = source.partitioning == .range ? keys : .all
         let plan: RestorePlan
         do throws(CoverageGap) {
@@ -186,7 +181,7 @@ struct RestoreInquiry: Sendable {
 
     // MARK: Words
 
-    private var time: String { moment.map { " as it was at \($0.utc)" } ?? "" }
+    var time: String { moment.map { " as it was at \($0.utc)" } ?? "" }
 
     private func noTable(_ entries: [TableEntry]) -> DatabaseError {
         let times = entries.suffix(5).map { entry in

@@ -46,8 +46,6 @@ struct DataBackupStatusView: Encodable {
     var nodes: [NodeLine]
     /// Nodes that run and have no `data-backup.to`.
     var nodesWithout: [String]
-    /// Tables without a leader: nothing of them is stored.
-    var tablesWithout: [String]
     var gap: Nullable<GapLine>
     /// Milliseconds since 1970, here and below; 0 for never.
     var catalogueAt: UInt64
@@ -81,8 +79,6 @@ struct DataBackupListView: Encodable, Sendable {
         var since: UInt64
         /// 0: there is one now.
         var until: UInt64
-        /// Else it has no leader, and nothing of it is stored.
-        var isStored: Bool
         /// From and to which moments it can be had without a gap up to the newest one; 0 for none.
         var oldest: UInt64
         var newest: UInt64
@@ -111,13 +107,12 @@ extension DataBackupListView {
             destination: destination, pages: archive.pages.count, changeSets: archive.sets.count,
             bytes: size.bytes,
             tables: archive.tables.map { entry in
-                let span = coverage.span(of: entry.table.id)
+                let span = coverage.span(of: entry.table)
                 return TableLine(
                     name: entry.table.name, id: entry.table.id.rawValue,
                     partitioning: "\(entry.table.partitioning)", engine: "\(entry.table.engine)",
                     since: entry.since.time / 1_000_000,
                     until: (entry.until?.time ?? 0) / 1_000_000,
-                    isStored: entry.table.quorum == nil,
                     oldest: (span?.lowerBound.time ?? 0) / 1_000_000,
                     newest: (span?.upperBound.time ?? 0) / 1_000_000)
             },
@@ -143,6 +138,10 @@ struct RestorePlanView: Encodable, Sendable {
     var bytes: UInt64
     /// That it takes, about, by the pace of the newest copies; null when there were none.
     var seconds = Nullable<UInt64>(nil)
+    /// It has no leader, as it had none.
+    var isLeaderless: Bool
+    /// What the restored table may lack of that moment; null: nothing.
+    var mayLack = Nullable<String>(nil)
 }
 
 /// What is there of a lost cluster.
@@ -165,7 +164,13 @@ extension RestorePlanView {
             at: (request.moments.min() ?? request.records.moment).time / 1_000_000,
             partitioning: "\(request.source.partitioning)", engine: "\(request.source.engine)",
             replicas: Int(request.source.replicas), shards: shards, bytes: request.bytes,
-            seconds: Nullable(seconds))
+            seconds: Nullable(seconds),
+            isLeaderless: request.source.quorum != nil,
+            mayLack: Nullable(
+                request.hasEveryWrite
+                    ? nil
+                    : "writes that only replicas had which were away then, and had not stored them yet"
+            ))
     }
 }
 
@@ -203,9 +208,9 @@ struct BackupObjectFinding: Encodable, Sendable {
 
 extension ClusterViews {
     func dataBackup(_ keeper: DataBackupKeeper) -> DataBackupStatusView {
-        let groups = controller.dataBackup.elements.map { backup in
+        let groups = controller.dataBackup.elements.filter { !$0.isSpared }.map { backup in
             DataBackupStatusView.GroupLine(
-                group: backup.group.rawValue,
+                group: backup.source.rawValue,
                 node: Nullable(backup.node == .none ? nil : nodeName(backup.node)),
                 lagMillis: backup.lag(now: now).count / 1_000_000,
                 gap: backup.report?.gap.rawValue ?? 0, pagesDue: backup.report?.pagesDue ?? 0)
@@ -222,9 +227,6 @@ extension ClusterViews {
             },
             nodesWithout: controller.nodes.elements.filter { $0.isLive && $0.backup == nil }
                 .map(\.record.name),
-            tablesWithout: controller.tables.elements.filter {
-                $0.quorum != nil && $0.state == .active
-            }.map(\.name).sorted(),
             gap: Nullable(dataBackupGap(keeper.summary?.holes ?? [])),
             catalogueAt: keeper.summary?.at ?? 0, oldest: keeper.summary?.oldest ?? 0,
             objects: keeper.summary?.objects ?? 0, bytes: keeper.summary?.bytes ?? 0,
@@ -237,6 +239,8 @@ extension ClusterViews {
 
     /// `holes`: as the newest look at the backup found them.
     func dataBackupGap(_ holes: [BackupHole]) -> DataBackupStatusView.GapLine? {
+        // What one replica lacks others have.
+        let holes = holes.filter { !$0.table.isStream }
         let tables = Set(holes.map(\.table)).compactMap { controller.tables[$0]?.name }.sorted()
         guard !tables.isEmpty else { return nil }
         let clock = EventLoop.wallClockNanoseconds()
@@ -293,15 +297,18 @@ extension ClusterViews {
                     $0.problem.isEmpty ? nil : "\(node.record.name): \($0.problem)"
                 }
             }
+            let count = Set(late.map(\.0.source)).count
             findings.append(
                 FindingView(
                     code: "RK062",
                     severity: worst.1 >= Self.lateCritical ? "critical" : "warning",
                     text: "the last \(worst.1.count / 1_000_000_000) s of writes to "
-                        + (late.count == 1 ? "group \(worst.0.group)" : "\(late.count) groups")
+                        + (count == 1 ? "group \(worst.0.source)" : "\(count) groups")
                         + " are not in the backup of the data"
                         + (problems.first.map { "; \($0)" }
-                            ?? (worst.0.node == .none ? "; no node can send them" : "")),
+                            ?? (worst.0.isAway
+                                ? "; too few of its owners are there to send them"
+                                : worst.0.node == .none ? "; no node can send them" : "")),
                     advice:
                         "kvctl data-backup status; see to the destination, and it catches up by itself"
                 ))

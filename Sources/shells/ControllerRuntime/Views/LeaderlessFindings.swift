@@ -24,14 +24,6 @@ extension ClusterViews {
                         "if that is not wanted, make a table without --weak and copy the records"
                 ))
         }
-        if controller.hasDataBackup {
-            findings.append(
-                FindingView(
-                    code: "RK068", severity: "notice",
-                    text:
-                        "the backup of the data has nothing of \(listed(tables)): without a leader",
-                    advice: "keep copies of what must not be lost: kvctl export"))
-        }
         // For look-up only.
         var late: [TableID: (since: UInt64, silent: Set<NodeID>)] = [:]
         for status in controller.owners.elements {

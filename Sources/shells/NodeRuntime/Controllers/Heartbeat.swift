@@ -27,7 +27,8 @@ extension NodeServer {
                 return report
             }, shards: shards,
             load: withLoad ? loadReport : nil,
-            copies: replicas.elements.flatMap { $0.copyReports() }, digests: digestReports(),
+            copies: replicas.elements.flatMap { $0.copyReports() } + refills.reports,
+            digests: digestReports(),
             marked: cluster.levels.marked,
             silentFollowers: replicas.elements.flatMap { $0.silentFollowers(now: now) },
             datedAhead: datedAhead, backup: capture?.keeper.current.report)

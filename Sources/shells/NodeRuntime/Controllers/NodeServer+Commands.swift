@@ -81,6 +81,9 @@ extension NodeServer {
         case .hold(
             let shard, let partitioning, let replica, let placement, let terms, let isFirst):
             hold(shard, partitioning, replica, placement, terms, isFirst: isFirst, waiter)
+        case .refill(let shard, let replica, let records, let awaited):
+            finishCommand(
+                waiter, error: refills.goOn(with: shard, replica, from: records, awaited: awaited))
         }
     }
 

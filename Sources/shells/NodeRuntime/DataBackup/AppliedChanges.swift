@@ -4,6 +4,7 @@
 import BackupCore
 import KVBase
 import NodeCore
+import ShardCore
 import StorageAPI
 
 struct AppliedChanges: Sendable {
@@ -13,6 +14,8 @@ struct AppliedChanges: Sendable {
         var start: Int
         /// In `noted`.
         var noted: Range<Int>
+        /// What changed besides, in a stream.
+        var floors: [RecordChange] = []
     }
 
     var batches: KeptBatches
@@ -26,13 +29,22 @@ struct AppliedChanges: Sendable {
     }
 
     func add(_ part: Part, to list: inout ChangeList) {
+        if !part.floors.isEmpty { list.append(contentsOf: ChangeList(part.floors)) }
+        let group = part.run.group
+        func add(
+            _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer?, _ sequencer: Sequencer
+        ) {
+            if group.isStream {
+                list.append(storageKey: key, value, sequencer, inStream: group)
+            } else {
+                list.append(ChangeList.Change(storageKey: key, value, sequencer))
+            }
+        }
         for change in noted[part.noted] {
             batches.withOperation(at: part.start + change.place) { operation in
                 switch operation {
-                case .put(let key, let value):
-                    list.append(ChangeList.Change(storageKey: key, value, change.sequencer))
-                case .delete(let key):
-                    list.append(ChangeList.Change(storageKey: key, nil, change.sequencer))
+                case .put(let key, let value): add(key, value, change.sequencer)
+                case .delete(let key): add(key, nil, change.sequencer)
                 case .deleteRange: preconditionFailure("a range is no record")
                 }
             }

@@ -38,12 +38,17 @@ final class ChangeCapture {
             terms.append(LogPosition(index: entry.index, term: term))
         }
         let run = GroupRun(
-            group: replica.group, before: before, terms: terms, through: last.index,
-            mark: replica.mark, events: changes.events)
+            group: replica.backedUpGroup, before: before, terms: terms, through: last.index,
+            mark: replica.mark,
+            events: replica.isLed
+                ? changes.events : changes.events.map { $0.inStream(of: replica.id) })
         let start = changes.noted.isEmpty ? 0 : changes.batch.keep()
         let count = noted.count
         noted += changes.noted
-        parts.append(AppliedChanges.Part(run: run, start: start, noted: count..<noted.count))
+        parts.append(
+            AppliedChanges.Part(
+                run: run, start: start, noted: count..<noted.count,
+                floors: changes.notedFloors))
         if changes.batch.keptByteCount >= Self.deliveryBytes { deliver() }
     }
 

@@ -26,8 +26,8 @@ extension NodeServer {
                 spool: ChangeSpool(in: disk.path, bytesMax: settings.backupSpoolBytes),
                 memoryBytes: ProcessMemory.bytesMax(), metrics: metrics, log: log, now: now)
             capture = ChangeCapture(keeper, changes, loop)
-            for replica in replicas.elements where replica.isLed {
-                keeper.begin(replica.group, at: replica.store.state.applied)
+            for replica in replicas.elements {
+                keeper.begin(replica.backedUpGroup, at: replica.store.state.applied)
             }
         } catch {
             log.warning("there will be no backup", [LogField("reason", error.message)])
@@ -61,8 +61,7 @@ extension NodeServer {
     /// What is stored is complete up to the newest mark: groups that nobody writes to need some too.
     private func markLogs(_ capture: ChangeCapture) {
         let isFullMinute = capture.isFullMinute(versionTime)
-        for replica in replicas.elements
-        where replica.isLed && replica.core.canPropose && !replica.isFailed {
+        for replica in replicas.elements where replica.core.canPropose && !replica.isFailed {
             let last = replica.core.lastPosition.index
             if replica.markPace.isDue(last: last, isFullMinute: isFullMinute) { replica.logMark() }
         }
@@ -82,5 +81,33 @@ extension NodeServer {
                 for one in progress { one.encode(into: &writer) }
             }
         }
+    }
+}
+
+extension NodeServer {
+    /// The replica here whose log the backup knows as that of `group`.
+    func replica(backedUpAs group: GroupID) -> GroupReplica? {
+        group.isStream ? replicas.elements.first { $0.backedUpGroup == group } : replicas[group]
+    }
+}
+
+extension GroupReplica {
+    /// What the backup of the data calls its log.
+    var backedUpGroup: GroupID { store.backedUpGroup }
+}
+
+extension ReplicaStore {
+    var backedUpGroup: GroupID { ranges == nil ? group : GroupID(streamOf: replica) }
+
+    /// Its shards as they are in the backup.
+    var backedUpShards: SortedRecords<ShardID, OwnedShard> {
+        guard ranges != nil else { return state.shards }
+        var shards = SortedRecords<ShardID, OwnedShard>()
+        for var owned in state.shards.elements {
+            owned.shard.range = StreamKey.range(owned.shard.table, owned.shard.range)
+            owned.shard.table = TableID(streamOf: replica)
+            shards.set(owned, for: owned.shard.id)
+        }
+        return shards
     }
 }

@@ -9,6 +9,7 @@ extension NodeServer {
     /// Called every second.
     func copyPages() {
         restores.tidy()
+        refills.tick()
         guard let keeper = capture?.keeper else { return }
         if pages == nil {
             do throws(DatabaseError) {

@@ -48,8 +48,8 @@ final class PageCopies {
         isBusy = true
         renewed = []
         let demands = keeper.current.report.duties.compactMap { duty in
-            node.replicas[duty.group].map {
-                PageDemand(group: duty.group, shards: $0.store.state.shards, gap: duty.gap)
+            node.replica(backedUpAs: duty.group).map {
+                PageDemand(group: duty.group, shards: $0.store.backedUpShards, gap: duty.gap)
             }
         }
         run { [keeper] () throws(DatabaseError) in
@@ -81,9 +81,9 @@ final class PageCopies {
 
     private func begin(_ due: DuePage) {
         let shard = due.owned.shard
-        guard let replica = node.replicas[due.group], !replica.isFailed,
+        guard let replica = node.replica(backedUpAs: due.group), !replica.isFailed,
             !replica.isInstallingSnapshot, replica.mark != .zero,
-            replica.store.state.shards[shard.id] == due.owned
+            replica.store.backedUpShards[shard.id] == due.owned
         else { return rest(.seconds(1)) }
         do throws(DatabaseError) {
             let reading = try PageReading(

@@ -34,6 +34,8 @@ final class PageReading: Sendable {
     }
 
     private let range: KeyRange
+    /// It is one of a stream: tombstones and sequencers belong to it.
+    private let isOfStream: Bool
     private let end: Bytes?
     private let bytesMax: Int
     private let view: any EngineSnapshot
@@ -48,13 +50,22 @@ final class PageReading: Sendable {
         range = due.range
         self.bytesMax = bytesMax
         let shard = due.owned.shard
-        let stored = StorageLayout.range(store.id, shard.table, range)
+        isOfStream = due.group.isStream
+        let stored =
+            isOfStream
+            ? StorageLayout.range(store.id, ofStream: range)
+            : StorageLayout.range(store.id, shard.table, range)
         end = stored.end
+        let held = store.ranges?[shard.id]
         let header = PageHeader(
             table: shard.table, partitioning: due.owned.partitioning, range: range,
-            group: due.group, position: store.state.applied, floor: mark, records: 0, digest: 0)
-        state = Mutex(
-            State(writer: PageWriter(header, for: archive, now: time), next: stored.start))
+            group: due.group, position: store.state.applied, floor: mark, records: 0, digest: 0,
+            ownership: held?.ownership)
+        var writer = PageWriter(header, for: archive, now: time)
+        if let floor = held?.floorChange(at: mark), range.contains(floor.key) {
+            try writer.add(floor)
+        }
+        state = Mutex(State(writer: writer, next: stored.start))
         view = try store.engine.snapshot()
     }
 
@@ -71,8 +82,17 @@ final class PageReading: Sendable {
         }
     }
 
+    /// `key`: as the page has it.
+    private func take(_ storageKey: UnsafeRawBufferPointer, as key: inout Bytes) {
+        key.removeAll(keepingCapacity: true)
+        if isOfStream {
+            key += StreamKey.ofRecord(UnsafeRawBufferPointer(rebasing: storageKey[4...]))
+        } else {
+            key.append(contentsOf: storageKey[StorageLayout.keyPrefixByteCount...])
+        }
+    }
+
     private func readSlice(_ sliceBytes: Int, _ state: inout State) throws(DatabaseError) {
-        let prefix = StorageLayout.keyPrefixByteCount
         var read = 0
         var next: Bytes?
         var failure: DatabaseError?
@@ -86,14 +106,21 @@ final class PageReading: Sendable {
                 failure = DatabaseError(.storageFailed, "a record in a page is damaged")
                 return false
             }
-            let routedKey = UnsafeRawBufferPointer(rebasing: key[prefix...])
-            state.last.removeAll(keepingCapacity: true)
-            state.last.append(contentsOf: routedKey)
+            take(key, as: &state.last)
             read += key.count + value.count
-            guard !record.isTombstone else { return true }
+            guard isOfStream || !record.isTombstone else { return true }
             state.bytes += key.count + value.count
             do throws(DatabaseError) {
-                try state.writer.add(routedKey, record.sequencer, record.body)
+                if isOfStream {
+                    let key = state.last
+                    try key.withRawBytes { (key) throws(DatabaseError) in
+                        try state.writer.add(key, record.sequencer, value)
+                    }
+                } else {
+                    try state.writer.add(
+                        UnsafeRawBufferPointer(rebasing: key[StorageLayout.keyPrefixByteCount...]),
+                        record.sequencer, record.body)
+                }
             } catch {
                 writeFailure = error
             }
@@ -109,7 +136,11 @@ final class PageReading: Sendable {
             state.progress = .underWay(UInt64(read))
             return
         }
-        let end = next.map { RoutedCut.key(between: state.last, Bytes($0[prefix...]), .range) }
+        let end = next.map { (next) -> Bytes in
+            var first: Bytes = []
+            next.withUnsafeBytes { take($0, as: &first) }
+            return RoutedCut.key(between: state.last, first, .range)
+        }
         do throws(DatabaseError) {
             let (object, page) = try state.writer.finish(end: end ?? range.end)
             state.progress = .done(object: object, page)

@@ -78,12 +78,15 @@ struct SpanSource: Sendable {
 }
 
 extension SpanSource {
+    /// Without a leader the log holds requests, of which it does not say what became: there the backup begins anew.
     init(_ log: RecoveredGroup, _ store: ReplicaStore) {
-        group = store.group
+        group = store.backedUpGroup
         self.store = store.id
         applied = store.state.applied
         shards = store.state.shards
         before = log.compacted
-        entries = Array(log.entries.prefix { $0.index <= store.state.applied.index })
+        entries =
+            store.ranges == nil
+            ? Array(log.entries.prefix { $0.index <= store.state.applied.index }) : []
     }
 }

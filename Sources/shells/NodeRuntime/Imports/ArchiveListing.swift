@@ -18,9 +18,22 @@ final class ArchiveListing: Sendable {
         _ records: ArchivedRecords, _ range: KeyRange
     ) throws(DatabaseError) -> ArchivedShard.Records {
         var reader = StateReader(archive, try plan(records, range))
-        return { [self] (bytesMax) throws(DatabaseError) in
+        return reading { (bytesMax) throws(DatabaseError) in try reader.next(bytesMax) }
+    }
+
+    /// The same of a table without a leader, from `start` on. `range`: all of a virtual range.
+    func openCopies(
+        _ records: ArchivedRecords, _ range: KeyRange, from start: Bytes
+    ) throws(DatabaseError) -> ArchivedShard.Records {
+        var reader = CopiesReader(
+            archive, try copies(records, range), of: records.table, from: start)
+        return reading { (bytesMax) throws(DatabaseError) in try reader.next(bytesMax) }
+    }
+
+    private func reading(_ next: @escaping ArchivedShard.Records) -> ArchivedShard.Records {
+        { [self] (bytesMax) throws(DatabaseError) in
             do throws(DatabaseError) {
-                return try reader.next(bytesMax)
+                return try next(bytesMax)
             } catch {
                 forget()
                 throw error
@@ -30,6 +43,31 @@ final class ArchiveListing: Sendable {
 
     /// It may be large: on a thread that has the time.
     func forget() { coverage.withLock { $0 = nil } }
+
+    private func copies(
+        _ records: ArchivedRecords, _ range: KeyRange
+    ) throws(DatabaseError) -> StoredCopies {
+        try coverage.withLock { (known) throws(DatabaseError) in
+            // An earlier look may have come before the last changes of a replica, which alone had some write.
+            if let copies = known?.copies(of: records.table, range, at: records.moment),
+                copies.hasEveryWrite
+            {
+                return copies
+            }
+            let found = Coverage(try archive.load())
+            known = found
+            let copies = found.copies(of: records.table, range, at: records.moment)
+            guard copies.isEnough else {
+                // The next attempt finds what was put back meanwhile.
+                archive.forgetDamage()
+                throw DatabaseError(
+                    .unavailable,
+                    "the backup has too few replicas of table \(records.table) as they were at "
+                        + "\(records.moment.utc); kvctl data-backup verify names what is damaged")
+            }
+            return copies
+        }
+    }
 
     private func plan(
         _ records: ArchivedRecords, _ range: KeyRange

@@ -53,7 +53,7 @@ final class ArchiveReads {
     /// Why nothing comes of the shard's records, or nothing.
     func problem(of shard: ShardID) -> String {
         guard node.settings.dataBackup != nil else {
-            return "node \(node.settings.name), which leads its group, has no data-backup.to"
+            return "node \(node.settings.name), which is to read the records, has no data-backup.to"
         }
         return readers.first { $0.work?.shard == shard }?.work?.problem ?? ""
     }
@@ -107,10 +107,16 @@ final class ArchiveReads {
         let listing =
             listings[records.cluster] ?? ArchiveListing(place.archive(of: records.cluster))
         listings[records.cluster] = listing
+        let isLed = node.replicas[group]?.isLed ?? true
+        let whole = owned.shard.range
         free.work = Reader.Work(
             group: group, shard: owned.shard.id, epoch: owned.shard.epoch,
-            source: ArchivedShard(owned, keys: records.keys) { (range) throws(DatabaseError) in
-                try listing.open(records, range)
+            source: ArchivedShard(owned, keys: records.keys, isLed: isLed) {
+                (range) throws(DatabaseError) in
+                guard isLed else {
+                    return try listing.openCopies(records, whole, from: range.start)
+                }
+                return try listing.open(records, range)
             })
         return free
     }
@@ -121,6 +127,9 @@ final class ArchiveReads {
         reader.work?.problem = ""
         // If the last one cannot be logged it is read anew.
         if chunk.to == nil { reader.work = nil }
+        guard node.replicas[work.group]?.isLed ?? true else {
+            return node.refills.take(chunk, of: work.shard)
+        }
         var answer = ShardRecords(
             target: work.group, token: work.token, to: chunk.to, records: chunk.records)
         answer.strain = node.times.strain

@@ -33,12 +33,15 @@ final class ArchivedShard: Sendable {
     /// Of the user's, behind so many bytes of the routed ones.
     private let keys: KeyRange
     private let prefix: Int
+    /// The values that a table without a leader keeps of a key may be more than one can be.
+    private let isLed: Bool
     private let open: Opening
     private let state = Mutex(State())
     private let result = Mutex<Result<Chunk, DatabaseError>?>(nil)
     private let isGivenUp = Atomic(false)
 
-    init(_ owned: OwnedShard, keys: KeyRange, open: @escaping Opening) {
+    init(_ owned: OwnedShard, keys: KeyRange, isLed: Bool = true, open: @escaping Opening) {
+        self.isLed = isLed
         range = owned.shard.range
         self.keys = keys
         prefix = owned.partitioning.prefixByteCount
@@ -111,7 +114,7 @@ final class ArchivedShard: Sendable {
                 }
                 var records: [ShardRecords.Record] = []
                 for change in changes where isWanted(change.key) {
-                    records.append(try Self.record(change))
+                    records.append(try record(change))
                 }
                 if !records.isEmpty { state.ahead.append(records) }
             }
@@ -129,7 +132,7 @@ final class ArchivedShard: Sendable {
     }
 
     /// Replicas stop at a record in their log that none can be, so it does not get there.
-    private static func record(
+    private func record(
         _ change: RecordChange
     ) throws(DatabaseError) -> ShardRecords.Record {
         let body = change.record ?? []
@@ -137,7 +140,7 @@ final class ArchivedShard: Sendable {
             StoredRecord(change.sequencer, body: bytes)?.isTombstone == false
         }
         guard isSound, change.key.count <= Limits.keyBytesMax + 2,
-            body.count <= 1 + Limits.valueBytesMax + StoredValue.overheadMax
+            !isLed || body.count <= 1 + Limits.valueBytesMax + StoredValue.overheadMax
         else {
             throw DatabaseError(
                 .storageFailed, "the backup has a record of table \(change.table) that is none")

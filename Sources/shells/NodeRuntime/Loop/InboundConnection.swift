@@ -45,7 +45,7 @@ final class InboundConnection: RPCConnectionDelegate {
             try node.receiveRangeRequests(&reader, from: .node(sender))
         case (.quorumAnswers, .node):
             while !reader.isAtEnd {
-                node.keepers.receive(try QuorumAnswer(from: &reader), at: node)
+                node.receive(try QuorumAnswer(from: &reader))
             }
         case (.writeInquiry, .router):
             try node.answer(WriteInquiry(from: &reader), on: connection)

@@ -20,6 +20,7 @@ extension NodeServer {
             }
         }
         pages?.pace = CopyPace(limit: settings.copyBytesPerSecond)
+        refills.pace = CopyPace(limit: settings.copyBytesPerSecond)
         keepers.follow(bytesPerSecond: settings.copyBytesPerSecond)
     }
 }

@@ -71,6 +71,7 @@ final class NodeServer: LoopService {
     /// Pages of the groups whose changes are sent from here; there once there was something to look at.
     var pages: PageCopies?
     private(set) lazy var restores = ArchiveReads(self)
+    private(set) lazy var refills = RangeRefills(self)
 
     /// Shards without a leader.
     var ranges = RangeRequests()

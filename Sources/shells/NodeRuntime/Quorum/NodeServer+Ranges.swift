@@ -178,7 +178,12 @@ extension NodeServer {
     private func takeOwnAnswers() {
         let answers = ranges.ownAnswers
         ranges.ownAnswers = []
-        for answer in answers { keepers.receive(answer, at: self) }
+        for answer in answers { receive(answer) }
+    }
+
+    /// To what this node has asked.
+    func receive(_ answer: QuorumAnswer) {
+        if !refills.receive(answer) { keepers.receive(answer, at: self) }
     }
 
     /// Asks one of the replicas, here or elsewhere, for a keeper.

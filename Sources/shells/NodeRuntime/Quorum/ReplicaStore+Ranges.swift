@@ -1,8 +1,10 @@
 // What requests do to the records of a shard without a leader, and what they are answered from.
 
+import BackupCore
 import KVBase
 import NodeCore
 import QuorumCore
+import ReplicationCore
 import ShardCore
 import StorageAPI
 
@@ -18,6 +20,7 @@ extension ReplicaStore {
                 .malformed, "a request to owners in the log of a group with a leader")
         }
         try ranges.beginChange()
+        changes.stepSequencer = sequencer
         switch step.action {
         case .hold(let shard, let partitioning, let placement, let terms, let isFirst):
             do throws(DatabaseError) {
@@ -58,16 +61,24 @@ extension ReplicaStore {
         if held.isMember, known?.isMember != true {
             _ = try changes.contents.state.apply(.createShard(owned), sequencer: sequencer)
             changes.changedState = true
+            if changes.notesChanges { note(.createShard(owned), sequencer, nil) }
             // Of an earlier stay.
             if known != nil { clear(range(of: owned)) }
         } else if !held.isMember, known?.isMember == true {
             ranges.clear(owned.shard.id, isKept: true, in: &changes.batch)
+            let before = changes.contents.state.shards[owned.shard.id]
             let effect = try changes.contents.state.apply(
                 .dropShard(owned.shard), sequencer: sequencer)
             changes.changedState = true
+            if changes.notesChanges { note(.dropShard(owned.shard), sequencer, before) }
             if let removed = effect.garbage { changes.contents.garbage.append(range(of: removed)) }
         }
         ranges.set(held)
+        guard changes.notesChanges, held.isMember else { return }
+        changes.events.append(
+            RangeEvent(
+                index: changes.contents.state.applied.index.next(), sequencer: sequencer,
+                table: owned.shard.table, range: owned.shard.range, kind: .placed(held.ownership)))
     }
 
     private func carryOut(
@@ -90,7 +101,12 @@ extension ReplicaStore {
             let before = held.core
             let floors = held.core.take(round, epoch: step.epoch, isEmpty: isEmpty)
             if held.core != before { ranges.set(held) }
-            if held.core.agreed != before.agreed { ranges.didAgree(step.shard) }
+            if held.core.agreed != before.agreed {
+                ranges.didAgree(step.shard)
+                if changes.notesChanges {
+                    changes.notedFloors.append(held.floorChange(at: sequencer))
+                }
+            }
             return floors.map { .floors($0) } ?? .key(.notTaken)
         case .compare, .kept, .page:
             throw DatabaseError(.malformed, "a log holds a request that changes nothing")

@@ -67,6 +67,10 @@ final class EngineChanges {
     var notesChanges = false
     /// In order. What is copied here from elsewhere is none.
     private(set) var noted: [NotedChange] = []
+    /// Of shards without a leader, in order, where changes are noted.
+    var notedFloors: [RecordChange] = []
+    /// What changes are noted with where records have other sequencers than the log: without a leader.
+    var stepSequencer: Sequencer?
     /// What happened to ranges, where changes are noted.
     var events: [RangeEvent] = []
     /// The highest sequencer that the entries were logged with.
@@ -91,6 +95,8 @@ final class EngineChanges {
         (entersCatalog, asksForDigest) = (false, false)
         notesChanges = false
         noted.removeAll(keepingCapacity: true)
+        notedFloors.removeAll()
+        stepSequencer = nil
         events.removeAll()
         mark = .zero
         readBytes = 0
@@ -126,7 +132,8 @@ final class EngineChanges {
     }
 
     private func note(_ sequencer: Sequencer, at place: Int) {
-        if notesChanges { noted.append(NotedChange(place: place, sequencer: sequencer)) }
+        guard notesChanges else { return }
+        noted.append(NotedChange(place: place, sequencer: stepSequencer ?? sequencer))
     }
 
     // MARK: Records

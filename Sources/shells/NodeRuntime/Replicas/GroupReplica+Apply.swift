@@ -47,7 +47,7 @@ extension GroupReplica {
     private func applyBatch(within room: inout Int) -> Bool {
         let changes = store.changes
         store.begin()
-        changes.notesChanges = node.capture != nil && isLed
+        changes.notesChanges = node.capture != nil
         let before = store.state.applied
         var count = 0
         let began = node.now
@@ -94,7 +94,7 @@ extension GroupReplica {
         node.metrics.engineBatches.increment()
         keepSlow(changes.outcomes, applying: began, applied: ended)
         mark = max(mark, changes.mark)
-        if isLed { node.capture?.take(backlog.entries[..<count], of: self, behind: before) }
+        node.capture?.take(backlog.entries[..<count], of: self, behind: before)
         backlog.didApply(count)
         clock.observe(store.state.floor)
         for number in changes.settled { settledWrites.note(number) }

@@ -63,9 +63,7 @@ extension NodeServer {
             }
             let replica = try recover(recovered, on: disk, store: entry.store, kind: entry.kind)
             add(replica)
-            if capture != nil, replica.isLed {
-                found.append((replica, SpanSource(recovered, replica.store)))
-            }
+            if capture != nil { found.append((replica, SpanSource(recovered, replica.store))) }
         }
     }
 

@@ -53,7 +53,7 @@ extension NodeServer {
         creating.append(group)
         replicas.remove(group)
         self.ranges.remove(id)
-        capture?.forget(group)
+        capture?.forget(replica.backedUpGroup)
         replica.end(DatabaseError(.unavailable, "this replica of group \(group) was replaced"))
         replica.disk.checkpoint(store.engine) { [unowned self] in
             replica.disk.log.stageRemoval(group: group)
@@ -93,7 +93,7 @@ extension NodeServer {
         // Should its disk come back after a restart.
         replicas.remove(replica.group)
         ranges.remove(replica.id)
-        capture?.forget(replica.group)
+        capture?.forget(replica.backedUpGroup)
         bury(replica.group, replica.id, .noOne)
     }
 

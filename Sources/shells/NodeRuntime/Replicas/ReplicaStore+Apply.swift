@@ -217,7 +217,7 @@ extension ReplicaStore {
     }
 
     /// For a backup: what became of the keys of the shard, which was `before`.
-    private func note(_ command: LogCommand, _ sequencer: Sequencer, _ before: OwnedShard?) {
+    func note(_ command: LogCommand, _ sequencer: Sequencer, _ before: OwnedShard?) {
         let state = changes.contents.state
         let event = RangeEvent(
             command, before: before, after: state.shards[command.shardID],

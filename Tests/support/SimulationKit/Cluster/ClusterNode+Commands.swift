@@ -52,7 +52,7 @@ extension ClusterNode {
             let members = voters.map { Member(replica: $0.replica, node: $0.node) }
             change(group, .replaceVoters(members), waiter)
         case .removeReplica(let group, let replica, _): remove(group, replica, waiter)
-        case .reform, .setAside, .write, .mark, .renewPages, .hold:
+        case .reform, .setAside, .write, .mark, .renewPages, .hold, .refill:
             refuse(waiter, "not part of this simulation")
         }
     }

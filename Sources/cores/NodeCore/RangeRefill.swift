@@ -1,0 +1,85 @@
+// Gives the owners of a restored shard without a leader its records, a page after the other.
+
+import KVBase
+import QuorumCore
+
+/// It is a writer like any other, so owners may be replaced meanwhile: a page counts when enough of each set have stored it
+/// in one epoch. Nobody deletes in a table that is hidden, so no floor rises above a copy; and copies may come twice, so
+/// whoever goes on for one that was lost begins anew.
+public struct RangeRefill: Sendable {
+    private struct Page {
+        var entries: [RecordPage.Entry]
+        var next: Bytes?
+        var epoch = Epoch.none
+        var stored: [ReplicaID] = []
+        var sendAgainAt = Instant.origin
+    }
+
+    /// Between two requests to an owner that has not stored the page.
+    public static let patience = Nanoseconds.seconds(1)
+
+    /// All records below it are stored; nil: all.
+    public private(set) var cursor: Bytes?
+    private var page: Page?
+    /// That are stored.
+    public private(set) var records: UInt64 = 0
+    public private(set) var bytes: UInt64 = 0
+
+    public init(of range: KeyRange) { cursor = range.start }
+
+    /// From where the next page is to be read; nil while there is one, and at the end.
+    public var wanted: Bytes? { page == nil ? cursor : nil }
+
+    /// All records from `start` up to `next`; nil: to the end.
+    public mutating func read(_ entries: [RecordPage.Entry], from start: Bytes, to next: Bytes?) {
+        guard wanted == start else { return }
+        if entries.isEmpty { cursor = next } else { page = Page(entries: entries, next: next) }
+    }
+
+    /// What is to be sent now, in the placement's epoch, and to whom.
+    public mutating func due(
+        in placement: QuorumPlacement, now: Instant
+    ) -> (entries: [RecordPage.Entry], owners: [ReplicaID])? {
+        guard var page else { return nil }
+        if page.epoch != placement.epoch {
+            page = Page(entries: page.entries, next: page.next, epoch: placement.epoch)
+        }
+        guard now >= page.sendAgainAt else { return nil }
+        page.sendAgainAt = now + Self.patience
+        self.page = page
+        return (page.entries, lacking(in: placement))
+    }
+
+    /// Owners that have not stored the page at hand.
+    public func lacking(in placement: QuorumPlacement) -> [ReplicaID] {
+        guard let page else { return [] }
+        return placement.owners.filter { !page.stored.contains($0) }
+    }
+
+    /// The answer to what was sent while the cursor stood at `start`.
+    public mutating func stored(from start: Bytes, by replica: ReplicaID, in epoch: Epoch) {
+        if cursor == start, page?.epoch == epoch { page?.stored.append(replica) }
+    }
+
+    /// Ends the page if every read would find it, and none of `awaited` lacks it. Others get it when owners are compared.
+    public mutating func advance(
+        in placement: QuorumPlacement, _ terms: QuorumTerms, awaited: [ReplicaID]
+    ) {
+        guard let page, page.epoch == placement.epoch,
+            !lacking(in: placement).contains(where: awaited.contains)
+        else { return }
+        for set in placement.sets {
+            let terms = terms.among(set.count)
+            let needed = max(terms.writes, terms.copies - terms.reads + 1)
+            guard set.count(where: page.stored.contains) >= needed else { return }
+        }
+        records += UInt64(page.entries.count)
+        bytes += UInt64(page.entries.reduce(0) { $0 + $1.byteCount })
+        (cursor, self.page) = (page.next, nil)
+    }
+}
+
+extension RecordPage.Entry {
+    /// Of its key and its values.
+    public var byteCount: Int { record.values.reduce(key.count) { $0 + $1.bytes.count } }
+}

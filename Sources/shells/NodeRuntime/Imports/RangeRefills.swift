@@ -1,0 +1,205 @@
+// Restored shards without a leader whose records this node reads from the backup, for all of their owners.
+
+import EventLoop
+import KVBase
+import NodeCore
+import QuorumCore
+import ShardCore
+
+/// Works on a shard for as long as the controller says so again and again. Owned by the loop.
+final class RangeRefills {
+    private struct Work {
+        var refill: RangeRefill
+        let shard: ShardID
+        let replica: ReplicaID
+        let records: ArchivedRecords
+        var awaited: [ReplicaID] = []
+        var until = Instant.origin
+        /// When the last page was stored.
+        var movedAt: Instant
+        var damage = ""
+    }
+
+    private struct Sent {
+        var shard: ShardID
+        var start: Bytes
+        var replica: ReplicaID
+        var epoch: Epoch
+        var at: Instant
+    }
+
+    /// Of requests. Those of keepers stay below it.
+    private static let firstNumber: UInt64 = 1 << 63
+    /// With this a page has no more records than one that a new owner gets.
+    private static let pageBytesMax: UInt32 = 96 << 10
+    /// Nobody waits for an answer any more.
+    private static let answerTime = Nanoseconds.seconds(60)
+    /// Owners are named that keep a shard waiting for so long.
+    private static let silenceMax = Nanoseconds.seconds(5)
+
+    private unowned let node: NodeServer
+    private var works = SortedRecords<ShardID, Work>()
+    /// By number. For look-up only.
+    private var sent: [UInt64: Sent] = [:]
+    private var lastNumber = RangeRefills.firstNumber
+    var pace: CopyPace
+    private var notBefore = Instant.origin
+    private var isTimerSet = false
+
+    init(_ node: NodeServer) {
+        self.node = node
+        pace = CopyPace(limit: node.settings.copyBytesPerSecond)
+    }
+
+    /// `NodeCommand.Action.refill`.
+    func goOn(
+        with shard: ShardID, _ replica: ReplicaID, from records: ArchivedRecords,
+        awaited: [ReplicaID]
+    ) -> DatabaseError? {
+        guard let held = node.ranges[replica]?.store.ranges?[shard], held.isMember else {
+            return DatabaseError(.unavailable, "replica \(replica) does not hold shard \(shard)")
+        }
+        var work = Work(
+            refill: RangeRefill(of: held.shard.range), shard: shard, replica: replica,
+            records: records, movedAt: node.now)
+        if let known = works[shard], known.replica == replica { work = known }
+        (work.awaited, work.until) = (awaited, node.now + NodeCommand.holdTime)
+        works.set(work, for: shard)
+        step(shard)
+        return nil
+    }
+
+    /// Called every second.
+    func tick() {
+        let now = node.now
+        sent = sent.filter { now - $0.value.at < Self.answerTime }
+        for work in works.elements {
+            // One that is paused keeps its place.
+            if holding(work) == nil || work.refill.cursor == nil && now >= work.until {
+                works.remove(work.shard)
+            }
+        }
+        stepAll()
+    }
+
+    /// What was read.
+    func take(_ chunk: ArchivedShard.Chunk, of shard: ShardID) {
+        guard var work = works[shard], let (_, held) = holding(work) else { return }
+        do throws(DatabaseError) {
+            var entries: [RecordPage.Entry] = []
+            for record in chunk.records {
+                let read = record.withStored { stored in
+                    Result { () throws(DatabaseError) in
+                        try QuorumRecord(stored, held.terms.conflicts)
+                    }
+                }
+                entries.append(RecordPage.Entry(key: record.routedKey, record: try read.get()))
+            }
+            work.refill.read(entries, from: chunk.from, to: chunk.to)
+            let bytes = entries.reduce(0) { $0 + $1.byteCount }
+            notBefore = max(notBefore, node.now) + pace.duration(bytes: UInt64(bytes))
+        } catch {
+            work.damage = "the backup has a record that is none: \(error.message)"
+        }
+        works.set(work, for: shard)
+        // With the last chunk a reader is free for another shard.
+        stepAll()
+    }
+
+    /// False: it is for a keeper.
+    func receive(_ answer: QuorumAnswer) -> Bool {
+        guard answer.number > Self.firstNumber else { return false }
+        guard let asked = sent.removeValue(forKey: answer.number) else { return true }
+        pace.observe(strain: max(UInt32(answer.strain), node.times.strain), now: node.now)
+        guard case .key(.stored) = answer.content else { return true }
+        works.update(asked.shard) {
+            $0.refill.stored(from: asked.start, by: asked.replica, in: asked.epoch)
+        }
+        step(asked.shard)
+        return true
+    }
+
+    // MARK: Steps
+
+    private func holding(_ work: Work) -> (replica: GroupReplica, held: HeldRange)? {
+        guard let replica = node.ranges[work.replica], !replica.isFailed,
+            let held = replica.store.ranges?[work.shard], held.isMember
+        else { return nil }
+        return (replica, held)
+    }
+
+    private func stepAll() {
+        for shard in works.elements.map(\.shard) { step(shard) }
+    }
+
+    private func step(_ shard: ShardID) {
+        let now = node.now
+        guard var work = works[shard], now < work.until, let (replica, held) = holding(work)
+        else { return }
+        let before = work.refill.cursor
+        work.refill.advance(in: held.placement, held.terms, awaited: work.awaited)
+        if work.refill.cursor != before { work.movedAt = now }
+        let due = work.refill.due(in: held.placement, now: now)
+        works.set(work, for: shard)
+        guard let cursor = work.refill.cursor else { return node.controllers.reportSoon() }
+        if let due { send(due.entries, from: cursor, to: due.owners, held) }
+        guard work.refill.wanted != nil, work.damage.isEmpty, replica.disk.lackOfSpareRoom == nil,
+            let owned = replica.store.state.shards[shard]
+        else { return }
+        guard now >= notBefore else { return awaitPace() }
+        node.restores.ask(
+            work.records, for: owned, of: replica.group, from: cursor,
+            bytesMax: min(pace.chunkBytes, Self.pageBytesMax), token: 0)
+    }
+
+    private func send(
+        _ entries: [RecordPage.Entry], from start: Bytes, to owners: [ReplicaID], _ held: HeldRange
+    ) {
+        let places = node.cluster.map.groups[held.shard.group]?.placements ?? []
+        for owner in owners {
+            lastNumber += 1
+            sent[lastNumber] = Sent(
+                shard: held.shard.id, start: start, replica: owner, epoch: held.placement.epoch,
+                at: node.now)
+            node.send(
+                QuorumRequest(
+                    number: lastNumber, replica: owner, shard: held.shard.id,
+                    epoch: held.placement.epoch, content: .copies(entries)),
+                to: places.first { $0.replica == owner }?.node)
+        }
+    }
+
+    private func awaitPace() {
+        guard !isTimerSet else { return }
+        isTimerSet = true
+        node.loop.schedule(after: max(notBefore, node.now) - node.now) { [weak self] in
+            self?.isTimerSet = false
+            self?.stepAll()
+        }
+    }
+
+    // MARK: Reports
+
+    var reports: [CopyReport] {
+        works.elements.compactMap { work in
+            guard node.now < work.until, let (replica, held) = holding(work) else { return nil }
+            var report = CopyReport(
+                shard: work.shard, epoch: held.shard.epoch, isWhole: work.refill.cursor == nil,
+                bytes: work.refill.bytes, records: work.refill.records,
+                isThrottled: pace.isThrottled)
+            guard !report.isWhole else { return report }
+            let lacking = work.refill.lacking(in: held.placement)
+            if !work.damage.isEmpty {
+                report.problem = work.damage
+            } else if !lacking.isEmpty, node.now - work.movedAt >= Self.silenceMax {
+                report.problem =
+                    "owners in group \(replica.group) do not take the records: replica "
+                    + lacking.map { "\($0)" }.joined(separator: ", ")
+            } else {
+                report.problem =
+                    replica.disk.lackOfSpareRoom ?? node.restores.problem(of: work.shard)
+            }
+            return report
+        }
+    }
+}

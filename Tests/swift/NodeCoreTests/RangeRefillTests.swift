@@ -1,0 +1,134 @@
+// What a restored table without a leader gets of the copies in a backup, and when its owners have it.
+
+import BackupCore
+import KVBase
+import QuorumCore
+import ShardCore
+import Testing
+
+@testable import NodeCore
+
+private func at(_ time: UInt64) -> Sequencer { Sequencer(time: time, counter: 0, node: NodeID(1)) }
+
+@Suite struct RestoredRecordTests {
+    private func restored(
+        _ conflicts: Conflicts, _ held: [(record: QuorumRecord?, floor: UInt64)]
+    ) throws -> QuorumRecord? {
+        let stored = held.map { one -> (record: Bytes?, floor: Sequencer) in
+            let bytes = one.record?.withStored { sequencer, flags, value -> Bytes in
+                var writer = ByteWriter()
+                writer.write(sequencer)
+                return writer.take() + [flags] + Bytes(value)
+            }
+            return (bytes, at(one.floor))
+        }
+        guard
+            let change = try RecordChange(
+                restoring: [0, 0, 7], of: TableID(3), conflicts, from: stored)
+        else { return nil }
+        return try (change.record ?? []).withUnsafeBytes { body in
+            guard let record = StoredRecord(change.sequencer, body: body) else { return nil }
+            return try QuorumRecord(record, conflicts)
+        }
+    }
+
+    private func put(
+        _ value: Bytes, by owner: UInt32, at time: UInt64, over held: QuorumRecord? = nil,
+        context: [Sequencer] = []
+    ) -> QuorumRecord? {
+        QuorumReplica(id: ReplicaID(owner), epoch: Epoch(1), isFirst: true)
+            .answer(.put(value, context: context), epoch: Epoch(1), held: held, wallClock: time)
+            .record
+    }
+
+    @Test func theNewestWriteCounts() throws {
+        let (old, new) = (QuorumRecord(at(5), value: [1]), QuorumRecord(at(6), value: [2]))
+        #expect(try restored(.last, [(old, 0), (new, 0), (nil, 0)]) == new)
+        #expect(try restored(.last, [(old, 0), (QuorumRecord(at(6), value: nil), 0)]) == nil)
+    }
+
+    /// One forgot the delete, the other is as it was before that came.
+    @Test func whatWasDeletedAndForgottenStaysDeleted() throws {
+        let (old, new) = (QuorumRecord(at(5), value: [1]), QuorumRecord(at(10), value: [1]))
+        #expect(try restored(.last, [(nil, 9), (old, 0)]) == nil)
+        #expect(try restored(.last, [(nil, 9), (new, 0)]) == new)
+    }
+
+    @Test func allKeptValuesComeBack() throws {
+        let first = put([1], by: 1, at: 5)
+        let replacing = put([2], by: 1, at: 8, over: first, context: first?.marks ?? [])
+        let found = try #require(
+            try restored(.keep, [(first, 0), (replacing, 0), (put([3], by: 2, at: 8), 0)]))
+        #expect(found.values.map(\.bytes) == [[2], [3]])
+        #expect(put([4], by: 3, at: 20, over: found, context: found.marks)?.values.count == 1)
+        // An owner of both tables, which was away while this one was restored.
+        var whole = Holding(record: found, floor: .zero)
+        whole.merge(Holding(record: put([5], by: 1, at: 20), floor: .zero))
+        #expect(whole.record?.values.map(\.bytes) == [[2], [3], [5]])
+    }
+}
+
+@Suite struct RangeRefillTests {
+    private static let owners = [ReplicaID(1), ReplicaID(2), ReplicaID(3)]
+    private let settled = QuorumPlacement(epoch: Epoch(2), owners: owners, substitutes: [])
+    private let entries = [RecordPage.Entry(key: [1], record: QuorumRecord(at(1), value: [7]))]
+
+    private func store(
+        _ refill: inout RangeRefill, on replicas: [UInt32], _ placement: QuorumPlacement,
+        _ terms: QuorumTerms = QuorumTerms(), awaited: [ReplicaID] = []
+    ) {
+        _ = refill.due(in: placement, now: .origin)
+        for replica in replicas {
+            refill.stored(from: [], by: ReplicaID(replica), in: placement.epoch)
+        }
+        refill.advance(in: placement, terms, awaited: awaited)
+    }
+
+    private func begun() -> RangeRefill {
+        var refill = RangeRefill(of: .all)
+        refill.read(entries, from: [], to: [5])
+        return refill
+    }
+
+    @Test func aPageWaitsForAllThatAreThere() {
+        var refill = begun()
+        store(&refill, on: [1, 2], settled, awaited: Self.owners)
+        #expect(refill.cursor == [] && refill.wanted == nil)
+        let early = refill.due(in: settled, now: .origin)
+        let again = refill.due(in: settled, now: .origin + RangeRefill.patience)
+        #expect(early == nil && again?.owners == [ReplicaID(3)])
+        store(&refill, on: [], settled, awaited: [ReplicaID(1), ReplicaID(2)])
+        #expect(refill.wanted == [5] && refill.records == 1)
+        // What comes late is of the page before.
+        refill.read(entries, from: [], to: nil)
+        #expect(refill.wanted == [5])
+        refill.read(entries, from: [5], to: nil)
+        store(&refill, on: [1, 2, 3], settled)
+        #expect(refill.cursor == [5])
+    }
+
+    @Test func everyReadOfAWeakTableFindsIt() {
+        var refill = begun()
+        let weak = QuorumTerms(writes: 1, reads: 1, isWeak: true)
+        store(&refill, on: [1, 2], settled, weak)
+        #expect(refill.cursor == [])
+        store(&refill, on: [3], settled, weak)
+        #expect(refill.cursor == [5])
+    }
+
+    @Test func onlyAnswersOfOneEpochCountAndEachSetNeedsThem() {
+        var refill = begun()
+        store(&refill, on: [2], settled)
+        let filling = settled.filling(ReplicaID(4), for: ReplicaID(3))
+        store(&refill, on: [1, 3], filling)
+        #expect(refill.cursor == [])
+        store(&refill, on: [4], filling)
+        #expect(refill.cursor == [5])
+    }
+
+    @Test func aShardWithoutRecordsIsWhole() {
+        var refill = RangeRefill(of: .all)
+        refill.read([], from: [], to: nil)
+        #expect(refill.cursor == nil)
+    }
+}
