@@ -150,6 +150,12 @@ extension ByteReader {
         let (shared, rest) = (try readShort(), try readShort())
         guard shared <= former.count, shared &+ rest <= HeatCell.keyBytesMax, rest <= remaining
         else { throw DatabaseError(.malformed, "a key of \(shared) and \(rest) bytes") }
-        return Bytes(former.prefix(Int(shared))) + Bytes(try readRaw(Int(rest)))
+        // A picture reads a million, and most cells begin where the one before ends.
+        if shared == former.count, rest == 0 { return former }
+        var key: Bytes = []
+        key.reserveCapacity(Int(shared + rest))
+        key.append(contentsOf: former.prefix(Int(shared)))
+        key.append(contentsOf: try readRaw(Int(rest)))
+        return key
     }
 }

@@ -28,14 +28,19 @@ struct HeatSheet {
 
     private(set) var pieces: [Piece] = []
     private var marks: [Mark] = []
-    /// Of each mark its number, and its place once the axis is in order. For look-up only.
-    private var places: [Mark: Int] = [:]
+    /// In the order in which they came. For look-up only.
+    private var numbers: [Mark: Int] = [:]
+    /// For each number the place on the axis.
+    private var ranks: [Int] = []
 
     /// `cells`: for each column, in order and without overlaps.
     init(_ columns: some Sequence<(column: Int, cells: [HeatCell])>) {
         for (column, cells) in columns {
             for cell in cells {
-                let from = number(Mark(table: cell.table, key: cell.range.start))
+                // Most begin where the one before ends, and looking up is most of what a picture costs.
+                let start = Mark(table: cell.table, key: cell.range.start)
+                let from =
+                    pieces.last.flatMap { marks[$0.to] == start ? $0.to : nil } ?? number(start)
                 let to = number(Mark(table: cell.table, key: cell.range.end))
                 pieces.append(Piece(column: column, from: from, to: to, heat: cell.heat))
             }
@@ -44,8 +49,8 @@ struct HeatSheet {
     }
 
     private mutating func number(_ mark: Mark) -> Int {
-        if let number = places[mark] { return number }
-        places[mark] = marks.count
+        if let number = numbers[mark] { return number }
+        numbers[mark] = marks.count
         marks.append(mark)
         return marks.count - 1
     }
@@ -53,11 +58,10 @@ struct HeatSheet {
     private mutating func order() {
         let unordered = marks
         let order = unordered.indices.sorted { unordered[$0].precedes(unordered[$1]) }
-        var ranks = [Int](repeating: 0, count: order.count)
+        ranks = [Int](repeating: 0, count: order.count)
         for (place, number) in order.enumerated() {
             ranks[number] = place
             marks[place] = unordered[number]
-            places[unordered[number]] = place
         }
         for index in pieces.indices {
             pieces[index].from = ranks[pieces[index].from]
@@ -92,10 +96,10 @@ struct HeatSheet {
 
     /// Where the bounds of parts, or of joined ones, are on the axis.
     func places(of cell: HeatCell) -> Range<Int>? {
-        guard let from = places[Mark(table: cell.table, key: cell.range.start)],
-            let to = places[Mark(table: cell.table, key: cell.range.end)], from < to
+        guard let from = numbers[Mark(table: cell.table, key: cell.range.start)],
+            let to = numbers[Mark(table: cell.table, key: cell.range.end)], ranks[from] < ranks[to]
         else { return nil }
-        return from..<to
+        return ranks[from]..<ranks[to]
     }
 
     var placeCount: Int { marks.count }
