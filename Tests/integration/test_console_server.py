@@ -51,7 +51,7 @@ class Browser:
 @pytest.fixture(scope="module")
 def closed(tmp_path_factory):
     """Three controllers that ask for proof, with admin pages by TLS."""
-    cluster = Cluster(tmp_path_factory.mktemp("console") / "cluster", "--secure", "--controllers", "3",
+    cluster = Cluster(tmp_path_factory.mktemp("console") / "cluster", "--secure", "--controllers", "3", "--routers", "2",
                       environment={"KVCONTROLLERD_ADMIN_TLS": "true"})
     cluster.up()
     cluster.wait_until_risen()
@@ -158,7 +158,8 @@ def test_a_closed_cluster_wants_a_login(closed, browser):
 
 def test_roles_and_the_audit_log_have_who_was_proven(closed, browser):
     _, header, _ = browser.ask("POST", "/console/session", json.dumps({"user": "vera", "password": "veras word"}), **JSON)
-    assert all(word in header["Set-Cookie"] for word in ("HttpOnly", "SameSite=Strict", "Secure", "Path=/console/"))
+    assert all(word in header["Set-Cookie"] for word in ("HttpOnly", "SameSite=Strict", "Secure"))
+    assert "Path" not in header["Set-Cookie"], "a proxy may have it in any directory"
     assert browser.login("vera", "veras word")["result"]["role"] == "viewer"
     assert browser.call("status")["ok"]
     assert browser.call("who")["result"]["seconds"] > 0, "the controller proves itself to routers and nodes"
@@ -175,6 +176,26 @@ def test_roles_and_the_audit_log_have_who_was_proven(closed, browser):
     assert other.post("call", {"verb": "status"})[0] == 401
     assert closed.kvctl("certs", "revoke", "user", "vera", "--yes").returncode == 0
     wait_for(lambda: browser.post("call", {"verb": "status"})[0] == 401, what="the end of the login")
+
+
+def test_a_login_is_none_of_a_later_user_of_that_name(closed, browser):
+    def add(role, password):
+        assert closed.kvctl("user", "add", "anna", "--role", role, "--password-file", "-", input=password).returncode == 0
+
+    add("viewer", "first word")
+    assert browser.login("anna", "first word")["ok"] and browser.call("nodes")["ok"]
+    assert closed.kvctl("user", "remove", "anna", "--yes").returncode == 0
+    add("admin", "second word")
+    assert browser.post("call", {"verb": "nodes"})[0] == 401
+
+
+def test_a_router_that_does_not_answer_is_named(closed, browser):
+    assert browser.login("otto", "ottos word")["ok"]
+    closed.pause("router-2")
+    try:
+        assert [one["name"] for one in browser.call("slow")["result"]["without"]] == ["router-2"]
+    finally:
+        closed.resume("router-2")
 
 
 def test_a_standby_sends_browsers_to_the_controller_that_acts(closed):

@@ -41,11 +41,16 @@ import Testing
 
     private func shown(_ user: String, of cluster: UInt64 = 7) -> String {
         String(
-            tickets.cookie(for: user, of: cluster, isSecure: true, now: now).prefix { $0 != ";" })
+            tickets.cookie(for: user, password: [1], of: cluster, isSecure: true, now: now).prefix {
+                $0 != ";"
+            })
     }
 
-    private func holder(_ cookies: String?, after hours: UInt64 = 0) -> String? {
-        tickets.holder(in: cookies, of: 7, now: now + hours * 3_600_000)?.identity.name
+    private func holder(_ cookies: String?, after hours: UInt64 = 0, passwords: [[UInt8]] = [[1]])
+        -> String?
+    {
+        tickets.holder(in: cookies, of: 7, now: now + hours * 3_600_000) { _ in passwords }?
+            .identity.name
     }
 
     @Test func aTicketNamesItsHolderForHalfADay() {
@@ -55,12 +60,23 @@ import Testing
         #expect(holder(ticket, after: 12) == nil)
     }
 
+    @Test func aTicketEndsWithItsPassword() {
+        #expect(holder(shown("anna"), passwords: [[2], [1]]) == "anna")
+        #expect(holder(shown("anna"), passwords: [[2]]) == nil)
+        #expect(holder(shown("anna"), passwords: []) == nil)
+    }
+
+    @Test func aTicketOfTheFutureIsNone() {
+        #expect(
+            tickets.holder(in: shown("anna"), of: 7, now: now - 3_600_000) { _ in [[1]] } == nil)
+    }
+
     @Test func nobodyElseMakesOne() {
         #expect(holder(nil) == nil)
         #expect(holder(shown("anna").replacing("anna", with: "otto")) == nil)
         #expect(holder(shown("anna").replacing("\(now)", with: "\(now + 1)")) == nil)
         #expect(holder(shown("anna", of: 8)) == nil)
-        #expect(ConsoleTickets().holder(in: shown("anna"), of: 7, now: now) == nil)
+        #expect(ConsoleTickets().holder(in: shown("anna"), of: 7, now: now) { _ in [[1]] } == nil)
         for text in ["", "rangekeeper-0000000000000007=", "rangekeeper-0000000000000007=a.b.c"] {
             #expect(holder(text) == nil)
         }

@@ -8,13 +8,18 @@ import SecurityCore
 struct ConsoleTickets {
     /// As long as a certificate of `kvctl login`.
     private static let seconds: UInt64 = 12 * 3_600
+    /// By so many milliseconds the clock may be set back; one that is dated further ahead would outlast a revocation.
+    private static let tolerance: UInt64 = 60_000
 
     private let key = SecureRandom.bytes(32)
 
-    /// The value of `Set-Cookie`. `now`: in milliseconds since 1970, as in all of this.
-    func cookie(for user: String, of cluster: UInt64, isSecure: Bool, now: UInt64) -> String {
+    /// The value of `Set-Cookie`. `now`: in milliseconds since 1970, as in all of this. `password`: the verifier that
+    /// fitted. The ticket ends with it, so it is none of a later user of the same name.
+    func cookie(for user: String, password: Bytes, of cluster: UInt64, isSecure: Bool, now: UInt64)
+        -> String
+    {
         let content = "\(now).\(user)"
-        return Self.name(cluster) + "=\(code(content)).\(content)"
+        return Self.name(cluster) + "=\(code(content, password)).\(content)"
             + Self.attributes(isSecure, seconds: Self.seconds)
     }
 
@@ -23,9 +28,9 @@ struct ConsoleTickets {
         name(cluster) + "=" + attributes(isSecure, seconds: 0)
     }
 
-    /// Who shows it, and since when. `cookies`: the field `Cookie`.
+    /// Who shows it, and since when. `cookies`: the field `Cookie`. `passwords`: the verifiers that a user has now.
     func holder(
-        in cookies: String?, of cluster: UInt64, now: UInt64
+        in cookies: String?, of cluster: UInt64, now: UInt64, passwords: (String) -> [Bytes]
     ) -> (identity: Identity, since: UInt64)? {
         let prefix = Self.name(cluster) + "="
         for cookie in (cookies ?? "").split(separator: ";") {
@@ -33,24 +38,27 @@ struct ConsoleTickets {
             guard text.hasPrefix(prefix) else { continue }
             let parts = text.dropFirst(prefix.count).split(separator: ".", maxSplits: 2)
             guard parts.count == 3, let since = UInt64(parts[1]),
-                SecureBytes.areEqual(
-                    Bytes(parts[0].utf8), Bytes(code("\(since).\(parts[2])").utf8)),
-                now < since + Self.seconds * 1_000
+                passwords(String(parts[2])).contains(where: {
+                    SecureBytes.areEqual(
+                        Bytes(parts[0].utf8), Bytes(code("\(since).\(parts[2])", $0).utf8))
+                }), since <= now + Self.tolerance, now < since + Self.seconds * 1_000
             else { continue }
             return (Identity(.user, String(parts[2])), since)
         }
         return nil
     }
 
-    private func code(_ content: String) -> String {
-        HexText.encode(SecureBytes.authenticationCode(of: Bytes(content.utf8), key: key))
+    private func code(_ content: String, _ password: Bytes) -> String {
+        let text = "\(HexText.encode(password)).\(content)"
+        return HexText.encode(SecureBytes.authenticationCode(of: Bytes(text.utf8), key: key))
     }
 
     /// Clusters on one machine share its cookies.
     private static func name(_ cluster: UInt64) -> String { "rangekeeper-\(hex(cluster))" }
 
+    /// Without a path it goes to the directory from which it was asked for, also behind a proxy that has another one.
     private static func attributes(_ isSecure: Bool, seconds: UInt64) -> String {
-        "; Path=\(ConsolePages.path); Max-Age=\(seconds); HttpOnly; SameSite=Strict"
+        "; Max-Age=\(seconds); HttpOnly; SameSite=Strict"
             + (isSecure ? "; Secure" : "")
     }
 }

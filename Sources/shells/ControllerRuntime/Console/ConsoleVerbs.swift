@@ -64,42 +64,47 @@ extension ControllerServer {
         for table in views.controller.tables.elements { names[Int(table.id.rawValue)] = table.name }
         let limit = call.limit(unlessTold: 10, max: 50)
         try desk.inquiries.run("who") { [names] () throws(DatabaseError) -> JSONValue in
-            WhoReport(
-                routers: try Self.read("/debug/who", of: routers, identity),
-                nodes: try Self.read("/debug/who", of: nodes, identity), tableNames: names,
-                limit: limit
-            ).json
+            let routers = try Self.read("/debug/who", of: routers, identity)
+            let nodes = try Self.read("/debug/who", of: nodes, identity)
+            return WhoReport(
+                routers: routers.pages, nodes: nodes.pages, tableNames: names, limit: limit
+            ).json.without(routers.silent + nodes.silent)
         } _: {
             call.finish($0)
         }
     }
 
+    /// `name`: of a client, or else its user, or else its address.
     func showSlow(_ call: AdminCall) throws(DatabaseError) {
         let (routers, identity) = (routerPlaces, identityForPages)
         let (since, table) = (call.arguments.since ?? 0, call.arguments.table)
+        let (until, client) = (call.arguments.until ?? .max, call.arguments.name)
         let limit = call.limit(unlessTold: 20, max: 10_000)
         try desk.inquiries.run("slow") { () throws(DatabaseError) -> JSONValue in
-            let pages = try Self.read("/debug/slow", of: routers, identity)
-            return [
-                "requests": .array(
-                    SlowRequests.list(pages, since: since, table: table, limit: limit))
-            ]
+            let (pages, silent) = try Self.read("/debug/slow", of: routers, identity)
+            let asked = SlowRequests.list(pages, since: since, table: table, limit: .max).filter {
+                request in
+                let names = ["client", "user", "address"].map { request[$0].text }
+                return UInt64(clamping: request["at"].int ?? 0) < until
+                    && (client == nil || names.first { !$0.isEmpty } == client)
+            }
+            return JSONValue.object(["requests": .array(asked.suffix(limit))]).without(silent)
         } _: {
             call.finish($0)
         }
     }
 
-    /// Of those that answer. Off the loop.
+    /// Of those that answer, and who does not. Off the loop.
     private static func read(
         _ path: String, of daemons: [(name: String, admin: String)], _ identity: ClientIdentity?
-    ) throws(DatabaseError) -> [DaemonPage] {
+    ) throws(DatabaseError) -> (pages: [DaemonPage], silent: [(name: String, reason: String)]) {
         let (pages, silent) = DaemonPage.read(
             path, of: daemons, identity: identity, timeout: pageTimeout)
         if pages.isEmpty, let first = silent.first {
             throw DatabaseError(
                 .unavailable, "no daemon answers; \(first.name): \(first.reason)")
         }
-        return pages
+        return (pages, silent)
     }
 
     func forecast(_ call: AdminCall) throws(DatabaseError) {
@@ -135,6 +140,16 @@ extension ControllerServer {
     /// Nil as long as there is no certificate: then nobody asks for one.
     private var identityForPages: ClientIdentity? {
         try? ClientIdentity(keyring.credentials.content, from: "this controller")
+    }
+}
+
+extension JSONValue {
+    /// Names the daemons whose figures are lacking, as kvctl does beside its answer.
+    fileprivate func without(_ silent: [(name: String, reason: String)]) -> JSONValue {
+        guard case .object(var fields) = self, !silent.isEmpty else { return self }
+        fields["without"] = .array(
+            silent.map { ["name": .string($0.name), "reason": .string($0.reason)] })
+        return .object(fields)
     }
 }
 

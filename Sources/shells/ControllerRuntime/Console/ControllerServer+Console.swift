@@ -91,9 +91,10 @@ extension ControllerServer {
         let acting = isActing ? "" : standing.acting
         let admin = acting.isEmpty ? nil : controllerViews().first { $0.name == acting }?.admin
         pages.console.publish(acting: admin?.isEmpty == false ? admin : nil)
-        for call in desk.calls.values where loop.now - call.askedAt > ConsoleDesk.patience {
-            call.adminFailure(
-                0, DatabaseError(.unknownOutcome, "the controller did not answer in time"))
+        for call in desk.calls.values
+        where !isActing || loop.now - call.askedAt > ConsoleDesk.patience {
+            let reason = isActing ? "did not answer in time" : "stopped acting meanwhile"
+            call.adminFailure(0, DatabaseError(.unknownOutcome, "the controller \(reason)"))
         }
     }
 
@@ -120,7 +121,8 @@ extension ControllerServer {
     private func speaker(_ request: AdminHTTP.AdminRequest, of cluster: UInt64) -> Speaker? {
         let state = keyring.state
         if let holder = desk.tickets.holder(
-            in: request.field("Cookie"), of: cluster, now: wallClock),
+            in: request.field("Cookie"), of: cluster, now: wallClock,
+            passwords: { state.user(named: $0)?.passwords ?? [] }),
             !state.isRevoked(holder.identity, issuedAt: holder.since)
         {
             return .member(holder.identity)
@@ -153,7 +155,8 @@ extension ControllerServer {
             try lookUp(Bytes(password.utf8), of: identity, from: address) { [weak self] result in
                 guard let self else { return }
                 do throws(DatabaseError) {
-                    guard try !result.get().isEmpty else {
+                    let verifier = try result.get()
+                    guard !verifier.isEmpty else {
                         throw DatabaseError(
                             .unauthenticated, "there is no user \(user) with this password")
                     }
@@ -164,7 +167,8 @@ extension ControllerServer {
                         )
                     }
                     let cookie = desk.tickets.cookie(
-                        for: user, of: cluster, isSecure: asked.isSecure, now: wallClock)
+                        for: user, password: verifier, of: cluster, isSecure: asked.isSecure,
+                        now: wallClock)
                     let caller = BrowserCall(
                         issueConnection(), .member(identity), request, desk, now: loop.now)
                     auditLogin(of: identity, on: caller)
