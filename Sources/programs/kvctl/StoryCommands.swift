@@ -24,6 +24,10 @@ extension Command {
             flags: [
                 sinceFlag, .option("until", "TIME", "only what happened before then"),
                 .option("limit", "N", "how many, the newest; default: 50, or all with --since"),
+                .option(
+                    "kind", "KIND",
+                    "change (by people), command, operation, decision, leaders, daemon, finding, relief, alert"
+                ),
                 .toggle("steps", "also the steps of operations"),
             ],
             examples: [
@@ -50,6 +54,7 @@ extension Command {
     private static func story(_ invocation: Invocation) throws(Failure) -> ExitCode {
         var arguments = try span(invocation, limitMax: 5_000)
         try name(subjectOf: invocation, in: &arguments)
+        if let kind = invocation.string("kind") { arguments["kind"] = .string(kind) }
         if invocation.has("steps") { arguments["steps"] = true }
         return try show("story", .object(arguments), invocation) { story, palette in
             if let omitted = story["omitted"].int, omitted > 0 {

@@ -66,7 +66,7 @@ struct AdminRequest: Decodable {
         var changes: [[String]]?
         /// Names of daemons.
         var without: [String]?
-        /// `node`, `router`, `controller` or `user`.
+        /// `node`, `router`, `controller` or `user`; of the story, that of its entries.
         var kind: String?
         /// Of a join token.
         var number: UInt64?

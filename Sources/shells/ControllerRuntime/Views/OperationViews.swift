@@ -44,6 +44,8 @@ struct OperationView: Encodable {
     var formerCopy: FormerCopyView?
     /// Of a restored table, or one that a drill tries.
     var restore: RestoreView?
+    /// The command that takes it back as things are now.
+    var undo: String?
 }
 
 struct RestoreView: Encodable {
@@ -176,6 +178,7 @@ extension ClusterViews {
                     group: former.record.group.rawValue,
                     until: controller.releaseTime(of: former.record), note: former.note)
             })
+        view.undo = controller.wayBack(of: record.id)
         if record.step == .done { view.percent = 100 }
         switch record.kind {
         case .replaceReplica, .addReplica:
