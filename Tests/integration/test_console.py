@@ -1,5 +1,6 @@
 """The web console in a browser: Debian's chromium, without the internet, on a cluster with a history."""
 
+import re
 import shutil
 import time
 
@@ -123,8 +124,8 @@ def test_from_the_picture_to_a_split(page, cluster):
         page.keyboard.press("ArrowLeft")
     page.get_by_role("button", name="Plan a split").click()
     dialog = page.locator("dialog")
+    expect(dialog.locator("code.line")).to_contain_text(re.compile("kvctl split orders --(shard|at) "))
     dialog.get_by_label("At the key").fill("t")
-    dialog.get_by_label("At the key").press("Tab")
     dialog.get_by_label("One half goes to").select_option("none")
     expect(dialog.locator("code.line")).to_have_text("kvctl split orders --at t --to none")
     expect(dialog.locator(".plan li").first).to_be_visible()
@@ -200,3 +201,99 @@ def test_a_link_shows_the_same(page, cluster):
     page.goto(link)
     wait_until_known(page)
     assert page.locator(".story").first.inner_text() == told
+
+
+def setting(cluster, name):
+    return next(one for one in cluster.json("config", "list")["settings"] if one["name"] == name)["value"]
+
+
+@pytest.mark.parametrize("value, by_mouse", [("7", True), ("8", False)])
+def test_what_was_typed_is_done_at_the_first_try(page, cluster, value, by_mouse):
+    go(page, "work")
+    page.get_by_text(re.compile(r"^All \d+$")).click()
+    page.locator("details li[data-key='moves.max']").get_by_role("button").click()
+    page.get_by_label("Value").fill(value)
+    expect(page.locator("dialog code.line")).to_have_text(f"kvctl config set moves.max {value}")
+    page.get_by_role("button", name="Do it").click(delay=100) if by_mouse else page.keyboard.press("Enter")
+    expect(page.locator("dialog")).to_have_count(0)
+    assert setting(cluster, "moves.max") == value
+
+
+def test_an_operation_is_taken_back_by_what_takes_it_back(page):
+    for place in ("work", "story?kind=operation"):
+        go(page, place)
+        entry = page.locator("main details").filter(has_text=re.compile("split.*orders")).first
+        entry.locator("summary time").click()
+        entry.get_by_role("button", name="Take it back").click()
+        expect(page.locator("dialog code.line")).to_contain_text("kvctl merge ")
+
+
+def asks(request, verb):
+    return request.url.endswith("/call") and request.post_data_json["verb"] == verb
+
+
+def test_no_answer_stands_under_another_question(page):
+    go(page, "whatif?lose=a;b")
+    expect(page.locator("code.line")).to_have_text("kvctl whatif --lose 'a;b'")
+    expect(page.locator("main .warning")).to_contain_text("a;b")
+    page.route("**/call", lambda route: None if asks(route.request, "forecast") else route.fallback())
+    go(page, "whatif?add=2")
+    expect(page.locator("main .waiting")).to_be_visible()
+    expect(page.locator("main .warning")).to_have_count(0)
+    page.unroute_all(behavior="ignoreErrors")
+
+
+def test_a_held_time_does_not_hide_the_present_nor_a_controller_that_hangs(page):
+    page.clock.install()
+    go(page, "now?since=1000&until=2000")
+    page.reload()
+    wait_until_known(page)
+    page.route("**/call", lambda route: None)
+    wait_for(lambda: page.clock.run_for(5_000) or page.get_by_role("alert").count(), what="a warning")
+    expect(page.get_by_role("alert")).to_contain_text("the controller does not answer; as of")
+    page.unroute_all(behavior="ignoreErrors")
+
+
+def test_times_are_those_of_the_controller(page):
+    page.clock.install(time=time.time() + 3 * 86_400)
+    go(page, "story?span=1h&table=orders")
+    page.reload()
+    expect(page.locator(".story details").first).to_contain_text("orders")
+
+
+def test_a_router_that_is_not_heard_is_named(page, cluster):
+    def without_one(route):
+        if not asks(route.request, "slow"):
+            return route.fallback()
+        return route.fulfill(json={"ok": True, "result": {"requests": [], "without": [{"name": "router-9", "reason": "refused"}]}})
+
+    page.route("**/call", without_one)
+    for place in ("who", "now"):
+        go(page, place)
+        expect(page.locator("main")).to_contain_text("Without the figures of router-9")
+    expect(page.locator("main")).not_to_contain_text("All are served well")
+
+
+def test_a_refusal_of_the_address_is_shown(page):
+    page.route("**/session", lambda route: route.fulfill(json={"ok": False, "code": "refused", "message": "it is not called so"}))
+    page.reload()
+    expect(page.get_by_role("alert")).to_contain_text("it is not called so")
+
+
+def test_a_change_is_found_behind_much_else(cluster):
+    assert cluster.kvctl("config", "set", "moves.max", "5").returncode == 0
+    cluster.redis().execute_command("KV.CREATE", "job")
+    assert "moves.max is 5 now" in cluster.json("story", "--kind", "change", "--limit", "1")["entries"][0]["text"]
+    told = cluster.json("story", "--kind", "operation", "--limit", "1")
+    assert [one["kind"] for one in told["entries"]] == ["operation"]
+    assert told["omitted"] == sum(one["kind"] == "operation" for one in cluster.json("story", "--since", "1h")["entries"]) - 1
+    assert "kind is one of" in cluster.kvctl("story", "--kind", "commands").stderr
+
+
+def test_slow_requests_are_chosen_by_the_controller(page):
+    go(page, "who?client=nobody")
+    expect(page.locator("main")).to_contain_text("None in this time")
+    go(page, f"who?client={MARKUP.replace(' ', '/').replace('=', '%3D')}")
+    expect(page.locator(".request").first).to_be_visible()
+    go(page, "who?since=1000&until=2000")
+    expect(page.locator("main")).to_contain_text("None in this time")

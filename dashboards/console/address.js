@@ -1,10 +1,14 @@
 // What the address says: the page, the time that it is about, what is selected, and what the page has of its own. So a link
 // shows a colleague the same.
 
+import {present} from './words.js';
+
 export const SPANS = [['15m', '15 min', 900], ['1h', '1 h', 3_600], ['6h', '6 h', 21_600], ['24h', '24 h', 86_400],
     ['7d', '7 days', 604_800], ['30d', '30 days', 2_592_000]];
 const SPAN = '24h';
 export const SELECTION = ['table', 'node', 'client'];
+/// What a story can be about, one at a time: the first that the address has.
+export const SUBJECTS = ['op', 'shard', 'group', 'node', 'table'];
 /// These go along from page to page.
 const COMMON = ['span', 'since', 'until', ...SELECTION];
 
@@ -21,9 +25,9 @@ export class Address {
 
     /// In milliseconds since 1970. Without an end it goes on.
     get time() {
-        const [since, until] = ['since', 'until'].map((name) => Number(this.get(name)) || undefined);
-        const end = until ?? Date.now();
-        return {since: since ?? end - this.span[2] * 1_000, until, end, isFixed: since !== undefined || until !== undefined};
+        const [since, until] = ['since', 'until'].map((name) => /^[1-9]\d{0,14}$/.test(this.get(name)) ? Number(this.get(name)) : undefined);
+        const end = until ?? present();
+        return {since: since ?? Math.max(0, end - this.span[2] * 1_000), until, end, isFixed: since !== undefined || until !== undefined};
     }
 
     /// With these changes; a parameter that is undefined goes. Another page begins without those of this one.
@@ -37,6 +41,17 @@ export class Address {
         }
         const query = next.toString();
         return `#${page}${query ? `?${query}` : ''}`;
+    }
+
+    /// The story of this subject and of no other.
+    story(subject) {
+        return this.to('story', {...Object.fromEntries([...SUBJECTS, 'kind'].map((word) => [word, undefined])), ...subject});
+    }
+
+    /// Whether the same is asked, but for these parameters.
+    isLike(other, but = []) {
+        const names = new Set([...this.parameters.keys(), ...other.parameters.keys()]);
+        return this.page === other.page && [...names].every((name) => but.includes(name) || this.get(name) === other.get(name));
     }
 
     /// So many seconds before and after a moment.

@@ -1,5 +1,7 @@
 // Requests to the controller: the verbs of kvctl, with the same answers.
 
+import {setClock} from './words.js';
+
 export class Failure extends Error {
     constructor({code, message, acting}) {
         super(message);
@@ -7,6 +9,9 @@ export class Failure extends Error {
         /// The controller that acts instead.
         this.acting = acting;
     }
+
+    /// No controller that acts has answered: the same question may well be answered later.
+    get isUnanswered() { return ['unreachable', 'notLeader'].includes(this.code); }
 }
 
 async function post(path, body) {
@@ -31,4 +36,23 @@ async function post(path, body) {
 export const call = (verb, given = {}) => post('call', {verb, arguments: given});
 
 /// Says who one is; logs in with `user` and `password`, out with `end`.
-export const session = (given = {}) => post('session', given);
+export async function session(given = {}) {
+    const askedAt = Date.now();
+    const answer = await post('session', given);
+    // A password takes a while.
+    if (!given.password) setClock(answer.now - askedAt);
+    return answer;
+}
+
+/// For what is dear to find out: asks only when `key` is another one than last time. A refusal is an answer too.
+export function askOnce() {
+    let kept;
+    return (key, ask) => {
+        if (kept?.key === key) return kept.answer;
+        const mine = kept = {key, answer: ask()};
+        mine.answer.catch((error) => {
+            if (kept === mine && (error.isUnanswered || error.code === 'unauthenticated')) kept = undefined;
+        });
+        return mine.answer;
+    };
+}

@@ -1,33 +1,31 @@
 // Changes: what would be done and the line for kvctl come first, then the question.
 
 import {call} from './api.js';
-import {h, table} from './dom.js';
+import {h, patchChildren, table} from './dom.js';
 import {bytes, commandLine, count, duration, several} from './words.js';
 
 /// Verbs that answer what they would do.
 const PLANNED = ['replace', 'replica.add', 'drain', 'transfer', 'rebalance', 'split', 'move', 'merge', 'ops.apply'];
 
 /// Asks, and does it if wanted. `change`: `verb`, `given` (its arguments), `title`, `text` (what it means, where no plan
-/// tells), `fields` (what one may still choose: name, label, and what an input has), `word` (to be typed first).
+/// tells), `fields` (what one may still choose: name, label, what an input has, and `instead` of which argument), `word` (to be typed first).
 export function offer(view, change) {
     const given = {...change.given};
-    const state = {isReady: false};
+    const state = {isReady: false, round: 0};
     const dialog = h('dialog', {'aria-labelledby': 'change-title'});
     const isPlanned = PLANNED.includes(change.verb);
 
-    const plan = async () => {
+    /// `pause`: in milliseconds, in which somebody may go on typing.
+    const plan = async (pause = 0) => {
+        const mine = ++state.round;
         Object.assign(state, {plan: undefined, reason: undefined, isReady: !isPlanned});
         draw();
         if (!isPlanned) return;
-        const asked = JSON.stringify(given);
-        try {
-            const answer = await call(change.verb, {...given, dryRun: true});
-            if (asked !== JSON.stringify(given)) return;
-            Object.assign(state, {plan: answer, isReady: true});
-        } catch (error) {
-            if (asked !== JSON.stringify(given)) return;
-            state.reason = error.message;
-        }
+        await new Promise((resolve) => setTimeout(resolve, pause));
+        if (mine !== state.round) return;
+        const news = await call(change.verb, {...given, dryRun: true}).then((answer) => ({plan: answer, isReady: true}), (error) => ({reason: error.message}));
+        if (mine !== state.round) return;
+        Object.assign(state, news);
         draw();
     };
     const carryOut = async (event) => {
@@ -37,7 +35,7 @@ export function offer(view, change) {
             state.reason = `that is not ${change.word}`;
             return draw();
         }
-        state.isReady = false;
+        Object.assign(state, {isReady: false, isSent: true});
         draw();
         try {
             // What was shown is done, or nothing.
@@ -48,39 +46,38 @@ export function offer(view, change) {
             view.say(id ? `operation ${id} has begun` : 'done');
             view.reload();
         } catch (error) {
-            Object.assign(state, {reason: error.message, isReady: !isPlanned});
+            // Nobody repeats without a look what may have been done.
+            const isUnknown = ['unknownOutcome', 'unreachable'].includes(error.code);
+            Object.assign(state, isUnknown ? {reason: `${error.message}. Story tells whether it was done.`}
+                : {reason: error.message, isReady: !isPlanned, isSent: false});
             draw();
+            if (isUnknown) view.reload();
         }
     };
     const choose = (field) => (event) => {
+        if (state.isSent) return;
         const text = event.target.value;
-        if (text === '') delete given[field.name]; else given[field.name] = field.read ? field.read(text) : text;
-        plan();
+        given[field.name] = text === '' ? undefined : field.read ? field.read(text) : text;
+        if (field.instead) given[field.instead] = text === '' ? change.given[field.instead] : undefined;
+        plan(field.choices ? 0 : 300);
     };
-    const draw = () => {
-        const line = commandLine(change.verb, given);
-        const typed = dialog.querySelector('[name=word]')?.value ?? '';
-        const focused = document.activeElement?.name;
-        dialog.replaceChildren(h('form', {onsubmit: carryOut},
-            h('h2', {id: 'change-title'}, change.title),
-            change.text ? h('p', {}, change.text) : [],
-            (change.fields ?? []).map((field) => h('label', {}, field.label, field.choices
-                ? h('select', {name: field.name, onchange: choose(field), value: String(given[field.name] ?? '')},
-                    field.choices.map(([value, text]) => h('option', {value}, text)))
-                : h('input', {name: field.name, type: field.type ?? 'text', placeholder: field.hint, onchange: choose(field),
-                    value: given[field.name] ?? '', min: field.min, max: field.max}))),
-            h('p', {}, h('code', {class: 'line'}, line)),
-            state.plan ? planned(state.plan) : isPlanned && !state.reason ? h('p', {class: 'waiting'}, 'Making the plan …') : [],
-            state.reason ? h('p', {class: 'warning', role: 'alert'}, state.reason) : [],
-            view.mayChange ? [] : h('p', {class: 'warning'}, 'You may look. Changes need the role operator.'),
-            change.word ? h('label', {}, `Type ${change.word} to go on`, h('input', {
-                name: 'word', required: true, autocomplete: 'off', value: typed,
-            })) : [],
-            h('p', {class: 'answers'},
-                h('button', {type: 'button', class: 'plain', onclick: () => dialog.close()}, 'Leave it'),
-                h('button', {disabled: !state.isReady || !view.mayChange}, 'Do it'))));
-        if (focused) dialog.querySelector(`[name=${focused}]`)?.focus();
-    };
+    // Fields and buttons stay the same elements: else a click that begins before this and ends behind it would be none.
+    const draw = () => patchChildren(dialog, [h('form', {onsubmit: carryOut},
+        h('h2', {id: 'change-title'}, change.title),
+        change.text ? h('p', {}, change.text) : [],
+        (change.fields ?? []).map((field) => h('label', {}, field.label, field.choices
+            ? h('select', {name: field.name, oninput: choose(field), value: String(change.given[field.name] ?? '')},
+                field.choices.map(([value, text]) => h('option', {value}, text)))
+            : h('input', {name: field.name, type: field.type ?? 'text', placeholder: field.hint, oninput: choose(field),
+                value: change.given[field.name] ?? '', min: field.min, max: field.max}))),
+        h('p', {}, h('code', {class: 'line'}, commandLine(change.verb, given))),
+        state.plan ? planned(state.plan) : isPlanned && !state.reason ? h('p', {class: 'waiting'}, 'Making the plan …') : [],
+        state.reason ? h('p', {class: 'warning', role: 'alert'}, state.reason) : [],
+        view.mayChange ? [] : h('p', {class: 'warning'}, 'You may look. Changes need the role operator.'),
+        change.word ? h('label', {'data-key': 'word'}, `Type ${change.word} to go on`, h('input', {name: 'word', required: true, autocomplete: 'off'})) : [],
+        h('p', {class: 'answers', 'data-key': 'answers'},
+            h('button', {type: 'button', class: 'plain', onclick: () => dialog.close()}, 'Leave it'),
+            h('button', {disabled: !state.isReady || !view.mayChange}, 'Do it')))]);
     dialog.addEventListener('close', () => dialog.remove());
     document.body.append(dialog);
     draw();
@@ -91,6 +88,18 @@ export function offer(view, change) {
 /// A button for it.
 export const changeButton = (view, text, change, kind = 'plain') =>
     h('button', {type: 'button', class: kind, onclick: () => offer(view, change)}, text);
+
+/// A button for the command that takes an operation back, if there is one. `undo`: its line for kvctl.
+export function undoButton(view, {id, undo, group, from}) {
+    const [, command, number] = /^kvctl (ops cancel|ops reverse|merge|transfer) (\d+)/.exec(undo) ?? [];
+    const change = {
+        'ops cancel': {verb: 'ops.cancel', given: {operation: id}, text: 'It is under way: what it did so far is taken back.'},
+        'ops reverse': {verb: 'ops.reverse', given: {operation: id}, text: 'A new operation moves back what this one has moved.'},
+        'merge': {verb: 'merge', given: {shard: Number(number)}},
+        'transfer': {verb: 'transfer', given: {group, node: from}},
+    }[command];
+    return change ? changeButton(view, 'Take it back', {...change, title: `Take back operation ${id}`}) : [];
+}
 
 /// A plan as kvctl has it.
 export function planned(plan) {

@@ -27,11 +27,11 @@ function room(node) {
 const loadOf = (node, groups) => groups.filter((group) => group.leader === node.name)
     .reduce((sum, group) => sum + (group.reads ?? 0) + (group.writes ?? 0), 0);
 
-/** Substitutes keep what is not theirs. */
-export const copies = (group) => group.replicas.filter((one) => one.role !== 'substitute');
+/// Substitutes keep what is not theirs.
+const copies = (group) => group.replicas.filter((one) => one.role !== 'substitute');
 
-/** Whoever leads it answers, or its owners together. */
-export const isServed = (group) => group.leader !== null || group.served === true;
+/// Whoever leads it answers, or its owners together.
+const isServed = (group) => group.leader !== null || group.served === true;
 
 const show = (data, view) => view.part(data.status, (status) => {
     const {address} = view;
@@ -80,7 +80,7 @@ function details(node, groups, view) {
         node.disks.filter((disk) => disk.state !== 'healthy').map((disk) => h('p', {class: 'warning'}, `${disk.path}: ${disk.state}`)),
         h('p', {class: 'ways'},
             h('a', {href: address.to('whatif', {lose: `node:${node.name}`})}, 'what if it dies?'),
-            h('a', {href: address.to('story')}, 'what happened to it')),
+            h('a', {href: address.story({node: node.name})}, 'what happened to it')),
         h('p', {class: 'ways'},
             node.maintenanceUntil ? act('End maintenance', 'node.maintenance.end', `End the maintenance of ${node.name}`)
                 : act('Maintenance …', 'node.maintenance', `Take ${node.name} out for maintenance`, {given: {seconds: 3_600}, change: {
@@ -101,7 +101,7 @@ function details(node, groups, view) {
 
 function listOf(groups, view, node) {
     const columns = [
-        ['group', (group) => h('a', {href: view.address.to('story', {group: group.id, node: undefined})}, group.id)],
+        ['group', (group) => h('a', {href: view.address.story({group: group.id})}, group.id)],
         ['leader', (group) => group.leader ? name(group.leader) : isServed(group) ? 'has none' : name('nobody')],
         ['requests/s', (group) => count((group.reads ?? 0) + (group.writes ?? 0)), true],
         ['copies', (group) => [`${copies(group).length} of ${group.replicasWanted}: `, group.replicas.map((one) => [name(one.node), one.role === 'substitute' ? ' (substitute) ' : ' '])]],
@@ -112,4 +112,4 @@ function listOf(groups, view, node) {
         groups.length > GROUPS ? h('p', {}, `${groups.length - GROUPS} more`) : []];
 }
 
-export default {title: 'Cluster', uses: ['node'], isAlwaysNow: true, every: 5_000, ask, view: show};
+export default {title: 'Cluster', uses: () => ['node'], chooses: ['node'], isAlwaysNow: true, every: 5_000, ask, view: show};

@@ -1,7 +1,7 @@
 // The frame of all pages: navigation, time span and selection, who one is, and keeping what is shown up to date.
 
 import {Address, SELECTION, SPANS} from './address.js';
-import {Failure, session} from './api.js';
+import {call, Failure, session} from './api.js';
 import cluster from './cluster.js';
 import {drawCanvases, h, name, patchChildren} from './dom.js';
 import heat from './heat.js';
@@ -9,12 +9,14 @@ import now from './now.js';
 import story from './story.js';
 import whatif from './whatif.js';
 import who from './who.js';
-import {clock, day, moment} from './words.js';
+import {clock, day, moment, present, timeZone} from './words.js';
 import work from './work.js';
 
 /// When this page was last asked for anew because another controller acts.
 const RELOADED = 'rangekeeper-reloaded';
-const PAGES = {now, story, heat, who, cluster, work, whatif};
+const PAGES = {__proto__: null, now, story, heat, who, cluster, work, whatif};
+/// After so many milliseconds without an answer the page says that it is old.
+const PATIENCE = 8_000;
 
 let address = new Address(location.hash);
 let page = PAGES[address.page] ?? now;
@@ -23,6 +25,8 @@ let data = {};
 /// What is chosen on the page and not worth a link.
 let own = {};
 let me;
+/// Where else to go when this one is gone.
+let controllers = [];
 let failure;
 let answeredAt;
 /// Rises with every question: answers to an earlier one are dropped.
@@ -61,62 +65,63 @@ const view = {
 async function load() {
     clearTimeout(timer);
     const mine = ++round;
-    if (!me) {
-        try {
-            const answer = await session();
-            if (mine !== round) return;
-            me = answer;
-        } catch (error) {
-            return fail(error, mine);
-        }
-    }
-    if (!me.role) return view.redraw();
-    const questions = Object.entries(page.ask(view));
-    const answers = questions.map(async ([part, answer]) => {
-        let value;
-        try {
-            value = await answer;
-        } catch (error) {
-            value = error;
-        }
+    // One that hangs neither answers nor refuses.
+    const watch = setTimeout(() => {
         if (mine !== round) return;
-        if (value instanceof Error) {
-            fail(value, mine);
-            // What was known stays, beside the reason why it is old.
-            if (['unreachable', 'notLeader'].includes(value.code) && data[part]) return;
-        } else {
-            [failure, answeredAt] = [undefined, Date.now()];
-        }
-        data[part] = value;
+        failure = new Failure({code: 'unreachable', message: 'the controller does not answer'});
         view.redraw();
-    });
-    // Nothing waits for what may take a minute.
-    await Promise.all(answers.filter((_, place) => !page.patient?.includes(questions[place][0])));
-    if (mine === round) schedule(page.every);
-}
-
-function fail(error, mine) {
+    }, PATIENCE);
+    const errors = await ask(mine).finally(() => clearTimeout(watch));
     if (mine !== round) return;
-    if (!(error instanceof Failure)) throw error;
-    if (error.code === 'unauthenticated') {
+    // Without a session nothing else is shown that could say why.
+    failure = errors.find((error) => error.isUnanswered || !me);
+    if (!failure) answeredAt = present();
+    if (errors.some((error) => error.code === 'unauthenticated')) {
         me = undefined;
+        document.querySelector('dialog')?.close();
         session().then((answer) => { me = answer; }, () => {}).finally(view.redraw);
     }
     // Whoever asks a standby for the page is sent to the controller that acts, if that has an admin address.
-    if (error.code === 'notLeader' && error.acting && Date.now() - Number(sessionStorage.getItem(RELOADED)) > 60_000) {
+    if (failure?.acting && Date.now() - Number(sessionStorage.getItem(RELOADED)) > 60_000) {
         sessionStorage.setItem(RELOADED, Date.now());
         return setTimeout(() => location.reload(), 1_000);
     }
-    if (['unreachable', 'notLeader'].includes(error.code)) failure = error;
-    schedule(2_000);
     view.redraw();
+    // What lies in the past does not change.
+    const isOver = page.isHistory && address.time.until < present() - 60_000;
+    schedule(failure || !me ? 2_000 : isOver || !me.role ? 0 : page.every);
 }
 
-/// Nobody looks at a hidden page, and what lies in the past does not change.
+/// Shows each answer as it comes, and returns the failures among them.
+async function ask(mine) {
+    const outcome = (answer) => answer.catch((error) => {
+        if (error instanceof Failure) return error;
+        throw error;
+    });
+    if (!me) {
+        const answer = await outcome(session());
+        if (answer instanceof Failure) return [answer];
+        me = answer;
+    }
+    if (mine !== round || !me.role) return [];
+    if (!controllers.length) call('controller.list').then((answer) => { ({controllers} = answer); }, () => {});
+    const answers = Object.entries(page.ask(view)).map(([part, answer]) => [part, outcome(answer).then((value) => {
+        // What was known stays, beside the reason why it is old.
+        if (mine === round && !(value.isUnanswered && data[part])) {
+            data[part] = value;
+            view.redraw();
+        }
+        return value;
+    })]);
+    // Nothing waits for what may take a minute.
+    const values = await Promise.all(answers.filter(([part]) => !page.patient?.includes(part)).map(([, answer]) => answer));
+    return values.filter((value) => value instanceof Failure);
+}
+
+/// Nobody looks at a hidden page.
 function schedule(milliseconds) {
     clearTimeout(timer);
-    if (!milliseconds || address.time.until && !failure && !page.isAlwaysNow) return;
-    timer = setTimeout(() => document.hidden ? schedule(milliseconds) : load(), milliseconds);
+    if (milliseconds) timer = setTimeout(() => document.hidden ? schedule(milliseconds) : load(), milliseconds);
 }
 
 // Drawing
@@ -129,6 +134,7 @@ function draw() {
     if (link && link !== shown) link.scrollIntoView({block: 'nearest', inline: 'nearest'});
     shown = link;
     const main = document.getElementById('main');
+    main.classList.toggle('old', Boolean(failure));
     patchChildren(main, [!me ? h('p', {class: 'waiting'}, '…') : me.role ? h('div', {class: `page ${address.page}`, 'data-key': address.page},
         page.view(data, view)) : login()].flat());
     drawCanvases(main);
@@ -144,9 +150,16 @@ function frame() {
     return [
         h('nav', {'aria-label': 'Pages'}, h('strong', {class: 'brand', title: me && `${me.controller}, ${me.version}`}, 'Rangekeeper'), pages, h('span', {class: 'person'}, person)),
         h('div', {class: 'scope'}, me?.role ? [page.isAlwaysNow ? [] : times(), selection()] : [],
-            failure ? h('span', {class: 'warning', role: 'alert'}, `${failure.message}; `
-                + (answeredAt ? `as of ${clock(answeredAt)}` : 'trying again')) : []),
+            failure ? silence() : []),
     ];
+}
+
+function silence() {
+    const others = controllers.filter((one) => one.admin && one.name !== me?.controller);
+    return h('span', {class: 'warning', role: 'alert'}, `${failure.message}; ${answeredAt ? `as of ${clock(answeredAt)}` : 'trying again'}`,
+        others.length ? '. Ask another one:' : '',
+        others.map((one) => [' ', h('a', {href: `${location.protocol}//${one.admin}/console/${location.hash}`}, name(one.name))]),
+        failure.code === 'notLeader' && !failure.acting ? ['. While none acts, ', h('code', {}, 'kvctl status --nodes HOST:PORT'), ' asks the nodes.'] : '');
 }
 
 function times() {
@@ -173,13 +186,15 @@ function times() {
         isFixed ? [] : h('a', {
             href: address.to(address.page, {since: Math.round(since), until: Math.round(end), span: undefined}),
             title: 'stops here, so that a link shows others the same',
-        }, 'Hold'));
+        }, 'Hold'),
+        h('span', {class: 'clock'}, timeZone(end)));
 }
 
 function selection() {
+    const used = page.uses(address);
     return SELECTION.filter((kind) => address.get(kind) !== undefined).map((kind) => h('span', {
-        class: `chip ${page.uses.includes(kind) ? '' : 'idle'}`,
-        title: page.uses.includes(kind) ? undefined : `this page is not about one ${kind}`,
+        class: `chip ${used.includes(kind) ? '' : 'idle'}`,
+        title: used.includes(kind) ? undefined : `this page is not about one ${kind}`,
     }, `${kind} `, name(address.get(kind)), h('a', {
         href: address.to(address.page, {[kind]: undefined}), 'aria-label': `without ${kind} ${address.get(kind)}`,
     }, '×')));
@@ -224,10 +239,13 @@ async function logOut() {
 function go() {
     const next = new Address(location.hash);
     const isOther = next.page !== address.page;
+    // No answer stands under another question.
+    if (!next.isLike(address, page.chooses)) [data, own] = [{}, {text: own.text}];
+    document.querySelector('dialog')?.close();
     address = next;
     page = PAGES[address.page] ?? now;
     if (isOther) {
-        [data, own] = [{}, {}];
+        own = {};
         scrollTo(0, 0);
     }
     draw();

@@ -65,8 +65,11 @@ export function patchChildren(parent, fresh) {
     fresh.forEach((child, place) => {
         const here = parent.childNodes[place];
         const same = keyOf(child) ? kept.get(keyOf(child)) : here && !keyOf(here) ? here : undefined;
+        kept.delete(keyOf(child));
         if (!same) return parent.insertBefore(child, here ?? null);
-        if (same !== here) parent.insertBefore(same, here);
+        // What stands before it gives way: an element that is moved loses the focus.
+        if (same.parentNode !== parent) parent.insertBefore(same, here ?? null);
+        while (parent.childNodes[place] !== same) parent.childNodes[place].remove();
         patch(same, child);
     });
     while (parent.childNodes.length > fresh.length) parent.lastChild.remove();

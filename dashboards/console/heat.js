@@ -1,7 +1,7 @@
 // Which keys took up how much, and when: keys down, time across, and what was decided about them in the same picture.
 
 import {call} from './api.js';
-import {changeButton} from './change.js';
+import {offer, undoButton} from './change.js';
 import {h, name} from './dom.js';
 import {bytes, clock, count, moment, percent} from './words.js';
 
@@ -29,7 +29,8 @@ function ask({address}) {
 /// What `amount` a second is in words; of time a share of one node's.
 function rate(measure, amount) {
     if (measure === 'bytes') return `${bytes(amount)}/s`;
-    return measure === 'time' ? `${percent(amount / 10_000)} of a node's time` : `${count(amount)} ${measure}/s`;
+    if (measure !== 'time') return `${count(amount)} ${measure}/s`;
+    return `${amount < 1_000 ? `${count(amount)} µs/s` : percent(amount / 10_000)} of a node's time`;
 }
 
 const show = (data, view) => {
@@ -47,14 +48,14 @@ const show = (data, view) => {
             const cell = own.cell && own.cell.row < heat.rows.length && own.cell.column < heat.columns.length ? own.cell : undefined;
             return [
                 h('section', {class: 'card heatmap'},
+                    h('div', {class: 'axis'}, [0, 1 / 3, 2 / 3, 1].map((share) => h('span', {}, moment(heat.columns[0].at + share * heat.columns.length * heat.stepSeconds * 1_000, false)))),
                     h('ol', {class: 'rows', 'aria-hidden': 'true'}, heat.rows.map((row, place) => h('li', {},
                         place && heat.rows[place - 1].table === row.table ? [] : h('strong', {}, name(row.table ?? '(small tables)')),
                         h('span', {}, name(row.start || '(first)'))))),
                     canvas(map, cell),
-                    h('div', {class: 'axis'}, [0, 1 / 3, 2 / 3, 1].map((share) => h('span', {}, moment(heat.columns[0].at + share * heat.columns.length * heat.stepSeconds * 1_000, false)))),
                     h('p', {class: 'legend'}, h('span', {class: 'ramp'}), ` up to ${rate(measure, map.most)}, each step half of it. `
                         + 'Grey: nothing is known. A line: a decision about these keys.')),
-                h('section', {class: 'card', 'aria-live': 'polite', 'data-key': 'cell'}, cell ? details(map, cell, data.top) : h('p', {}, 'Choose a place in the picture for its keys, its load and what to do.')),
+                h('section', {class: cell ? 'card chosen' : 'card', 'aria-live': 'polite', 'data-key': 'cell'}, cell ? details(map, cell, data.top) : h('p', {}, 'Choose a place in the picture for its keys, its load and what to do.')),
                 decisions(map),
             ];
         }),
@@ -178,14 +179,26 @@ function details(map, cell, top) {
             row.table && row.table !== address.get('table') ? h('a', {href: address.to('heat', {table: row.table})}, 'only this table') : [],
             heat.stepSeconds > 60 ? h('a', {href: address.around('heat', column.at, heat.stepSeconds * 10)}, 'this time closer') : [],
             h('a', {href: address.to('who', during)}, 'slow requests then'),
-            h('a', {href: address.to('story', during)}, 'what happened then'),
+            h('a', {href: address.story(during)}, 'what happened then'),
             h('a', {href: address.to('who', {table: row.table ?? undefined})}, 'who causes it'),
-            row.table ? changeButton(view, shard?.median ? 'Plan a split here' : 'Plan a split', {
-                verb: 'split', title: `Split a shard of ${row.table}`, given: {table: row.table, at: shard?.median},
-                fields: [{name: 'at', label: 'At the key', hint: 'where the load of the busiest halves'},
-                    {name: 'to', label: 'One half goes to', choices: [['', 'the group that suits best'], ['new', 'a new group'], ['none', 'nowhere']]}],
-            }) : []),
+            row.table ? h('button', {type: 'button', class: 'plain', onclick: () => offerSplit(row, shard, view)},
+                shard?.median ? 'Plan a split here' : 'Plan a split') : []),
     ];
+}
+
+/// Of a shard in this row: its busiest, or else its largest.
+async function offerSplit(row, busiest, view) {
+    let shard = busiest;
+    try {
+        shard ??= (await call('shards', {table: row.table})).shards.filter((one) => isWithin(row, one)).sort((one, other) => other.bytes - one.bytes)[0];
+    } catch (error) {
+        return view.say(error.message, 'warning');
+    }
+    offer(view, {
+        verb: 'split', title: `Split a shard of ${row.table}`, given: {table: row.table, ...shard?.median ? {at: shard.median} : {shard: shard?.id}},
+        fields: [{name: 'at', label: 'At the key', hint: 'where its load or its size halves', instead: 'shard'},
+            {name: 'to', label: 'One half goes to', choices: [['', 'the group that suits best'], ['new', 'a new group'], ['none', 'nowhere']]}],
+    });
 }
 
 /// Whether a cut helps.
@@ -199,9 +212,7 @@ function pattern(shard) {
 const decisions = ({heat, view}) => heat.marks.length ? h('section', {class: 'card'}, h('h2', {}, 'Decided in this time'),
     h('ul', {class: 'plain'}, heat.marks.toReversed().slice(0, 50).map((mark) => h('li', {'data-key': `${mark.at} ${mark.text}`},
         h('time', {}, moment(mark.at)), ' ', mark.text, ' ',
-        h('a', {href: mark.operation ? view.address.to('story', {op: mark.operation}) : view.address.around('story', mark.at, 60)}, 'more'), ' ',
-        mark.undo && mark.operation ? changeButton(view, 'Take it back', {
-            verb: 'ops.reverse', given: {operation: mark.operation}, title: `Take back operation ${mark.operation}`, text: mark.text,
-        }) : [])))) : [];
+        h('a', {href: mark.operation ? view.address.story({op: mark.operation}) : view.address.around('story', mark.at, 60)}, 'more'), ' ',
+        undoButton(view, {id: mark.operation, undo: mark.undo}))))) : [];
 
-export default {title: 'Heat', uses: ['table'], every: 30_000, ask, view: show};
+export default {title: 'Heat', uses: () => ['table'], isHistory: true, every: 30_000, ask, view: show};

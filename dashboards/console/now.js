@@ -1,49 +1,51 @@
 // The first page: sentences about how it is, and the time behind it as one strip.
 
-import {call, Failure} from './api.js';
-import {copies, isServed} from './cluster.js';
+import {askOnce, call, Failure} from './api.js';
 import {bar, h, name, shape} from './dom.js';
 import {command, setBack} from './story.js';
-import {clientOf, heldBy} from './who.js';
+import {clientOf, heldBy, without} from './who.js';
 import {ofOperation} from './work.js';
-import {brief, clock, count, duration, list, moment, percent, several} from './words.js';
+import {brief, count, duration, list, moment, percent, present, several} from './words.js';
 
 const COLUMNS = 240;
+/// The newest of the story and of slow requests that are asked for.
+const [ENTRIES, SLOW] = [200, 300];
 /// How long ago a slow request still counts for how clients are.
 const RECENT = 900_000;
 const LOOKED = 'rangekeeper-looked';
 
 /// When somebody looked here last, before this time.
 const looked = Number(localStorage.getItem(LOOKED)) || undefined;
-addEventListener('pagehide', () => localStorage.setItem(LOOKED, Date.now()));
+addEventListener('pagehide', () => localStorage.setItem(LOOKED, present()));
 
-/// What may fail next takes a while to find out, and changes with the nodes and groups only.
-let danger = {};
-async function dangers(status) {
-    const {nodes, groups} = await status;
-    const key = JSON.stringify([nodes.map((node) => [node.name, node.state]), groups.map((group) => group.replicas.map((one) => one.node))]);
-    if (danger.key !== key) {
-        const question = {nodes: [], controllers: [], full: [], added: 0, load: [], data: [], settings: [], seconds: 1};
-        danger = {key, answer: call('forecast', {question, lose: [], fill: []})};
-        danger.answer.catch(() => { danger = {}; });
-    }
-    return danger.answer;
+/// What may fail next takes seconds to find out. It changes with the nodes and what they hold; seldom, their numbers stay.
+const dangersOnce = askOnce();
+async function dangers(answer) {
+    const {nodes} = await answer;
+    const question = {nodes: [], controllers: [], full: [], added: 0, load: [], data: [], settings: [], seconds: 1};
+    return dangersOnce(JSON.stringify([Math.floor(performance.now() / 600_000), nodes.map((node) => [node.name, node.state, node.replicas])]),
+        () => call('forecast', {question, lose: [], fill: []}));
 }
+
+/// A picture is made of thousands of columns, and gets another one each minute.
+const heatOnce = askOnce();
 
 function ask({address}) {
     const {since, until} = address.time;
     const table = address.get('table');
-    const status = call('status');
+    const nodes = call('nodes');
     return {
-        status,
         doctor: call('doctor'),
-        operations: call('ops.list'),
+        nodes,
+        heat: heatOnce(`${Math.floor(present() / 60_000)} ${address.to('now')}`, () => call('heat', {since, until, table, by: 'requests', limit: 1, columns: COLUMNS})),
         who: call('who', {limit: 50}),
-        slow: call('slow', {since, table, limit: 1_000}),
-        heat: call('heat', {since, until, table, by: 'requests', limit: 30, columns: COLUMNS}),
-        story: call('story', {since, until, table, limit: 200}),
-        news: looked ? call('story', {since: looked, limit: 1_000}) : undefined,
-        dangers: dangers(status),
+        slow: call('slow', {since, table, limit: SLOW}),
+        operations: call('ops.list'),
+        story: call('story', {since, until, table, limit: ENTRIES}),
+        // However much else has happened since.
+        commands: call('story', {since, until, table, kind: 'change', limit: ENTRIES / 4}),
+        ...looked ? {news: call('story', {since: looked, limit: ENTRIES})} : {},
+        dangers: dangers(nodes),
     };
 }
 
@@ -56,7 +58,7 @@ const show = (data, view) => {
             fact('Data', whole(data, view), address.to('cluster')),
             fact('Under way', underWay(data, view), address.to('work')),
             fact('Most load by time', view.part(data.who, (who) => load(who, data, view)), address.to('heat')),
-            fact('Changed by people', view.part(data.story, (story) => changes(story, view)), address.to('story', {kind: 'command'})),
+            fact('Changed by people', view.part(data.commands, (commands) => changes(commands, view)), address.to('story', {kind: 'change'})),
             looked ? fact('Since you last looked', view.part(data.news, (news) => newsOf(news)), address.to('story', {since: looked, span: undefined})) : []),
         h('section', {class: 'card'}, h('h2', {}, 'Requests and what happened'), strip(data, view)),
     ];
@@ -96,15 +98,15 @@ const finding = (one, data, view) => h('li', {}, h('strong', {title: one.text}, 
 
 /// The text with nodes, tables and groups as links to where one sees more, and does something about them.
 function linked(text, data, address) {
-    const nodes = new Set(data.status?.nodes?.map((node) => node.name));
-    const zones = new Set(data.status?.nodes?.map((node) => node.zone));
+    const nodes = new Set(data.nodes?.nodes?.map((node) => node.name));
+    const zones = new Set(data.nodes?.nodes?.map((node) => node.zone));
     const tables = new Set(data.who?.tables?.map((table) => table.name));
     return text.split(/(\s+)/).map((word, place, all) => {
         const [, bare, end] = /^(.*?)([,.:;]?)$/.exec(word);
         const before = all[place - 2];
         const href = nodes.has(bare) ? address.to('cluster', {node: bare}) : before === 'table' && tables.has(bare) ? address.to('heat', {table: bare})
             : before === 'zone' && zones.has(bare) ? address.to('cluster', {node: undefined})
-            : before === 'group' && /^\d+$/.test(bare) ? address.to('story', {group: bare}) : undefined;
+            : before === 'group' && /^\d+$/.test(bare) ? address.story({group: bare}) : undefined;
         return href ? [h('a', {href}, name(bare)), end] : word;
     });
 }
@@ -132,21 +134,27 @@ function load({tables, clients}, data, view) {
 /// What an operator asks first: did anybody change something?
 const CHANGES = 3;
 
-function changes({entries}, view) {
-    const done = entries.filter((one) => one.kind === 'command' && one.command?.outcome !== 'refused').reverse();
+function changes({entries, omitted}, view) {
+    const done = entries.toReversed();
     if (!done.length) return 'nothing in this time';
     return [h('ul', {class: 'plain'}, done.slice(0, CHANGES).map((one) => h('li', {'data-key': `${one.at} ${one.command?.number}`},
         h('a', {href: view.address.around('story', one.at, 60)}, moment(one.at, false)), ' ', command(one), ' ', setBack(one, view)))),
-    done.length > CHANGES ? h('a', {href: view.address.to('story', {kind: 'command'})}, `${done.length - CHANGES} more`) : []];
+    done.length > CHANGES || omitted ? h('a', {href: view.address.to('story', {kind: 'change'})}, 'earlier ones') : []];
 }
+
+/// The groups that findings of a code begin with.
+const groupsOf = ({findings}, code) => findings.filter((one) => one.code === code).map((one) => /\d+/.exec(one.text)?.[0]);
+const [UNSERVED, LACKING] = ['RK010', 'RK011'];
 
 function clients(data, view) {
     return view.part(data.who, (who) => view.part(data.slow, ({requests}) => {
-        const recent = requests.filter((one) => one.at > Date.now() - RECENT);
+        const recent = requests.filter((one) => one.at > present() - RECENT);
         const rate = who.tables.reduce((sum, one) => sum + one.operations, 0);
-        const areServed = !data.status?.groups?.some((group) => !isServed(group));
-        return [h('strong', {}, !areServed ? 'Some get no answer. ' : recent.length ? 'Some had to wait. ' : 'All are served well. '), `${count(rate)} requests/s`, recent.length
-            ? ['; in the last 15 minutes ', several(recent.length, 'request'), ' took long', whose(recent, view)] : ', none of them slow'];
+        const areServed = !data.doctor?.findings || !groupsOf(data.doctor, UNSERVED).length;
+        const lack = without(data);
+        return [h('strong', {}, !areServed ? 'Some get no answer. ' : recent.length ? 'Some had to wait. ' : lack ? '' : 'All are served well. '), lack,
+            `${count(rate)} requests/s`, recent.length
+                ? [`; in the last 15 minutes ${recent.length === SLOW ? 'at least ' : ''}`, several(recent.length, 'request'), ' took long', whose(recent, view)] : ', none of them slow'];
     }));
 }
 
@@ -165,13 +173,12 @@ function whose(requests, view) {
 }
 
 function whole(data, view) {
-    return view.part(data.status, (status) => {
-        const alone = status.groups.filter((group) => !isServed(group));
-        const fewer = status.groups.filter((group) => copies(group).length < group.replicasWanted);
-        const groups = (some) => `${some.length === 1 ? 'group' : 'groups'} ${list(some.map((group) => group.id))}`;
+    return view.part(data.doctor, (doctor) => {
+        const [alone, fewer] = [UNSERVED, LACKING].map((code) => groupsOf(doctor, code));
+        const groups = (some) => `${some.length === 1 ? 'group' : 'groups'} ${list(some)}`;
         return [
-            h('strong', {}, alone.length ? `Nobody serves ${groups(alone)}. ` : fewer.length ? `${groups(fewer)} lack replicas. `
-                : status.isWhole ? 'Everything has all its copies. ' : 'Not all copies are there. '),
+            h('strong', {}, alone.length ? `Nobody serves ${groups(alone)}. ` : fewer.length ? `Replicas are missing in ${groups(fewer)}. `
+                : doctor.isWhole ? 'Everything has all its copies. ' : 'Not all copies are there. '),
             alone.length || data.dangers === undefined || data.dangers instanceof Failure ? '' : h('span', {class: 'next'}, next(data.dangers), data.dangers.lack ? `. ${brief(data.dangers.lack)}` : ''),
         ];
     });
@@ -180,9 +187,10 @@ function whole(data, view) {
 /// What may die next.
 export function next(forecast) {
     const found = forecast.dangers.map((one) => `${one.zone ? `zone ${one.zone}` : one.nodes.join(' together with ')} would stop `
-        + `${one.groups.length === 1 ? 'group' : 'groups'} ${list(one.groups, 8)}`);
+        + (one.groups.length > 4 ? `${one.groups.length} groups` : `${one.groups.length === 1 ? 'group' : 'groups'} ${list(one.groups)}`));
     const isSingle = forecast.dangers.some((one) => !one.zone && one.nodes.length === 1);
-    return [...isSingle ? [] : ['Any one node may die'], ...found.slice(0, 3), ...found.length > 3 ? [`${found.length - 3} more`] : []].join('; ');
+    const isDown = forecast.outages.some((one) => one.lasts === undefined);
+    return [...isSingle ? [] : [isDown ? 'One more node would stop no further group' : 'Any one node may die'], ...found.slice(0, 3), ...found.length > 3 ? [`${found.length - 3} more`] : []].join('; ');
 }
 
 function underWay(data, view) {
@@ -242,7 +250,9 @@ function strip(data, view) {
     });
     const slow = data.slow?.requests?.filter(isInside) ?? [];
     const slowest = Math.max(1_000, ...slow.map((one) => one.took_ms));
-    const happened = data.story?.entries?.filter(isInside) ?? [];
+    const happened = [...data.commands?.entries ?? [], ...data.story?.entries?.filter((one) => one.kind !== 'command') ?? []].filter(isInside);
+    const lacking = [data.story?.omitted ? `events before ${moment(data.story.entries[0].at, false)}` : '',
+        data.slow?.requests?.length === SLOW ? `slow requests before ${moment(data.slow.requests[0].at, false)}` : ''].filter(Boolean);
     const mark = (entries, kinds) => {
         const [first, last] = [entries[0], entries.at(-1)];
         const text = entries.slice(0, 8).map((one) => `${moment(one.at)} ${one.text || one.command?.verb}`).join('\n') + (entries.length > 8 ? `\n${entries.length - 8} more` : '');
@@ -260,9 +270,10 @@ function strip(data, view) {
         }))),
         Object.entries(LANES).map(([lane, kinds]) => h('div', {class: 'marks', role: 'group', 'aria-label': lane},
             marksOf(happened, kinds, end - since).map((entries) => mark(entries, kinds)))),
-        h('div', {class: 'axis'}, h('span', {}, moment(since, false)), h('span', {}, clock((since + end) / 2, false)), h('span', {}, moment(end, false))),
+        h('div', {class: 'axis'}, h('span', {}, moment(since, false)), h('span', {}, moment((since + end) / 2, false)), h('span', {}, moment(end, false))),
         h('p', {class: 'legend'}, h('i', {class: 'slow'}), ' slow request ',
-            Object.values(LANES).flat().map((kind) => [h('i', {class: `mark ${kind}`}), ` ${kind} `])));
+            Object.values(LANES).flat().map((kind) => [h('i', {class: `mark ${kind}`}), ` ${kind} `])),
+        lacking.length ? h('p', {class: 'legend'}, `Too many to be drawn: ${lacking.join(', and ')}.`) : []);
 }
 
-export default {title: 'Now', uses: ['table'], every: 5_000, patient: ['dangers'], ask, view: show};
+export default {title: 'Now', uses: () => ['table'], every: 5_000, patient: ['dangers'], ask, view: show};

@@ -1,48 +1,47 @@
 // What happened, and why: one list, the newest first.
 
+import {SELECTION, SUBJECTS} from './address.js';
 import {call} from './api.js';
-import {changeButton} from './change.js';
+import {changeButton, undoButton} from './change.js';
 import {h, name} from './dom.js';
 import {runbook} from './now.js';
-import {clock, day, duration, several} from './words.js';
+import {clock, day, duration, several, timeZone} from './words.js';
 
-const KINDS = {operation: 'operations', command: 'commands', decision: 'decisions', leaders: 'leaders', daemon: 'daemons',
+const KINDS = {change: 'changes by people', operation: 'operations', command: 'commands', decision: 'decisions', leaders: 'leaders', daemon: 'daemons',
     finding: 'findings', relief: 'relief', alert: 'alerts'};
 const LIMIT = 200;
 
+const subjectOf = (address) => SUBJECTS.find((word) => address.get(word) !== undefined);
+
 function ask({address}) {
     const {since, until} = address.time;
-    // One subject at a time.
-    const subject = ['op', 'shard', 'group', 'node', 'table'].find((word) => address.get(word) !== undefined);
+    const subject = subjectOf(address);
     const value = address.get(subject);
     const given = !subject ? {} : subject === 'op' ? {operation: Number(value), since: undefined, until: undefined}
-        : {[subject]: ['node', 'table'].includes(subject) ? value : Number(value)};
-    return {story: call('story', {since, until, limit: LIMIT, ...given})};
+        : {[subject]: SELECTION.includes(subject) ? value : Number(value)};
+    return {story: call('story', {since, until, limit: LIMIT, kind: address.get('kind'), ...given}), operations: call('ops.list')};
 }
 
 const show = (data, view) => {
     const {address, own} = view;
     const wanted = address.get('kind');
-    const subject = ['op', 'shard', 'group'].find((word) => address.get(word) !== undefined);
+    const subject = subjectOf(address);
     return [
-        h('h1', {}, 'What happened', subject ? [` with ${subject === 'op' ? 'operation' : subject} ${address.get(subject)} `,
+        h('h1', {}, 'What happened', subject && !SELECTION.includes(subject) ? [` with ${subject === 'op' ? 'operation' : subject} ${address.get(subject)} `,
             h('a', {href: address.to('story', {[subject]: undefined})}, 'show all')] : ''),
+        h('div', {class: 'tools'},
+            h('span', {role: 'group', 'aria-label': 'Kind'},
+                h('a', {href: address.to('story', {kind: undefined}), 'aria-current': wanted ? undefined : 'true'}, 'all'),
+                Object.entries(KINDS).map(([kind, text]) => h('a', {href: address.to('story', {kind}), 'aria-current': wanted === kind ? 'true' : undefined}, text))),
+            h('input', {type: 'search', placeholder: 'with these words', 'aria-label': 'with these words', value: own.text ?? '',
+                oninput: (event) => { own.text = event.target.value; view.redraw(); }})),
         view.part(data.story, ({entries, omitted}) => {
             const text = (own.text ?? '').toLowerCase();
-            const shown = entries.filter((one) => (!wanted || one.kind === wanted)
-                && (!text || JSON.stringify(one).toLowerCase().includes(text))).reverse();
-            const days = [...new Set(shown.map((one) => day(one.at)))];
-            const kinds = Object.keys(KINDS).filter((kind) => entries.some((one) => one.kind === kind));
+            const shown = entries.filter((one) => !text || JSON.stringify(one).toLowerCase().includes(text)).reverse();
             return [
-                h('div', {class: 'tools'},
-                    h('span', {role: 'group', 'aria-label': 'Kind'},
-                        h('a', {href: address.to('story', {kind: undefined}), 'aria-current': wanted ? undefined : 'true'}, 'all'),
-                        kinds.map((kind) => h('a', {href: address.to('story', {kind}), 'aria-current': wanted === kind ? 'true' : undefined}, KINDS[kind]))),
-                    h('input', {type: 'search', placeholder: 'with these words', 'aria-label': 'with these words', value: own.text ?? '',
-                        oninput: (event) => { own.text = event.target.value; view.redraw(); }})),
-                shown.length ? [] : h('p', {}, 'Nothing of that happened in this time.'),
-                days.map((one) => h('section', {class: 'card story', 'data-key': one}, h('h2', {}, one),
-                    shown.filter((entry) => day(entry.at) === one).map((entry) => line(entry, view)))),
+                shown.length ? [] : h('p', {}, omitted ? `None of the last ${entries.length} entries has these words.` : 'Nothing of that happened in this time.'),
+                [...Map.groupBy(shown, (one) => day(one.at))].map(([one, some]) => h('section', {class: 'card story', 'data-key': one},
+                    h('h2', {}, `${one}, ${timeZone(some[0].at)}`), some.map((entry) => line(entry, data, view)))),
                 omitted ? h('p', {}, `${several(omitted, 'earlier entry', 'earlier entries')}: `,
                     h('a', {href: address.to('story', {until: entries[0].at, since: address.time.since, span: undefined})}, 'show those before')) : [],
             ];
@@ -50,7 +49,7 @@ const show = (data, view) => {
     ];
 };
 
-function line(entry, view) {
+function line(entry, data, view) {
     const {address} = view;
     const asked = entry.command;
     // Findings and alerts begin with the name of their page.
@@ -63,22 +62,19 @@ function line(entry, view) {
             asked ? h('p', {}, `from ${asked.address}; `, h('code', {}, asked.arguments), asked.text ? `; ${asked.text}` : '') : [],
             h('p', {class: 'ways'},
                 code ? [runbook({code}), ' says what to do'] : [],
-                entry.operation ? h('a', {href: address.to('story', {op: entry.operation})}, 'each step') : [],
-                entry.table ? h('a', {href: address.to('story', {table: entry.table})}, 'all of table ', name(entry.table)) : [],
-                entry.nodes.slice(0, 4).map((node) => h('a', {href: address.to('story', {node})}, 'all of ', name(node))),
-                entry.groups.slice(0, 4).map((group) => h('a', {href: address.to('story', {group})}, `all of group ${group}`)),
+                entry.operation ? h('a', {href: address.story({op: entry.operation})}, 'each step') : [],
+                entry.table ? h('a', {href: address.story({table: entry.table})}, 'all of table ', name(entry.table)) : [],
+                entry.nodes.slice(0, 4).map((node) => h('a', {href: address.story({node})}, 'all of ', name(node))),
+                entry.groups.slice(0, 4).map((group) => h('a', {href: address.story({group})}, `all of group ${group}`)),
                 h('a', {href: address.around('heat', entry.at, 1_800, {table: entry.table})}, 'load at that time'),
                 h('a', {href: address.around('who', entry.at, 30)}, 'slow requests then'),
-                entry.operation ? changeButton(view, 'Take it back', {
-                    verb: 'ops.reverse', given: {operation: entry.operation}, title: `Take back operation ${entry.operation}`,
-                    text: 'One under way is cancelled. A move that is done becomes a new operation that moves back.',
-                }) : [],
+                undoButton(view, data.operations?.operations?.find((one) => one.id === entry.operation) ?? {}),
                 setBack(entry, view))));
 }
 
 /// Who wanted what, and what that changed.
 export function command({text, command: asked}) {
-    return [h('strong', {}, asked.proven ? `${asked.proven} as ` : '', asked.caller, ': '), text || [
+    return [h('strong', {}, asked.proven && !asked.proven.endsWith(` ${asked.caller}`) ? `${asked.proven} as ` : '', asked.caller, ': '), text || [
         asked.outcome === 'refused' ? h('span', {class: 'warning'}, 'refused: ') : '', `${asked.verb} ${words(asked)}`]];
 }
 
@@ -110,4 +106,4 @@ export function setBack(entry, view) {
     });
 }
 
-export default {title: 'Story', uses: ['table', 'node'], every: 10_000, ask, view: show};
+export default {title: 'Story', uses: (address) => [subjectOf(address)], isHistory: true, every: 10_000, ask, view: show};

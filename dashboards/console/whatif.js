@@ -1,13 +1,15 @@
 // What would happen: the controller's own rules decide about a copy of the cluster, in fast time.
 
-import {call} from './api.js';
+import {askOnce, call, Failure} from './api.js';
 import {changeButton} from './change.js';
 import {h, name, table} from './dom.js';
 import {next} from './now.js';
-import {brief, bytes, clock, commandLine, count, day, duration, list, percent} from './words.js';
+import {brief, bytes, clock, commandLine, count, day, duration, list, percent, quoted} from './words.js';
 
 /// The question stands in the address, in the words of kvctl.
 const FIELDS = ['lose', 'for', 'fill', 'add', 'load', 'data', 'set', 'days'];
+
+const wrong = (message) => new Failure({code: 'invalidRequest', message});
 
 const words = (text) => (text ?? '').split(/[\s,]+/).filter(Boolean);
 
@@ -15,7 +17,7 @@ const words = (text) => (text ?? '').split(/[\s,]+/).filter(Boolean);
 function changesOf(text, what) {
     return words(text).map((word) => {
         const [, name, sign, number, unit] = /^(?:(.+)=)?([+-]?)(\d+(?:\.\d+)?)(x|%)$/.exec(word) ?? [];
-        if (!number || (unit === '%') !== Boolean(sign)) throw new Error(`${what} is 2x, 0.5x, +30% or orders=3x, not ${word}`);
+        if (!number || (unit === '%') !== Boolean(sign)) throw wrong(`${what} is 2x, 0.5x, +30% or orders=3x, not ${word}`);
         const value = Number(number);
         return {...name ? {table: name} : {}, percent: Math.max(0, Math.round(unit === 'x' ? value * 100 : sign === '-' ? 100 - value : 100 + value))};
     });
@@ -30,7 +32,7 @@ function questionOf(address) {
             load: changesOf(address.get('load'), 'load'), data: changesOf(address.get('data'), 'records'),
             settings: words(address.get('set')).map((word) => {
                 const place = word.indexOf('=');
-                if (place < 1) throw new Error(`a setting is NAME=VALUE, not ${word}`);
+                if (place < 1) throw wrong(`a setting is NAME=VALUE, not ${word}`);
                 return {name: word.slice(0, place), value: word.slice(place + 1)};
             }),
             ...minutes ? {away: Math.round(minutes * 60)} : {}, ...days ? {seconds: Math.round(days * 86_400)} : {},
@@ -44,31 +46,23 @@ function line(address) {
     const flags = {lose: 'lose', for: 'for', fill: 'fill', add: 'add', load: 'load', data: 'data', set: 'set', days: 'until'};
     const values = FIELDS.filter((field) => address.get(field)).flatMap((field) => {
         const text = address.get(field);
-        if (field === 'for') return [`--for ${text}m`];
-        if (field === 'days') return [`--until ${text}d`];
-        return (['lose', 'fill'].includes(field) ? [words(text).join(',')] : words(text)).map((word) => `--${flags[field]} ${word}`);
+        if (field === 'for') return [`--for ${quoted(`${text}m`)}`];
+        if (field === 'days') return [`--until ${quoted(`${text}d`)}`];
+        return (['lose', 'fill'].includes(field) ? [words(text).join(',')] : words(text)).map((word) => `--${flags[field]} ${quoted(word)}`);
     });
     return ['kvctl whatif', ...values].join(' ');
 }
 
-let asked = {};
-
 /// The same question is not asked again by itself: an answer may take a minute.
+const forecastOnce = askOnce();
+/// How often somebody has asked by the button.
+let asks = 0;
+
 function ask({address}) {
-    const status = call('status');
-    if (!isAsked(address)) return {status};
-    const key = JSON.stringify(FIELDS.map((field) => address.get(field)));
-    if (asked.key !== key) {
-        let answer;
-        try {
-            answer = call('forecast', questionOf(address));
-        } catch (error) {
-            answer = Promise.resolve({problem: error.message});
-        }
-        asked = {key, answer};
-        answer.catch(() => { asked = {}; });
-    }
-    return {status, forecast: asked.answer};
+    const names = {nodes: call('nodes'), controllers: call('controller.list')};
+    if (!isAsked(address)) return names;
+    const key = JSON.stringify([asks, FIELDS.map((field) => address.get(field))]);
+    return {...names, forecast: forecastOnce(key, async () => call('forecast', questionOf(address)))};
 }
 
 const show = (data, view) => {
@@ -77,14 +71,16 @@ const show = (data, view) => {
         event.preventDefault();
         const fields = event.target.elements;
         const changes = Object.fromEntries(FIELDS.map((field) => [field, fields[field].value.trim() || undefined]));
-        asked = {};
+        asks += 1;
+        delete data.forecast;
+        view.redraw();
         const there = address.to('whatif', changes);
         if (there === location.hash) view.reload(); else location.hash = there;
     };
-    const names = data.status?.nodes ? [...new Set([...data.status.nodes.flatMap((node) => [node.name, node.zone && `zone:${node.zone}`]),
-        ...data.status.controllers.map((one) => one.name)])].filter(Boolean) : [];
+    const names = [...new Set([...data.nodes?.nodes?.flatMap((node) => [node.name, node.zone && `zone:${node.zone}`]) ?? [],
+        ...data.controllers?.controllers?.map((one) => one.name) ?? []])].filter(Boolean);
     const field = (id, label, hint, more = {}) => h('label', {}, label, h('input', {name: id, placeholder: hint, value: address.get(id) ?? '', autocomplete: 'off', ...more}));
-    const examples = [['the busiest node died', {lose: data.status?.nodes?.toSorted((one, other) => other.leaders - one.leaders)[0]?.name}],
+    const examples = [['the busiest node died', {lose: data.nodes?.nodes?.toSorted((one, other) => other.leaders - one.leaders)[0]?.name}],
         ['twice the load', {load: '2x'}], ['two nodes more', {add: 2}], ['records doubled in 90 days', {data: '2x', days: 90}]];
     const clear = Object.fromEntries(FIELDS.map((one) => [one, undefined]));
     return [
@@ -102,8 +98,7 @@ const show = (data, view) => {
             h('p', {class: 'answers'}, h('button', {}, 'Ask'), h('span', {}, 'Nothing changes in the cluster.'))),
         isAsked(address) ? [
             h('p', {}, h('code', {class: 'line'}, line(address))),
-            data.forecast?.problem ? h('p', {class: 'warning', role: 'alert'}, data.forecast.problem)
-                : data.forecast ? view.part(data.forecast, (forecast) => answer(forecast, view)) : h('p', {class: 'waiting', role: 'status'}, 'The rules decide. That takes up to a minute …'),
+            data.forecast ? view.part(data.forecast, (forecast) => answer(forecast, view)) : h('p', {class: 'waiting', role: 'status'}, 'The rules decide. That takes up to a minute …'),
         ] : h('p', {class: 'ways'}, 'For example: ', examples.map(([text, changes]) => h('a', {href: address.to('whatif', {...clear, ...changes})}, text))),
     ];
 };
@@ -151,4 +146,4 @@ function answer(forecast, view) {
     ];
 }
 
-export default {title: 'What if', uses: [], isAlwaysNow: true, every: 0, ask, view: show};
+export default {title: 'What if', uses: () => [], isAlwaysNow: true, every: 0, patient: ['forecast'], ask, view: show};

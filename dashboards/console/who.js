@@ -2,26 +2,37 @@
 
 import {call} from './api.js';
 import {bar, h, name, table} from './dom.js';
-import {bytes, count, duration, moment, percent} from './words.js';
+import {bytes, count, duration, list, moment, percent} from './words.js';
 
 const SLOW = 100;
+/// Of tables and of clients, until somebody wants more: slow requests stand below them.
+const BUSIEST = 10;
 /// Commands that answer all keys or values of a table.
 const WHOLE = ['hgetall', 'hkeys', 'hvals'];
 
 function ask({address}) {
-    const {since} = address.time;
+    const {since, until} = address.time;
     return {
         who: call('who', {limit: 50}),
-        // Until then and for one client: few enough are kept that all of them come.
-        slow: call('slow', {since, table: address.get('table'), limit: 10_000}),
+        // One more tells that there are earlier ones.
+        slow: call('slow', {since, until, table: address.get('table'), name: address.get('client'), limit: SLOW + 1}),
     };
 }
 
 const show = (data, view) => {
-    const {address} = view;
+    const {address, own} = view;
     const [wantedTable, wantedClient] = [address.get('table'), address.get('client')];
+    const busiest = (kind, columns, lines, key) => h('section', {class: 'card', 'data-key': kind}, h('h2', {}, kind),
+        table(columns, own[kind] ? lines : lines.slice(0, BUSIEST), {key, caption: kind}),
+        lines.length > BUSIEST ? h('p', {}, h('button', {class: 'plain', onclick: () => { own[kind] = !own[kind]; view.redraw(); }},
+            own[kind] ? 'Fewer' : `${lines.length - BUSIEST} more`)) : []);
+    const requests = h('section', {class: 'card', 'data-key': 'slow'}, h('h2', {}, 'Requests that took long'), view.part(data.slow, (answer) => slow(answer.requests, view)));
+    // Whoever chose a time came for these: the figures are always those of now.
+    const {isFixed} = address.time;
     return [
         h('h1', {}, 'Who causes the load'),
+        without(data),
+        isFixed ? requests : [],
         view.part(data.who, (who) => {
             if (!who.tables.length) return h('p', {}, 'Nobody has asked for anything in the last minute.');
             const tables = who.tables.filter((one) => !wantedTable || one.name === wantedTable);
@@ -31,30 +42,35 @@ const show = (data, view) => {
             const share = (title, field) => [title, (one) => [bar(one[field] / 100), ' ', percent(one[field])], true];
             return [
                 h('p', {}, `Figures of the last ${duration(who.seconds * 1_000)}, the busiest first.`),
-                h('section', {class: 'card'}, h('h2', {}, 'Tables'), table([
+                busiest('Tables', [
                     ['table', (one) => h('a', {href: address.to('who', {table: one.name})}, name(one.name))],
                     share('time of nodes', 'nodesPercent'), share('of routers', 'routersPercent'), ...figures,
                     ['', (one) => h('a', {href: address.to('heat', {table: one.name})}, 'which keys')],
-                ], tables, {key: (one) => one.name, caption: 'Tables'})),
-                h('section', {class: 'card'}, h('h2', {}, 'Clients'), table([
+                ], tables, (one) => one.name),
+                busiest('Clients', [
                     ['client', (one) => h('a', {href: address.to('who', {client: clientOf(one)})}, name(one.name || '(no name)'))],
                     ['user', (one) => name(one.user || '-')], ['address', (one) => name(one.address)],
                     share('time of routers', 'routersPercent'), ...figures,
-                ], clients, {key: (one) => `${one.name} ${one.user} ${one.address}`, caption: 'Clients'})),
+                ], clients, (one) => `${one.name} ${one.user} ${one.address}`),
             ];
         }),
-        h('section', {class: 'card'}, h('h2', {}, 'Requests that took long'), view.part(data.slow, ({requests}) => slow(requests, view))),
+        isFixed ? [] : requests,
     ];
 };
+
+/// Daemons that did not answer, so that figures lack theirs.
+export function without({who, slow}) {
+    const silent = new Map([who, slow].flatMap((answer) => answer?.without ?? []).map((one) => [one.name, one.reason]));
+    return silent.size ? h('span', {class: 'warning'}, `Without the figures of ${list([...silent.keys()])}: ${[...silent.values()][0]}. `) : undefined;
+}
 
 /// What people know it by.
 export const clientOf = (one) => one.name || one.user || one.address;
 
 function slow(requests, view) {
     const {address} = view;
-    const {end, isFixed} = address.time;
-    const wanted = address.get('client');
-    const shown = requests.filter((one) => one.at <= end && (!wanted || clientOf({...one, name: one.client}) === wanted)).reverse();
+    const {since, isFixed} = address.time;
+    const shown = requests.toReversed();
     if (!shown.length) return h('p', {}, 'None in this time.');
     const most = Math.max(...shown.map((one) => one.took_ms));
     return [
@@ -70,7 +86,7 @@ function slow(requests, view) {
                     h('a', {href: address.around('who', one.at, 1, {table: undefined, client: undefined})}, 'what else was slow in that second'),
                     h('a', {href: address.around('story', one.at, 60, {table: undefined})}, 'what happened then'),
                     one.table ? h('a', {href: address.around('heat', one.at, 1_800, {table: one.table})}, 'its keys then') : [])))),
-        shown.length > SLOW ? h('p', {}, `${shown.length - SLOW} earlier ones are not shown.`) : [],
+        shown.length > SLOW ? h('p', {}, h('a', {href: address.to('who', {since, until: shown[SLOW].at + 1, span: undefined})}, 'Earlier ones')) : [],
     ];
 }
 
@@ -88,4 +104,4 @@ function stages(one) {
         h('span', {}, where), bar(time / Math.max(1, one.took_ms), 'slow'), h('span', {}, duration(time), reason ? ` (${reason})` : ''))));
 }
 
-export default {title: 'Who', uses: ['table', 'client'], every: 10_000, ask, view: show};
+export default {title: 'Who', uses: () => ['table', 'client'], every: 10_000, ask, view: show};

@@ -2,6 +2,17 @@
 
 const two = (number) => String(number).padStart(2, '0');
 
+/// By how much the controller's clock is ahead of the browser's: all times are the controller's.
+let offset = 0;
+export const present = () => Date.now() + offset;
+export const setClock = (ahead) => { offset = ahead; };
+
+/// The browser's, as kvctl writes it.
+export function timeZone(at) {
+    const minutes = -new Date(at).getTimezoneOffset();
+    return `UTC${minutes < 0 ? '-' : '+'}${two(Math.floor(Math.abs(minutes) / 60))}:${two(Math.abs(minutes) % 60)}`;
+}
+
 export const day = (at) => {
     const time = new Date(at);
     return `${time.getFullYear()}-${two(time.getMonth() + 1)}-${two(time.getDate())}`;
@@ -14,7 +25,7 @@ export const clock = (at, seconds = true) => {
 
 /// With the day, unless that is today.
 export const moment = (at, seconds = true) =>
-    (day(at) === day(Date.now()) ? '' : `${day(at)} `) + clock(at, seconds);
+    (day(at) === day(present()) ? '' : `${day(at)} `) + clock(at, seconds);
 
 const decimals = (value) => value >= 100 || Number.isInteger(value) ? value.toFixed(0) : value >= 10 ? value.toFixed(1) : value.toFixed(2);
 
@@ -59,28 +70,33 @@ export const list = (values, most = 5) =>
 /// The beginning of what may name hundreds of nodes.
 export const brief = (text, most = 240) => text.length > most ? `${text.slice(0, most)}…` : text;
 
-const quoted = (word) => /^[\w.,:@%+=/-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+export const quoted = (word) => /^[\w.,:@%+=/-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 
 /// What one would type instead of asking for `verb` here.
 export function commandLine(verb, given = {}) {
-    const flag = (name, value) => value === undefined ? [] : [`--${name}`, String(value)];
+    const flag = (name, value) => value === undefined ? undefined : [`--${name}`, value];
     const {node, group, operation, shard, table, at, to, seconds} = given;
     const words = {
         'drain': () => ['drain', node],
-        'drain.end': () => ['drain', node, '--end'],
-        'replace': () => ['replace', ...group ? ['--group', group, '--replica', node] : [node], ...flag('with', given.with)],
-        'replica.add': () => ['replica', 'add', group, ...flag('to', node)],
+        'drain.end': () => ['drain', node, ['--end']],
+        'replace': () => ['replace', ...group ? [flag('group', group), flag('replica', node)] : [node], flag('with', given.with)],
+        'replica.add': () => ['replica', 'add', group, flag('to', node)],
         'transfer': () => ['transfer', group, node],
         'rebalance': () => ['rebalance'],
-        'split': () => ['split', table, ...flag('shard', shard), ...flag('at', at), ...flag('to', to)],
-        'move': () => ['move', shard, ...flag('to', to)],
+        'split': () => ['split', table, flag('shard', shard), flag('at', at), flag('to', to)],
+        'move': () => ['move', shard, flag('to', to)],
         'merge': () => ['merge', shard],
-        'node.maintenance': () => ['node', 'maintenance', node, '--for', `${seconds}s`],
-        'node.maintenance.end': () => ['node', 'maintenance', node, '--end'],
+        'node.maintenance': () => ['node', 'maintenance', node, flag('for', `${seconds}s`)],
+        'node.maintenance.end': () => ['node', 'maintenance', node, ['--end']],
         'node.weight': () => ['node', 'weight', node, given.weight],
         'node.remove': () => ['node', 'remove', node],
         'ops.apply': () => ['apply', operation],
         'config.set': () => ['config', 'set', given.name, given.value],
     }[verb] ?? (() => [...verb.split('.'), operation]);
-    return ['kvctl', ...words()].filter((word) => word !== undefined).map((word) => quoted(String(word))).join(' ');
+    const all = words().filter((word) => word !== undefined);
+    const [flags, plain] = [all.filter(Array.isArray).flat(), all.filter((word) => !Array.isArray(word))];
+    // A name may look like a flag.
+    const first = plain.findIndex((word) => /^-\D/.test(word));
+    const ordered = first < 0 ? [...plain, ...flags] : [...plain.slice(0, first), ...flags, '--', ...plain.slice(first)];
+    return ['kvctl', ...ordered].map((word) => quoted(String(word))).join(' ');
 }

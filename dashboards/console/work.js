@@ -1,7 +1,7 @@
 // Operations, what rules propose, and the settings that rules go by.
 
 import {call} from './api.js';
-import {changeButton} from './change.js';
+import {changeButton, undoButton} from './change.js';
 import {bar, h, name} from './dom.js';
 import {bytes, duration, list, moment, several} from './words.js';
 
@@ -9,11 +9,11 @@ const ENDED = 50;
 
 const ask = () => ({operations: call('ops.list'), settings: call('config.list')});
 
-/// `split of orders`, `replace node node-2`.
+/// `split of orders`, `replace node node-2`, `transfer of group 3 from node-1 to node-2`.
 export function ofOperation(one) {
     const kind = one.kind.replace(/([A-Z])/g, ' $1').toLowerCase();
-    const what = one.work ? `of ${one.work.table}` : one.from ?? (one.group ? `of group ${one.group}` : '');
-    return `${kind} ${what}`.trim();
+    const what = one.work ? [`of ${one.work.table}`] : one.group ? [`of group ${one.group}`, one.from && `from ${one.from}`, one.to && `to ${one.to}`] : [one.from];
+    return [kind, ...what].filter(Boolean).join(' ');
 }
 
 const show = (data, view) => [
@@ -31,18 +31,19 @@ const show = (data, view) => [
                 h('p', {class: 'ways'}, changeButton(view, 'Even out the load …', {verb: 'rebalance', given: {}, title: 'Even out replicas, requests, bytes and leaders'}))),
             h('section', {class: 'card', 'data-key': 'ended'}, h('h2', {}, 'Ended'),
                 ended.length ? ended.slice(0, ENDED).map((one) => past(one, view)) : h('p', {}, 'Nothing yet.'),
-                ended.length > ENDED ? h('p', {}, `${several(ended.length - ENDED, 'earlier one')}: `, h('a', {href: view.address.to('story', {kind: 'operation'})}, 'Story')) : []),
+                ended.length > ENDED ? h('p', {}, `${several(ended.length - ENDED, 'earlier one')}: `, h('a', {href: view.address.story({kind: 'operation'})}, 'Story')) : []),
         ];
     }),
     h('section', {class: 'card', 'data-key': 'settings'}, h('h2', {}, 'Rules and settings'), view.part(data.settings, ({settings}) => changes(settings, view))),
 ];
 
-const title = (one, view) => h('strong', {}, h('a', {href: view.address.to('story', {op: one.id})}, `${one.id}`), ` ${ofOperation(one)}`);
+const title = (one, view) => h('strong', {}, h('a', {href: view.address.story({op: one.id})}, `${one.id}`), ` ${ofOperation(one)}`);
 
 const proposal = (one, view) => h('div', {class: 'job', 'data-key': `${one.id}`},
     h('p', {}, title(one, view), `: ${one.reason}`),
     h('p', {class: 'ways'},
-        changeButton(view, 'See the plan', {verb: 'ops.apply', given: {operation: one.id}, title: `What rule ${one.origin} proposes`}, ''),
+        changeButton(view, 'See the plan', {verb: 'ops.apply', given: {operation: one.id}, title: `What rule ${one.origin} proposes`,
+            text: 'What the rule has left open is chosen when it begins, and may differ from this plan.'}, ''),
         changeButton(view, 'Drop it', {verb: 'ops.cancel', given: {operation: one.id}, title: `Drop proposal ${one.id}`, text: one.reason})));
 
 function operation(one, view) {
@@ -64,8 +65,7 @@ const past = (one, view) => h('details', {class: 'job', 'data-key': `${one.id}`}
     h('div', {class: 'more'}, h('p', {}, one.reason), one.outcome ? h('p', {}, one.outcome) : [],
         h('p', {}, `${one.origin}; took ${duration(one.endedAt - one.startedAt)}`),
         h('p', {class: 'ways'}, h('a', {href: view.address.around('heat', one.endedAt, 3_600, {table: one.work?.table})}, 'did it help?'),
-            one.step === 'done' ? changeButton(view, 'Take it back', {verb: 'ops.reverse', given: {operation: one.id}, title: `Take back operation ${one.id}`,
-                text: 'A move that is done becomes a new operation that moves back.'}) : [])));
+            undoButton(view, one))));
 
 function changes(settings, view) {
     const changed = settings.filter((one) => one.value !== one.default);
@@ -80,4 +80,4 @@ function changes(settings, view) {
     ];
 }
 
-export default {title: 'Work', uses: [], isAlwaysNow: true, every: 2_000, ask, view: show};
+export default {title: 'Work', uses: () => [], isAlwaysNow: true, every: 2_000, ask, view: show};
