@@ -1,6 +1,6 @@
 """What `kvctl whatif` foretells, beside what came when it was made to happen: a line of a table for each event.
 
-    RANGEKEEPER_BIN=.build/release python3 measure_forecasts.py            # all: a quarter of an hour
+    RANGEKEEPER_BIN=.build/release python3 measure_forecasts.py            # all: twenty minutes
     RANGEKEEPER_BIN=.build/release python3 measure_forecasts.py rack load
 
 Each event has a new playground with the same records and 300 requests/s. `disk` mounts a file system, which needs root.
@@ -69,6 +69,29 @@ def in_zone(cluster, zone):
     return [node["name"] for node in cluster.json("nodes")["nodes"] if node["zone"] == zone]
 
 
+def come_back(cluster, name):
+    cluster.kill(name)
+    time.sleep(3)
+    cluster.start(name)
+
+
+def lose_and_add(cluster, name):
+    cluster.kill(name)
+    cluster.kvctl("playground", "add", "--count", "2")
+
+
+def with_small_shards(cluster):
+    for name, value in (("merge.bytes", "16MiB"), ("split.bytes", "75MiB")):
+        done = cluster.kvctl("config", "set", name, value)
+        assert done.returncode == 0, done.stderr
+    return "2x"
+
+
+def double_records(cluster, _):
+    """By few and large ones, so that requests stay about what they are."""
+    run("kvbench", "--port", cluster.resp_port, "--workload", "load", "--records", "500", "--value-bytes", "100000", "--rate", "100")
+
+
 #: Title; what the question is about; the question; how it is made to happen.
 EVENTS = {
     "node": ("a node dies", leader, "whatif --lose {}", lose(lambda cluster, name: [name])),
@@ -84,6 +107,11 @@ EVENTS = {
             lambda cluster, number: cluster.kvctl("playground", "add", "--count", number)),
     "disk": ("a disk fills up", follower_with_a_disk, "whatif --fill {}",
              lambda cluster, name: fill_up(cluster.daemons[name]["data"][0])),
+    "back": ("a node dies and comes back", leader, "whatif --lose {} --for 3s", come_back),
+    "both": ("a node dies, and two join", leader, "whatif --lose {} --add 2", lose_and_add),
+    "setting": ("a setting is changed", lambda cluster: "200", "whatif --set split.rate={}",
+                lambda cluster, rate: cluster.kvctl("config", "set", "split.rate", rate)),
+    "data": ("the records double", with_small_shards, "whatif --data {}", double_records),
 }
 
 
