@@ -203,3 +203,25 @@ def test_damage_is_named_and_passed_by(backed_up):
     cluster.restore(moment, "t", "before")
     cluster.wait_for_tables("before")
     assert cluster.records("before") == records
+
+
+@pytest.mark.long
+def test_a_place_that_was_emptied_is_told(backed_up):
+    cluster = backed_up
+    cluster.load(random.Random(5), ["t"], 1)
+    cluster.work("data-backup", "now")
+    for moment, cause in ("30d", "it begins at"), ("2100-01-01", "yet to come"):
+        refused = cluster.kvctl("data-backup", "keep", "--at", moment)
+        assert refused.returncode != 0 and cause in refused.stderr, refused
+    # Until then a table counts as new.
+    time.sleep(30)
+    cluster.work("data-backup", "now")
+    for path in cluster.data.iterdir():
+        path.unlink(missing_ok=True)
+    refused = cluster.kvctl("data-backup", "now")
+    assert refused.returncode != 0, refused
+    wait_for(lambda: "was emptied" in cluster.kvctl("doctor").stdout, what="a finding")
+    wait_for(lambda: cluster.kvctl("data-backup", "now").returncode == 0, 120, "new copies")
+    cluster.restore(int(time.time() * 1000), "t", "again")
+    cluster.wait_for_tables("again")
+    assert cluster.records("again") == cluster.model["t"]

@@ -11,6 +11,11 @@ extension Archive {
             pages.reduce(.zero) { max($0, $1.header.floor) })
     }
 
+    /// No table can be had before it: each begins with pages, or with its creation. Nil: nothing is stored yet.
+    public var oldest: Sequencer? {
+        (pages.map(\.header.floor) + sets.flatMap(\.runs).flatMap(\.events).map(\.sequencer)).min()
+    }
+
     /// Pages and parts of changes, each object once.
     private var objects: [String: UInt64] {
         var objects: [String: UInt64] = [:]

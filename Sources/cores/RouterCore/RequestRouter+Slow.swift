@@ -32,7 +32,7 @@ struct OperationTrail: Sendable {
 }
 
 extension RequestRouter {
-    private static let keyBytesMax = 64
+    public static let keyBytesMax = 64
 
     /// Of the slow operations that have ended since `forgetSlow`, the last of that slot.
     public func slowOperation(of destination: Destination) -> SlowOperation? {

@@ -51,8 +51,10 @@ extension RouterLoop {
         if current.wantsMapRefresh { controllers.refresh(now: now) }
         if current.wantsNumber { drawNumber() }
         for ending in current.endings {
+            answeredKey = ending.key
             // One before it may have ended its client.
             sessions[Int(ending.destination.client)]?.receive(ending)
+            answeredKey = []
         }
     }
 

@@ -91,6 +91,8 @@ final class RouterLoop: LoopService {
     var isFullOfReplies = false
     /// Who answered the operation at hand, and when it was taken over; nil when no node did.
     private(set) var answering: (node: NodeID, submitted: Instant)?
+    /// The same of a table without a leader: the routed key that is being answered.
+    var answeredKey: Bytes = []
     /// When KV.READY was asked for last.
     var checkedAt: Instant?
     private var phase = Phase.serving

@@ -58,6 +58,25 @@ import ValueCore
         #expect(Self.shown(simulation) == ["old", "t"])
     }
 
+    /// Whoever begins to restore a lost cluster before all nodes are there asks again.
+    @Test func aRefusedRestoreKeepsNoNumber() {
+        let simulation = Self.cluster(seed: 31)
+        var wanted = Self.wanted()
+        wanted.keepsID = true
+        var tooWide = wanted
+        tooWide.source.replicas = 5
+        for index in simulation.nodes.indices.dropFirst() { simulation.crash(node: index) }
+        simulation.run(for: .seconds(3))
+        simulation.operate(1, .restoreTable(tooWide))
+        simulation.run(for: .seconds(1))
+        #expect(simulation.refusal(1).contains("live nodes"), "\(simulation.refusal(1))")
+        for index in simulation.nodes.indices.dropFirst() { simulation.start(node: index) }
+        simulation.run(for: .seconds(5))
+        simulation.operate(2, .restoreTable(wanted))
+        simulation.run(for: .seconds(20))
+        #expect(Self.shown(simulation) == ["old", "t"])
+    }
+
     @Test func aTableAppearsOnceAllOfItIsThere() throws {
         let simulation = Self.cluster(seed: 1, backsUpData: true)
         simulation.holdsCopies = true

@@ -36,7 +36,12 @@ extension Controller {
                 .tableExists,
                 "there is a table named \(wanted.name): restore it under another name")
         }
+        let ranges = TableRules.ranges(of: table.partitioning, splits: wanted.cuts)
+        guard wanted.moments.isEmpty || wanted.moments.count == ranges.count else {
+            throw DatabaseError(.invalidRequest, "not every shard has a moment")
+        }
         table.name = wanted.name
+        let nextTable = ids.table
         if wanted.keepsID {
             guard isFree(table.id) else {
                 throw DatabaseError(
@@ -56,11 +61,13 @@ extension Controller {
             records: wanted.records, source: wanted.source.name, table: table.id,
             bytes: wanted.bytes)
         change.record.restore?.proofs = wanted.moments.map { ShardProof(floor: $0) }
-        let ranges = TableRules.ranges(of: table.partitioning, splits: wanted.cuts)
-        guard wanted.moments.isEmpty || wanted.moments.count == ranges.count else {
-            throw DatabaseError(.invalidRequest, "not every shard has a moment")
+        do throws(DatabaseError) {
+            try hide(table, ranges, in: &change)
+        } catch {
+            // The cluster is as empty as it was.
+            ids.table = nextTable
+            throw error
         }
-        try hide(table, ranges, in: &change)
         begin(
             change, request: request,
             "restores table \(wanted.source.name) as \(wanted.name)", now: now, into: &effects)

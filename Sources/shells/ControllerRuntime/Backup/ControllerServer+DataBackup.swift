@@ -84,13 +84,23 @@ extension ControllerServer {
                 text: "nothing is stored in the backup of the data: \(obstacle.message)",
                 advice: "give nodes the data-backup settings of the controllers, and restart them")
         }
+        if let time = keeper.emptiedAfter {
+            return FindingView(
+                code: "RK065", severity: "warning",
+                text:
+                    "\(keeper.place.store.description) was emptied after \(Sequencer(endOf: time * 1_000_000).utc): "
+                    + "no earlier moment of the data can be restored",
+                advice:
+                    "if a mount is missing, mount it; else find out who deletes there. New copies are taken"
+            )
+        }
         let failure = keeper.problem ?? keeper.summary?.placeProblem
         guard let problem = failure ?? keeper.summary?.retentionProblem else { return nil }
         return FindingView(
             code: "RK065", severity: failure == nil ? "notice" : "warning",
             text:
                 "the backup of the data in \(keeper.place.store.description) is not kept in order: \(problem)",
-            advice: "it goes on growing, and can be restored from; see to what is in the way")
+            advice: "it goes on growing; see to what is in the way")
     }
 
     func dataBackupGapFinding() -> FindingView? {
@@ -152,6 +162,7 @@ extension ControllerServer {
         let moment = try moment(call)
         let note = call.arguments.value ?? ""
         let ends = call.arguments.enabled == false
+        if !ends { try checkHasCome(moment) }
         let keeper = try dataKeeper()
         guard let controller else { throw notActing }
         let archive = keeper.place.archive(of: controller.cluster)
@@ -163,7 +174,14 @@ extension ControllerServer {
             guard !ends || known.kept.count < before else {
                 throw DatabaseError(.refused, "no such moment is kept; see: kvctl data-backup list")
             }
-            if !ends { known.kept.append(KeptMoment(moment: moment, note: note)) }
+            if !ends {
+                if let oldest = known.oldest, moment < oldest {
+                    throw DatabaseError(
+                        .refused,
+                        "the backup has nothing of \(moment.utc): it begins at \(oldest.utc)")
+                }
+                known.kept.append(KeptMoment(moment: moment, note: note))
+            }
             try archive.store(catalogue: known)
             return NothingView()
         } _: { result in
@@ -172,18 +190,20 @@ extension ControllerServer {
         call.succeed(keeper.jobs.view(id))
     }
 
+    private func checkHasCome(_ moment: Sequencer) throws(DatabaseError) {
+        // Clocks differ a little.
+        guard moment.time <= EventLoop.wallClockNanoseconds() + 1_000_000_000 else {
+            throw DatabaseError(.invalidRequest, "\(moment.utc) is yet to come")
+        }
+    }
+
     /// Reads what a restore would take; `restoreTable` then starts it by the job's number.
     func planRestore(_ call: AdminCall) throws(DatabaseError) {
         let keeper = try dataKeeper()
         guard let controller else { throw notActing }
         let arguments = call.arguments
         let moment = try moment(call)
-        // Clocks differ a little.
-        let now = EventLoop.wallClockNanoseconds()
-        guard moment.time <= now + 1_000_000_000 else {
-            throw DatabaseError(
-                .invalidRequest, "\(moment.utc) is yet to come")
-        }
+        try checkHasCome(moment)
         var keys = KeyRange.all
         if let from = arguments.from { keys.start = try key(from) }
         if let to = arguments.to { keys.end = try key(to) }

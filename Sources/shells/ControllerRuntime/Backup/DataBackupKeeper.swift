@@ -27,6 +27,7 @@ final class DataBackupKeeper {
         var placeProblem: String?
         /// More can be put together than one round does.
         var hasMore = false
+        var hadCatalogue = true
     }
 
     /// Between two catalogues, unless a table came or went.
@@ -46,6 +47,8 @@ final class DataBackupKeeper {
 
     private(set) var summary: Summary?
     private(set) var problem: String?
+    /// When the last look was before the place was found empty, in milliseconds since 1970; nil: nothing is missing.
+    private(set) var emptiedAfter: UInt64?
     private var tables: [Table] = []
     /// When each table was seen first: of a new one nothing may be stored yet.
     private var tablesSeen: [TableID: Instant] = [:]
@@ -79,6 +82,7 @@ final class DataBackupKeeper {
         plans = [:]
         summary = nil
         problem = nil
+        emptiedAfter = nil
         tables = []
         tablesSeen = [:]
         nextAt = .origin
@@ -152,25 +156,51 @@ final class DataBackupKeeper {
             isUnderWay = false
             switch result {
             case .success(var found):
-                if known.isEmpty { found.placeProblem = summary?.placeProblem }
-                found.holes.removeAll { settled[$0.source] == nil }
-                (summary, problem) = (found, nil)
+                if known.isEmpty, awaited.isEmpty { found.placeProblem = summary?.placeProblem }
                 if isTorn || !found.holes.isEmpty { nextAt = now + Self.holesInterval }
+                found.holes.removeAll { settled[$0.source] == nil }
+                noteEmptying(found)
+                (summary, problem) = (found, nil)
                 // Nodes store an object a second each: what they bring in the meantime may be more than a round.
                 if found.hasMore { nextAt = now }
                 if !found.holes.isEmpty { holes(found.holes) }
             case .failure(let error):
                 problem = error.message
+                // The next round does not wait for the nodes, and so succeeds.
+                if !awaited.isEmpty, error.code == .refused {
+                    summary?.placeProblem = error.message
+                }
                 metrics.failed(error)
                 nextAt = now + Self.retryInterval
             }
-            for operation in operations {
-                ended(
-                    operation,
-                    result.map {
-                        "everything is in \(place.store.description): \($0.objects) objects"
-                    })
-            }
+            for operation in operations { ended(operation, result.flatMap { _ in outcome }) }
+        }
+    }
+
+    /// For who waits until everything is stored.
+    private var outcome: Result<String, DatabaseError> {
+        let lacking = Set((summary?.holes ?? []).map(\.table))
+        guard let table = tables.first(where: { lacking.contains($0.id) }) else {
+            return .success(
+                "everything is in \(place.store.description): \(summary?.objects ?? 0) objects")
+        }
+        return .failure(
+            DatabaseError(
+                .refused,
+                "table \(table.name) cannot be restored as it is now, until its copies are taken: see kvctl "
+                    + "data-backup status"))
+    }
+
+    /// Operators are told for a day, unless the earlier moments are back: a mount may have been missing.
+    private func noteEmptying(_ found: Summary) {
+        if let last = summary, last.oldest != 0, !found.hadCatalogue {
+            emptiedAfter = emptiedAfter ?? last.at
+        } else if let time = emptiedAfter,
+            // New copies of tables that nobody writes to are as old as their last mark.
+            found.oldest != 0 && found.oldest + Self.markTime / 1_000_000 < time
+                || found.at > time + 86_400_000
+        {
+            emptiedAfter = nil
         }
     }
 
@@ -228,6 +258,7 @@ final class DataBackupKeeper {
         var known = try archive.load()
         _ = known.note(present, at: Sequencer(endOf: clocks.controller))
         var summary = Summary(at: clocks.controller / 1_000_000)
+        summary.hadCatalogue = !known.catalogue.isEmpty
         // What is likely to be wanted next stays as it is.
         let recent = Sequencer(endOf: clocks.controller - min(clocks.controller, Self.foldAfter))
         summary.placeProblem = known.groupBehind(stored).map { isElsewhere($0, archive) }

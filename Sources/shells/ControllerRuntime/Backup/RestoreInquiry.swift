@@ -27,8 +27,12 @@ struct RestoreInquiry: Sendable {
 
     /// Throws `.refused` where the backup cannot give all of it, with the cause and the nearest moments.
     func plan(in archive: Archive) throws(DatabaseError) -> RestoreRequest {
-        let named = archive.tables(at: moment).first { $0.name == table }
-        guard let source = named else { throw noTable(archive.entries(named: table)) }
+        let present = archive.tables(at: moment)
+        guard let source = present.first(where: { $0.name == table }) else {
+            let named = Set(archive.tables.map(\.table.id))
+            throw noTable(
+                archive.entries(named: table), unnamed: present.filter { !named.contains($0.id) })
+        }
         let request = try plan(source, Coverage(archive))
         if let moment, let clock, source.quorum == nil,
             let ahead = archive.ahead(
@@ -183,7 +187,8 @@ struct RestoreInquiry: Sendable {
 
     var time: String { moment.map { " as it was at \($0.utc)" } ?? "" }
 
-    private func noTable(_ entries: [TableEntry]) -> DatabaseError {
+    private func noTable(_ entries: [TableEntry], unnamed: [Table]) -> DatabaseError {
+        let others = unnamed.prefix(8).map(\.name).joined(separator: ", ")
         let times = entries.suffix(5).map { entry in
             (entry.since == .zero ? "" : "from \(entry.since.utc) ")
                 + (entry.until.map { "until \($0.utc)" } ?? "until now")
@@ -193,7 +198,8 @@ struct RestoreInquiry: Sendable {
             "the backup knows no table \(table)" + time
                 + (times.isEmpty
                     ? "; it has: kvctl data-backup list"
-                    : ": there was one " + times.joined(separator: ", and one ")))
+                    : ": there was one " + times.joined(separator: ", and one "))
+                + (others.isEmpty ? "" : "; it lacks the names of: \(others)"))
     }
 
     private func keys(of gap: CoverageGap, _ partitioning: Partitioning) -> String {

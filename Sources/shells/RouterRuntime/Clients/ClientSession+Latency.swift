@@ -87,6 +87,8 @@ extension ClientSession {
         let slow = router.core.slowOperation(of: Destination(client, serial, 0))
         let table = map.tables[slow?.table ?? slot.table]?.name ?? ""
         entry.table = Bytes(table.utf8) == ClusterMap.namesTable ? "" : table
+        // Behind the two bytes of its virtual range.
+        entry.key = Bytes(router.answeredKey.dropFirst(2).prefix(RequestRouter.keyBytesMax))
         if let slow {
             entry.key = slow.key
             entry.stays = slow.stays.map {
