@@ -19,11 +19,11 @@ public struct Ownership: Hashable, Sendable {
         placement.owners.contains(replica) && placement.newcomer != replica
     }
 
-    /// Whether a read could be made of these owners. Writes need enough of each set, so one of them will do.
+    /// Whether a read could be made of these owners. The former ones will not do once reads ask the newcomer: the next
+    /// placement, of which they may not have heard, writes without them.
     func canBeRead(from filled: [ReplicaID]) -> Bool {
-        placement.sets.contains { set in
-            set.count(where: filled.contains) >= terms.among(set.count).reads
-        }
+        let readers = placement.readers
+        return readers.count(where: filled.contains) >= terms.among(readers.count).reads
     }
 
     func encode(into writer: inout ByteWriter) {

@@ -107,6 +107,19 @@ private struct Streams {
         #expect(streams.span == [45, 90])
     }
 
+    /// The two others may have heard that the replacement is over, and taken a write by themselves.
+    @Test func formerOwnersWillNotDoOnceReadsAskTheNewcomer() {
+        var streams = Streams()
+        let filling = Streams.first.filling(ReplicaID(4), for: ReplicaID(3))
+        let placements =
+            [1: Streams.first, 20: filling, 40: filling.switched()] as [UInt64: QuorumPlacement]
+        streams.run(1, 0, 50, placements)
+        streams.run(2, 0, 90, placements)
+        streams.run(3, 0, 90, placements)
+        streams.run(4, 19, 50, placements.filter { $0.key > 1 })
+        #expect(streams.copies(50).isEnough && !streams.copies(60).isEnough)
+    }
+
     /// They hear of each placement one after the other, and at last none of the first is left.
     @Test func noMomentIsLostWhileOwnersAreReplaced() {
         var streams = Streams()

@@ -68,7 +68,9 @@ extension ClusterSimulation {
                     group: duty.group, number: duty.number,
                     stored: node.backupFailsSince == nil ? own?.lastIndex ?? .none : duty.stored,
                     storedTerm: own?.lastTerm ?? .none,
-                    lag: node.backupFailsSince.map { now - $0 } ?? .zero)
+                    lag: node.backupFailsSince.map { now - $0 } ?? .zero,
+                    gap: node.hasBackupGap ? LogIndex(1) : .none,
+                    pagesDue: node.hasBackupGap ? 1 : 0)
             })
     }
 

@@ -87,6 +87,8 @@ final class ClusterSimulation {
         var duties: [BackupDuty]?
         /// Nothing is stored there since.
         var backupFailsSince: Instant?
+        /// It has lost changes, and the copies that mend that are still to be taken.
+        var hasBackupGap = false
         /// Of its replicas; lost when it stops.
         var digests: [ReplicaID: ShardDigest] = [:]
         /// The newest of each shard that was asked for: it ends those under way.

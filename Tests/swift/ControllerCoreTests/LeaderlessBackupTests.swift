@@ -75,6 +75,29 @@ import Testing
         #expect(try lag() ?? .zero > DataBackup.lagMax)
     }
 
+    @Test func ownersWithAGapAreWaitedFor() {
+        let simulation = Self.cluster(seed: 7)
+        for index in 0..<2 { simulation.nodes[index].hasBackupGap = true }
+        simulation.run(for: .seconds(1))
+        simulation.operate(1, .backUpData)
+        simulation.run(for: .seconds(4))
+        #expect(simulation.backups == 0)
+        simulation.nodes[0].hasBackupGap = false
+        simulation.run(for: .seconds(4))
+        #expect(simulation.backups == 1)
+    }
+
+    @Test func anOwnerThatItsNodeLacksIsNotWaitedFor() {
+        let simulation = Self.cluster(seed: 8)
+        simulation.operate(1, .configure(name: "repair", value: "off"))
+        simulation.run(for: .seconds(1))
+        simulation.nodes[0].replicas.removeAll { !$0.group.isLed }
+        simulation.run(for: .seconds(3))
+        simulation.operate(2, .backUpData)
+        simulation.run(for: .seconds(4))
+        #expect(simulation.backups == 1, "\(simulation.log.suffix(30))")
+    }
+
     @Test(arguments: [true, false])
     func itComesBackWithItsTerms(isEmpty: Bool) throws {
         let simulation = Self.cluster(seed: 3, isEmpty: isEmpty)

@@ -208,6 +208,14 @@ import ValueCore
         ControllerSimulationTests.expectConverged(simulation, "drill")
     }
 
+    @Test func aDrillWaitsForDigestsOfLargeShards() {
+        let simulation = Self.cluster(seed: 32)
+        simulation.digestTime = .seconds(20)
+        simulation.operate(1, .drill(table: "t"))
+        simulation.run(for: .seconds(200))
+        #expect(Self.newest(simulation)?.step == .done)
+    }
+
     @Test func aDrillFindsWhatTheBackupLacks() throws {
         let simulation = Self.cluster(seed: 9)
         simulation.archivedDigest = 8

@@ -142,7 +142,7 @@ extension Controller {
                     into: &effects)
             case .waits(let text):
                 operations.note(text, of: id)
-                if now - part.since >= settings.digestPatience * 4 {
+                if part.lacksDigests(settings.digestPatience, now: now) {
                     enter(.verifying, part.shard, of: id, now: now)
                 }
             }

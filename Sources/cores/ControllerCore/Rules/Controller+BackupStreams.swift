@@ -21,9 +21,7 @@ extension Controller {
                     dataBackup.update(id) { ($0.node, $0.number) = (place.node, number) }
                     changed.insert(place.node)
                 }
-                let isAway =
-                    nodes[place.node]?.isLive != true || nodes[place.node]?.backup == nil
-                    || dataBackup[id]?.replica?.isActive == false
+                let isAway = isAway(id, on: place.node)
                 if isAway { isSomebodyAway = true }
                 dataBackup.update(id) { backup in
                     // What it told before it was away says nothing of now.
@@ -47,18 +45,29 @@ extension Controller {
         return changed
     }
 
+    private func isAway(_ stream: GroupID, on id: NodeID) -> Bool {
+        guard let node = nodes[id], node.isLive, node.backup != nil, let backup = dataBackup[stream]
+        else { return true }
+        // Its node may have come back without that disk, and tells nothing of it.
+        let told = backup.replica?.at ?? backup.since
+        return backup.replica?.isActive == false || node.lastHeard > told + DataBackup.lagMax
+    }
+
     private func isSending(_ replica: ReplicaID) -> Bool {
         dataBackup[GroupID(streamOf: replica)]?.isAway == false
     }
 
-    /// Groups of which fewer owners send than a read asks: nothing that is written to them now can be restored.
+    /// Groups of which fewer owners send without a gap than a read asks: nothing that is written to them now can be restored.
     var groupsLackingStreams: Set<GroupID> {
         var lacking: Set<GroupID> = []
         for status in owners.elements where !status.isDropped {
             guard let shard = shards[status.shard], let terms = tables[shard.table]?.quorum
             else { continue }
             let readers = status.placement.readers
-            if readers.count(where: isSending) < terms.among(readers.count).reads {
+            let whole = readers.count {
+                isSending($0) && dataBackup[GroupID(streamOf: $0)]?.isTorn == false
+            }
+            if whole < terms.among(readers.count).reads {
                 lacking.insert(status.group)
             }
         }
