@@ -132,12 +132,14 @@ def test_who_names_the_table_and_the_client_that_take_up_most(cluster):
     client.hset("wide", mapping={key(number): "x" * 2_000 for number in range(500)})
     for _ in range(30):
         assert len(client.hgetall("wide")) == 500
+    # Of a long name the beginning is told.
+    assert cluster.redis(client_name="n" * 500_000).hget("wide", key(1))
 
     def told():
         who = cluster.json("who", "--limit", 50)
         tables = {one["name"]: one for one in who["tables"]}
         clients = {one["name"]: one for one in who["clients"]}
-        if "wide" not in tables or "analytics" not in clients:
+        if "wide" not in tables or not {"analytics", "n" * 128} <= clients.keys():
             return None
         table = tables["wide"]
         # Nodes and routers tell it at moments of their own.

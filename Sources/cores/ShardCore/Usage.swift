@@ -68,48 +68,72 @@ public struct UsageBook<Key: Hashable & Comparable & Sendable>: Sendable {
         }
     }
 
-    /// With more keys the further ones go into `others`.
+    /// A sum, and what it was when the last span began and the one before it: of that one is told, so that it is never
+    /// empty.
+    private struct Account: Sendable {
+        var sum = Usage()
+        var newer = Usage()
+        var older = Usage()
+
+        var recent: Usage { sum - older }
+
+        mutating func turn() { (older, newer) = (newer, sum) }
+
+        mutating func take(_ other: Account) {
+            sum += other.sum
+            newer += other.newer
+            older += other.older
+        }
+    }
+
     private let countMax: Int
     /// For look-up, and sorted where they are told.
-    private var sums: [Key: Usage] = [:]
-    /// The sums when the last span began, and the one before it: of that one is told, so that it is never empty.
-    private var newer: [Key: Usage] = [:]
-    private var older: [Key: Usage] = [:]
-    private var others = (sum: Usage(), newer: Usage(), older: Usage())
+    private var accounts: [Key: Account] = [:]
+    /// Of keys that had to make room.
+    private var others = Account()
 
     public init(countMax: Int = 10_000) { self.countMax = countMax }
 
     public mutating func add(_ usage: Usage, to key: Key) {
-        guard sums[key] != nil || sums.count < countMax else {
-            others.sum += usage
-            return
+        if accounts.count >= countMax, accounts[key] == nil { makeRoom() }
+        accounts[key, default: Account()].sum += usage
+    }
+
+    /// The half that takes up least gives way: who comes last may be the one that everybody is looking for.
+    private mutating func makeRoom() {
+        for line in lines(\.recent).dropFirst(countMax / 2) {
+            if let account = accounts.removeValue(forKey: line.key) { others.take(account) }
         }
-        sums[key, default: Usage()] += usage
+    }
+
+    /// Those that take up most first.
+    private func lines(_ usage: (Account) -> Usage) -> [Line] {
+        accounts.map { Line(key: $0.key, usage: usage($0.value)) }
+            .sorted { ($1.usage.effort, $0.key) < ($0.usage.effort, $1.key) }
     }
 
     /// A new span begins. Keys that nothing was added to in the last two are forgotten.
     public mutating func turn() {
-        sums = sums.filter { $0.value != older[$0.key] }
-        (older, newer) = (newer, sums)
-        (others.older, others.newer) = (others.newer, others.sum)
+        accounts = accounts.compactMapValues { account in
+            guard !account.recent.isNothing else { return nil }
+            var next = account
+            next.turn()
+            return next
+        }
+        others.turn()
     }
 
     /// In this span and the last: the `count` that take up most, those first, and the sum of the rest.
     public func busiest(_ count: Int) -> (lines: [Line], rest: Usage) {
-        let lines = sums.compactMap { key, sum in
-            let usage = sum - (older[key] ?? Usage())
-            return usage.isNothing ? nil : Line(key: key, usage: usage)
-        }.sorted { ($1.usage.effort, $0.key) < ($0.usage.effort, $1.key) }
-        var rest = others.sum - others.older
+        let lines = lines(\.recent).filter { !$0.usage.isNothing }
+        var rest = others.recent
         for line in lines.dropFirst(count) { rest += line.usage }
         return (Array(lines.prefix(count)), rest)
     }
 
-    /// Since the program started, the `count` with the largest sums in order of their keys.
+    /// Since each was last forgotten, the `count` with the largest sums in order of their keys.
     public func largest(_ count: Int) -> [Line] {
-        sums.map { Line(key: $0.key, usage: $0.value) }
-            .sorted { ($1.usage.effort, $0.key) < ($0.usage.effort, $1.key) }.prefix(count)
-            .sorted { $0.key < $1.key }
+        lines(\.sum).prefix(count).sorted { $0.key < $1.key }
     }
 }
 

@@ -53,6 +53,13 @@ extension Command {
         let cluster = try Cluster(invocation)
         let routers = try pages("/debug/slow", ["routers"], try cluster.call("status"), cluster)
         let requests = SlowRequests.list(routers, since: since, table: table, limit: limit)
+        // A name that was mistyped is no good news.
+        if requests.isEmpty, let table {
+            let names = try cluster.call("tables")["tables"].elements.map { $0["name"].text }
+            guard names.contains(table) else {
+                throw Failure(.refused, "there is no table named \(table)")
+            }
+        }
         if invocation.wantsJSON {
             let json: JSONValue = ["requests": .array(requests)]
             Terminal.data(json.encoded(pretty: true))

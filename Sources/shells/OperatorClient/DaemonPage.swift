@@ -45,7 +45,7 @@ public enum SlowRequests {
         routers.flatMap { router in
             router.page["requests"].elements.compactMap { request -> JSONValue? in
                 guard case .object(var fields) = request,
-                    UInt64(request["at"].int ?? 0) >= since,
+                    UInt64(clamping: request["at"].int ?? 0) >= since,
                     table == nil || request["table"].string == table
                 else { return nil }
                 fields["router"] = .string(router.name)

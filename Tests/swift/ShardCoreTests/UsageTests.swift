@@ -12,14 +12,35 @@ import Testing
     }
 
     @Test func theBusiestAreToldFirstAndTheRestTogether() {
-        var book = UsageBook<Int>(countMax: 3)
-        for (key, operations) in [(1, 5), (2, 10), (3, 1), (4, 7), (1, 1)] {
+        var book = UsageBook<Int>()
+        for (key, operations) in [(1, 5), (2, 10), (3, 1), (1, 1)] {
             book.add(usage(UInt64(operations)), to: key)
         }
         let (lines, rest) = book.busiest(2)
         #expect(lines.map(\.key) == [2, 1] && lines.map(\.usage.operations) == [10, 6])
-        #expect(rest.operations == 8, "one that is not shown, and one for which there was no room")
+        #expect(rest.operations == 1)
         #expect(book.largest(2).map(\.key) == [1, 2], "in the order of their keys")
+    }
+
+    @Test func whoTakesMostIsToldAlsoWhenItComesToAFullBook() {
+        var book = UsageBook<Int>(countMax: 10)
+        for round in 1...6 {
+            for key in 0..<50 { book.add(usage(key == 33 && round > 2 ? 100 : 1), to: key) }
+            if round % 2 == 0 { book.turn() }
+        }
+        let (lines, rest) = book.busiest(50)
+        #expect(lines.count <= 10)
+        #expect(lines.first?.key == 33 && lines.first?.usage.operations == 200)
+        #expect(lines.reduce(rest.operations) { $0 + $1.usage.operations } == 2 * 149)
+    }
+
+    @Test(arguments: 0...5, [2, 5, 9] as [UInt64])
+    func whoComesBackHasWhatItUsedSince(spans: Int, operations: UInt64) {
+        var book = UsageBook<Int>()
+        book.add(usage(5), to: 1)
+        for _ in 0..<spans { book.turn() }
+        book.add(usage(operations), to: 1)
+        #expect(book.busiest(9).lines.map(\.usage.operations) == [operations + (spans < 2 ? 5 : 0)])
     }
 
     /// What is told is never empty just because a span begins.

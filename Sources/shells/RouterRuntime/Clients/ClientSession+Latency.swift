@@ -83,7 +83,7 @@ extension ClientSession {
             endedAt: EventLoop.wallClockNanoseconds() / 1_000_000, took: router.now - slot.opened,
             command: CommandTable.specs.first { $0.id == id }?.name ?? "", operation: operation,
             result: result, bytes: slot.answeredBytes, address: address.description,
-            clientName: clientName, user: userName)
+            clientName: Bytes(toldName), user: userName)
         let slow = router.core.slowOperation(of: Destination(client, serial, 0))
         let table = map.tables[slow?.table ?? slot.table]?.name ?? ""
         entry.table = Bytes(table.utf8) == ClusterMap.namesTable ? "" : table

@@ -6,10 +6,16 @@ import RouterCore
 import ShardCore
 
 extension ClientSession {
+    /// A client's name may be as long as a command; books, the slow log and their pages have hundreds of them.
+    private static let nameBytesMax = 128
+
+    /// As much of its name as operators are told.
+    var toldName: ArraySlice<UInt8> { clientName.prefix(Self.nameBytesMax) }
+
     /// For the router's books.
     private var key: ClientKey {
         ClientKey(
-            name: String(decoding: clientName, as: UTF8.self), user: userName, host: address.host)
+            name: String(decoding: toldName, as: UTF8.self), user: userName, host: address.host)
     }
 
     /// What is used from now on is of that table; what was gathered goes into the books.
