@@ -64,6 +64,11 @@ extension [HeatCell] {
     }
 }
 
+extension HeatHistory {
+    /// At the time that it tells of.
+    fileprivate mutating func take(_ record: HeatRecord) { take(record, now: 0) }
+}
+
 @Suite struct HeatTests {
     private static let day: UInt32 = 24 * 60
 
@@ -232,6 +237,25 @@ extension [HeatCell] {
         for minute in 0..<Self.day { history.take(Self.record(now + minute)) }
         let kept = history.columns.filter { $0.start < future }
         #expect(kept.count == Int(Self.day) && kept.allSatisfy { $0.minutes == 1 })
+    }
+
+    /// A controller was away for long, and the others hear what its file has.
+    @Test func whatIsOldPushesNothingNewerOut() {
+        var history = HeatHistory()
+        let start = 100 * Self.day
+        let minutesFrom = start + UInt32(HeatHistory.quartersMax) * 15
+        let now = minutesFrom + Self.day
+        for minute in stride(from: start, to: minutesFrom, by: 15) {
+            history.take(Self.record(minute, minutes: 15, seconds: 900))
+        }
+        for minute in minutesFrom..<now { history.take(Self.record(minute)) }
+        let before = history.columns
+        for number in 1...UInt32(20) {
+            history.take(Self.record(start - number * 15, minutes: 15, seconds: 900), now: now)
+            history.take(Self.record(Self.day + number), now: now)
+        }
+        let lost = Set(before).subtracting(history.columns).count
+        #expect(lost == 0 && history.columns.count == before.count)
     }
 
     @Test func droppedTablesKeepTheirNamesAsLongAsTheirLoad() {

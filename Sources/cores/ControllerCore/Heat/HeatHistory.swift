@@ -88,11 +88,12 @@ public struct HeatHistory: Sendable {
     // MARK: Taking in
 
     public mutating func take(_ count: HeatCount) {
-        for table in count.tables { take(.table(table)) }
-        take(.column(HeatColumn(count)))
+        for table in count.tables { take(.table(table), now: count.minute) }
+        take(.column(HeatColumn(count)), now: count.minute)
     }
 
-    public mutating func take(_ record: HeatRecord) {
+    /// `now`: in minutes since 1970.
+    public mutating func take(_ record: HeatRecord, now: UInt32) {
         switch record {
         case .table(let table):
             guard tables[table.id]?.table != table else { return }
@@ -100,11 +101,11 @@ public struct HeatHistory: Sendable {
             let lastSeen = tables[table.id]?.lastSeen ?? 0
             tables.set(
                 KnownTable(table: table, change: newestChange, lastSeen: lastSeen), for: table.id)
-        case .column(let column): take(column)
+        case .column(let column): take(column, now: now)
         }
     }
 
-    private mutating func take(_ column: HeatColumn) {
+    private mutating func take(_ column: HeatColumn, now: UInt32) {
         let first = entries.partitioningPlace { $0.column.end > column.start }
         let known = entries[first...].prefix { $0.column.start < column.end }
         if let one = known.first?.column {
@@ -122,12 +123,13 @@ public struct HeatHistory: Sendable {
         for table in Set(column.cells.map(\.table)) {
             tables.update(table) { $0.lastSeen = max($0.lastSeen, column.start) }
         }
-        thinOut(around: column.start)
+        // A controller that was away brings old columns; one whose clock is behind hears of later ones.
+        thinOut(around: max(column.start, now))
     }
 
     // MARK: Thinning out
 
-    /// What is furthest from the newest column gives way: a clock that was wrong for a while pushes nothing out for
+    /// What is furthest from the present gives way: a clock that was wrong for a while pushes nothing out for
     /// long, and what it left behind goes first.
     private mutating func thinOut(around time: UInt32) {
         let oldest = entries.first?.column.start

@@ -67,7 +67,10 @@ final class HeatKeeper {
         func take(_ count: HeatCount) { state.withLock { $0.history.take(count) } }
 
         func take(_ records: [HeatRecord]) {
-            state.withLock { state in for record in records { state.history.take(record) } }
+            let now = UInt32(clamping: EventLoop.wallClockNanoseconds() / 60_000_000_000)
+            state.withLock { state in
+                for record in records { state.history.take(record, now: now) }
+            }
         }
 
         func read(_ file: HeatFile) throws(DatabaseError) {
