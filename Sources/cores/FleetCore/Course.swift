@@ -16,11 +16,14 @@ public struct Course: Hashable, Sendable, Codable {
     public var replaced = 0
     public var left = 0
 
-    /// Of the nodes with these names, from `since` on. Below level 3 controllers do not note who leads.
-    public init(of names: [String], in controller: Controller, since: UInt64) {
+    /// Of the nodes with these names, as far as these decisions and operations tell. Below level 3 controllers do not note
+    /// who leads.
+    init(
+        of names: [String], in controller: Controller, _ decisions: [Decision],
+        _ operations: [OperationRecord]
+    ) {
         let nodes = controller.nodes.elements.filter { names.contains($0.record.name) }
         left = nodes.reduce(0) { $0 + $1.replicas }
-        let decisions = controller.storedDecisions.filter { $0.at >= since }
         let missed = decisions.first { decision in
             names.contains { name in
                 // One that a controller has never heard is down at once.
@@ -35,11 +38,13 @@ public struct Course: Hashable, Sendable, Codable {
                 && names.contains { decision.text.contains(" instead of \($0) (") }
         }
         ledAfter = led.map { $0.at - missed }
-        let replacements = controller.storedOperations.map(\.record).filter { record in
+        let replacements = operations.filter { record in
             record.kind == .replaceReplica && record.step == .done && record.startedAt >= missed
                 && nodes.contains { $0.record.id == record.old.node }
         }
         replaced = replacements.count
-        if left == 0 { wholeAfter = replacements.map(\.endedAt).max().map { $0 - missed } }
+        guard left == 0 else { return }
+        // The clock may have been set back meanwhile.
+        wholeAfter = replacements.map(\.endedAt).max().map { $0 - min($0, missed) }
     }
 }

@@ -36,6 +36,15 @@ extension Forecaster {
 
     // MARK: Events
 
+    /// By their numbers: a clock that was ahead has dated real ones later than these.
+    func decisions(since start: Start) -> [Decision] {
+        fleet.controller.storedDecisions.filter { $0.number > start.decision }
+    }
+
+    func operations(since start: Start) -> [OperationRecord] {
+        fleet.controller.storedOperations.map(\.record).filter { !start.operations.contains($0.id) }
+    }
+
     /// What was decided since, an operation with all its parts as one; and how many earlier decisions are not kept.
     func events(since start: Start) -> (events: [Forecast.Event], omitted: Int) {
         let controller = fleet.controller
@@ -43,7 +52,7 @@ extension Forecaster {
         // For look-up only: where an operation is told of.
         var places: [OperationID: Int] = [:]
         var beginnings: [String] = []
-        let decisions = controller.storedDecisions.filter { $0.number > start.decision }
+        let decisions = decisions(since: start)
         for decision in decisions {
             var id = decision.operation
             if let parent = controller.storedOperation(id)?.record.parent, parent != .none {
@@ -122,7 +131,7 @@ extension Forecaster {
                 verb: "drain", node: $0, reason: "moves its replicas before it is gone")
         }
         var taken: [ShardID] = []
-        for record in fleet.controller.storedOperations.map(\.record) {
+        for record in operations(since: start) {
             guard let work = record.work, record.kind == .split || record.kind == .move,
                 !taken.contains(work.shard), let shard = start.shards[work.shard],
                 shard.epoch == work.epoch, let table = fleet.controller.tables[work.table]

@@ -44,10 +44,12 @@ public struct Forecaster {
     private var happenedAt = Instant.origin
     private var happenings: [UInt64] = []
 
-    /// Throws `.refused` when the cluster cannot be asked that, and `.newer` when a later version wrote its metadata.
+    /// Throws `.invalidRequest` or `.refused` when the cluster cannot be asked that, and `.newer` when a later version wrote
+    /// its metadata.
     public static func answer(
         _ question: Question, about copy: ClusterCopy, _ controllers: ControllerCensus
     ) throws(DatabaseError) -> Forecast {
+        try question.check()
         var forecaster = try Forecaster(question, copy)
         return try forecaster.run(controllers)
     }
@@ -57,7 +59,10 @@ public struct Forecaster {
         _ copy: ClusterCopy, losing names: [String], since: UInt64
     ) throws(DatabaseError) -> (course: Course, nodes: [Forecast.Node]) {
         var forecaster = try Forecaster(Question(), copy)
-        let course = Course(of: names, in: forecaster.fleet.controller, since: since)
+        let controller = forecaster.fleet.controller
+        let course = Course(
+            of: names, in: controller, controller.storedDecisions.filter { $0.at >= since },
+            controller.storedOperations.map(\.record))
         forecaster.fleet.begin()
         try forecaster.checkFleet()
         let figures = forecaster.figures()
@@ -85,14 +90,16 @@ public struct Forecaster {
     // MARK: The run
 
     private mutating func run(_ controllers: ControllerCensus) throws(DatabaseError) -> Forecast {
+        let real = fleet.controller.storedOperations.map(\.record).filter { $0.step != .proposed }
         fleet.begin()
         try checkFleet()
         let before = figures()
         let start = Start(
             decision: fleet.controller.storedDecisions.last?.number ?? 0,
-            shards: fleet.controller.shards, groups: fleet.controller.groups)
+            operations: Set(real.map(\.id)), shards: fleet.controller.shards,
+            groups: fleet.controller.groups)
         let copied = fleet.copiedBytes
-        fleet.outages = []
+        fleet.beginOutages()
         begunAt = fleet.now
         happenedAt = fleet.now
         try happen(controllers)
@@ -103,7 +110,9 @@ public struct Forecaster {
         let (events, omitted) = events(since: start)
         var forecast = Forecast(
             question: question, madeAt: madeAt, until: fleet.wallClock(fleet.now), limit: limit,
-            course: Course(of: question.nodes, in: fleet.controller, since: madeAt),
+            course: Course(
+                of: question.nodes, in: fleet.controller, decisions(since: start),
+                operations(since: start)),
             outages: outages(), events: events, omitted: omitted,
             nodes: nodes(before: before, after: after), dangers: fleet.dangers,
             lack: fleet.isControlled
@@ -299,6 +308,8 @@ public struct Forecaster {
 /// How things stood when the question was asked.
 struct Start {
     var decision: UInt64
+    /// That the real cluster has begun. For look-up only.
+    var operations: Set<OperationID>
     var shards: Shards
     var groups: Groups
 }

@@ -3,25 +3,46 @@
 
 /// A group with such tables, as the controller knows it.
 public struct LeaderlessGroup: Codable, Hashable, Sendable {
-    public var id: UInt32
-    /// Names.
-    public var tables: [String]
-    /// Names of the nodes with its owners that are live.
-    public var owners: [String]
-    /// Owners that its tables ask for; that a read and the filling of a new owner need, and a write.
-    public var copies: Int
-    public var reads: Int
-    public var writes: Int
+    public struct Table: Codable, Hashable, Sendable {
+        public var name: String
+        /// Replicas that a read needs, and a write.
+        public var reads: Int
+        public var writes: Int
+        /// Substitutes count among them.
+        public var isSloppy: Bool
 
-    public init(
-        id: UInt32, tables: [String], owners: [String], copies: Int, reads: Int, writes: Int
-    ) {
+        public init(name: String, reads: Int, writes: Int, isSloppy: Bool) {
+            self.name = name
+            self.reads = reads
+            self.writes = writes
+            self.isSloppy = isSloppy
+        }
+    }
+
+    public var id: UInt32
+    public var tables: [Table]
+    /// Names of the live nodes with its owners, and with its substitutes.
+    public var owners: [String]
+    public var substitutes: [String]
+    /// Owners that its tables ask for.
+    public var copies: Int
+
+    public init(id: UInt32, tables: [Table], owners: [String], substitutes: [String], copies: Int) {
         self.id = id
         self.tables = tables
         self.owners = owners
+        self.substitutes = substitutes
         self.copies = copies
-        self.reads = reads
-        self.writes = writes
+    }
+
+    /// As far as it is about the tables for which so many owners, with the substitutes, are fewer than they `need`; nil
+    /// when there are none.
+    fileprivate func short(of need: (Table) -> Int, owners count: Int) -> LeaderlessGroup? {
+        var short = self
+        short.tables.removeAll {
+            count > 0 && count + ($0.isSloppy ? substitutes.count : 0) >= need($0)
+        }
+        return short.tables.isEmpty ? nil : short
     }
 }
 
@@ -35,23 +56,25 @@ extension Forecast {
         var single: [String: [UInt32]] = [:]
         for var group in groups {
             let before = group.owners.count
+            let wasServed = group.short(of: \.reads, owners: before) == nil
             group.owners.removeAll { question.nodes.contains($0) }
+            group.substitutes.removeAll { question.nodes.contains($0) }
             let left = group.owners.count
-            if left < group.reads {
+            if let stopped = group.short(of: \.reads, owners: left) {
                 outages.append(
                     Outage(
-                        groups: [group.id], tables: group.tables, at: madeAt,
-                        lasts: question.away.map { $0 * 1_000 }))
+                        groups: [group.id], tables: stopped.tables.map(\.name), at: madeAt,
+                        lasts: wasServed ? question.away.map { $0 * 1_000 } : nil))
                 continue
             }
-            if left < group.writes {
-                waiting.append(group)
+            if let short = group.short(of: \.writes, owners: left) {
+                waiting.append(short)
             } else if left < before {
                 fewer.append(group)
             }
             // Of one that is made whole again nobody knows yet where the next owner is.
             let next = isMended ? max(left, group.copies) : left
-            if next - 1 < max(group.reads, group.writes) {
+            if group.short(of: { max($0.reads, $0.writes) }, owners: next - 1) != nil {
                 for owner in group.owners { single[owner, default: []].append(group.id) }
             }
         }
@@ -74,7 +97,7 @@ extension Forecast {
     }
 
     private static func words(_ groups: [LeaderlessGroup]) -> String {
-        let tables = Set(groups.flatMap(\.tables)).sorted()
+        let tables = Set(groups.flatMap(\.tables).map(\.name)).sorted()
         return "\(groups.count) group\(groups.count == 1 ? "" : "s") without a leader ("
             + tables.prefix(5).joined(separator: ", ")
             + (tables.count > 5 ? " and more)" : ")")

@@ -45,15 +45,19 @@ extension SimulatedFleet {
 
     private mutating func take(_ record: Group, _ words: [NodeID: NodeHeartbeat]) {
         var group = SimulatedGroup(record.id, voters: record.placements)
-        // An operation may be bringing in one more.
-        let coming = controller.storedOperations.first {
-            $0.record.group == record.id && !$0.record.isFinished && $0.record.work == nil
-        }?.record.new
+        // An operation may be bringing in one more, which is there from these steps on.
+        let bringing = controller.storedOperations.map(\.record).first {
+            $0.group == record.id && $0.work == nil
+                && [.adding, .catchingUp, .swapping, .retracting].contains($0.step)
+        }
+        let coming = bringing?.new
         for place in record.placements + (coming.map { [$0] } ?? []) {
             guard let node = placeOfNode[place.node] else { continue }
             let report = words[place.node]?.replicas.first { $0.replica == place.replica }
-            // One that is lost there is none. Who is away comes back with what it had.
-            guard report.map({ $0.state != .failed }) ?? nodes[node].isDead else { continue }
+            // One that is lost there is none. Who is away comes back with what it had, and a new one is told of with
+            // the next heartbeat.
+            guard report.map({ $0.state != .failed }) ?? (nodes[node].isDead || place == coming)
+            else { continue }
             nodes[node].replicas.set(
                 SimulatedNode.Held(group: record.id, replica: place.replica, disk: place.disk),
                 for: record.id)
@@ -67,6 +71,11 @@ extension SimulatedFleet {
                 let left = member.match == .none ? bytes - min(member.snapshotBytes ?? 0, bytes) : 0
                 group.learners = [.init(place: coming, copy: copy(left, at: paces.replica))]
             }
+        }
+        // Only a leader tells of learners, and there may be none at the moment.
+        if let coming, bringing?.step == .catchingUp, group.learners.isEmpty {
+            let copy = copy(traffic?.bytes(of: record.id) ?? 0, at: paces.replica)
+            group.learners = [.init(place: coming, copy: copy)]
         }
         groups.set(group, for: record.id)
     }

@@ -95,6 +95,13 @@ extension SimulatedFleet {
         return group.voters.count { isLive($0.node) } > group.voters.count / 2
     }
 
+    /// Outages count from now on, and so do those of groups that have no majority already.
+    mutating func beginOutages() {
+        outages = groups.elements.filter { controller.groups[$0.id] != nil && !hasMajority($0.id) }
+            .map { SimulatedOutage(group: $0.id, from: now, to: nil) }
+        for outage in outages { groups.update(outage.group) { $0.leader = .none } }
+    }
+
     /// Nobody leads a group any more whose leader or majority is gone.
     mutating func settle(_ id: GroupID) {
         guard let group = groups[id], group.leader != .none else { return }

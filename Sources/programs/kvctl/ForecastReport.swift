@@ -63,7 +63,10 @@ struct ForecastReport {
     private var dangers: [String] {
         let nodes = forecast.dangers.filter { $0.zone == nil }
         let isSingle = nodes.contains { $0.nodes.count == 1 }
-        return (isSingle ? [] : ["any one node may die"])
+        // Groups that stay down are in no danger, and not safe either.
+        let isDown = forecast.outages.contains { $0.lasts == nil }
+        let safe = isDown ? "no one node would stop further groups" : "any one node may die"
+        return (isSingle ? [] : [safe])
             + forecast.dangers.map { danger in
                 let what =
                     danger.zone.map { "zone \($0)" }

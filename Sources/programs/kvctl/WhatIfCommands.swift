@@ -93,7 +93,7 @@ extension Command {
             question.settings.append(.init(name: String(parts[0]), value: String(parts[1])))
         }
         if let until = try invocation.futureTime("until") {
-            let seconds = until / 1_000 - UInt64(time(nil))
+            let seconds = UInt64(clamping: Int(until / 1_000) - time(nil))
             guard seconds <= Forecaster.secondsMax else {
                 throw invocation.usage("--until reaches five years ahead at most")
             }
@@ -166,11 +166,16 @@ extension Command {
                 live: answer["live"].elements.map(\.text), needed: answer["needed"].int ?? 1,
                 leaderless: answer["leaderless"].elements.map { group in
                     LeaderlessGroup(
-                        id: UInt32(group["id"].int ?? 0),
-                        tables: group["tables"].elements.map(\.text),
+                        id: UInt32(clamping: group["id"].int ?? 0),
+                        tables: group["tables"].elements.map { table in
+                            LeaderlessGroup.Table(
+                                name: table["name"].text, reads: table["reads"].int ?? 0,
+                                writes: table["writes"].int ?? 0,
+                                isSloppy: table["isSloppy"].bool == true)
+                        },
                         owners: group["owners"].elements.map(\.text),
-                        copies: group["copies"].int ?? 0, reads: group["reads"].int ?? 0,
-                        writes: group["writes"].int ?? 0)
+                        substitutes: group["substitutes"].elements.map(\.text),
+                        copies: group["copies"].int ?? 0)
                 })
         )
     }
@@ -252,16 +257,5 @@ extension Forecast.Advice {
         if let at { arguments["at"] = .string(at) }
         if let to { arguments["to"] = .string(to) }
         return arguments
-    }
-
-    /// `kvctl split orders --shard 3 --at k --to new`.
-    var commandLine: String {
-        switch verb {
-        case "split":
-            "kvctl split \(table ?? "") --shard \(shard ?? 0)" + (at.map { " --at '\($0)'" } ?? "")
-                + (to.map { " --to \($0)" } ?? "")
-        case "move": "kvctl move \(shard ?? 0)" + (to.map { " --to \($0)" } ?? "")
-        default: "kvctl \(verb) \(node ?? "")"
-        }
     }
 }

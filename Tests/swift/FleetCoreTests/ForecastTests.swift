@@ -56,11 +56,12 @@ import Testing
     /// They are counted, not simulated.
     @Test func groupsWithoutALeaderAreNotForgotten() throws {
         var controllers = SampleCluster.controllers
-        func group(_ id: UInt32, _ owners: [String], reads: Int = 2, writes: Int = 2) {
+        func group(_ id: UInt32, _ owners: [String], writes: Int = 2) {
+            let table = LeaderlessGroup.Table(
+                name: "q\(id)", reads: 2, writes: writes, isSloppy: false)
             controllers.leaderless.append(
-                LeaderlessGroup(
-                    id: id, tables: ["q\(id)"], owners: owners, copies: 3, reads: reads,
-                    writes: writes))
+                LeaderlessGroup(id: id, tables: [table], owners: owners, substitutes: [], copies: 3)
+            )
         }
         group(7, ["node-0", "node-1", "node-2"])
         group(8, ["node-1", "node-2"])
@@ -75,6 +76,28 @@ import Testing
         #expect(notes.contains("(q7) is served on"), "\(notes)")
         #expect(notes.contains("writes to 1 group without a leader (q9) wait"), "\(notes)")
         #expect(forecast.dangers.contains { $0.nodes == ["node-0"] && $0.groups == [9] })
+    }
+
+    @Test(arguments: [
+        (["node-0", "node-1"], ["strict"]),
+        (["node-0", "node-1", "node-3"], ["strict", "sloppy"]),
+    ])
+    func eachTableWithoutALeaderHasItsOwnTerms(lost: [String], stopped: [String]) throws {
+        var controllers = SampleCluster.controllers
+        controllers.leaderless = [
+            LeaderlessGroup(
+                id: 7,
+                tables: [
+                    .init(name: "strict", reads: 2, writes: 2, isSloppy: false),
+                    .init(name: "sloppy", reads: 2, writes: 2, isSloppy: true),
+                    .init(name: "weak", reads: 1, writes: 1, isSloppy: false),
+                ], owners: ["node-0", "node-1", "node-2"], substitutes: ["node-3"], copies: 3)
+        ]
+        var question = Question()
+        (question.nodes, question.seconds) = (lost, 1)
+        let forecast = try Forecaster.answer(
+            question, about: SampleCluster.copy(of: SampleCluster.fleet()), controllers)
+        #expect(forecast.outages.first { $0.groups == [7] }?.tables == stopped)
     }
 
     @Test func theSameQuestionHasTheSameAnswer() throws {
@@ -211,6 +234,94 @@ import Testing
         } catch {
             #expect(error.message == "there is no table named orders; there are table-0")
         }
+    }
+
+    @Test func whatIsDownAlreadyIsAnOutageToo() throws {
+        var fleet = SampleCluster.fleet()
+        fleet.kill([0, 1])
+        fleet.pass(milliseconds: 1_000)
+        let forecast = try ask(SampleCluster.copy(of: fleet)) { $0.added = 1 }
+        #expect(forecast.outages.map(\.groups) == [[1, 2]])
+        #expect(forecast.outages.allSatisfy { $0.lasts == nil })
+    }
+
+    @Test func whatAnOperatorHasStoppedIsNotAdvised() throws {
+        var fleet = SampleCluster.fleet()
+        let shard = try #require(fleet.controller.shards.elements.first { $0.group == GroupID(1) })
+        // The new group is not led yet when the move is cancelled.
+        try fleet.ask(.move(shard.id, to: .new))
+        let move = try #require(fleet.controller.storedOperations.last?.record.id)
+        #expect(try ask(SampleCluster.copy(of: fleet)) { $0.seconds = 1 }.advice == [], "it runs")
+        try fleet.ask(.cancel(move))
+        fleet.pass(milliseconds: 3_000)
+        #expect(fleet.controller.storedOperation(move)?.record.isFinished == true)
+        #expect(fleet.controller.shards[shard.id]?.epoch == shard.epoch)
+        #expect(try ask(SampleCluster.copy(of: fleet)) { $0.seconds = 1 }.advice == [])
+    }
+
+    @Test func adviceCanBeGivenToAShell() {
+        let advice = Forecast.Advice(
+            verb: "split", table: "a$(b)", shard: 3, at: "it's; \\x00", to: "new", reason: "")
+        #expect(
+            advice.commandLine
+                == #"kvctl split 'a$(b)' --shard 3 --at 'it'\''s; \x00' --to new"#)
+        #expect(
+            Forecast.Advice(verb: "drain", node: "n-1", reason: "").commandLine == "kvctl drain n-1"
+        )
+    }
+
+    @Test func aRepairEndsAtWhateverStepOfItTheCopyIsMade() throws {
+        var fleet = try SimulatedFleet(
+            SampleCluster.copy(of: SampleCluster.fleet()), paces: .atOnce)
+        fleet.begin()
+        fleet.kill(0)
+        var steps: [OperationRecord.Step] = []
+        for _ in 0..<1_000 where steps.last != .done {
+            fleet.pass(milliseconds: 25)
+            guard let step = fleet.controller.storedOperations.first?.record.step,
+                step != steps.last
+            else { continue }
+            steps.append(step)
+            var copy = SampleCluster.copy(of: fleet)
+            for isLeaderSilent in [false, true] {
+                for place in copy.members.indices where isLeaderSilent {
+                    for replica in copy.members[place].heartbeat.replicas.indices {
+                        copy.members[place].heartbeat.replicas[replica].members = []
+                    }
+                }
+                let forecast = try ask(copy) { $0.seconds = 20 }
+                #expect(forecast.nodes.last?.after?.replicas == 2, "\(step)")
+                #expect(forecast.dangers.first?.nodes.count == 2, "\(step)")
+            }
+        }
+        #expect(steps.contains(.adding) && steps.last == .done, "\(steps)")
+    }
+
+    /// The clock was an hour ahead when the repair began, and right when it ended.
+    @Test func aClockThatWasSetBackMisleadsNoForecast() throws {
+        var copy = SampleCluster.copy(of: SampleCluster.fleet())
+        copy.at += 3_600_000
+        var fleet = try SimulatedFleet(copy, paces: .atOnce)
+        fleet.begin()
+        fleet.kill(0)
+        for _ in 0..<1_000 where fleet.controller.storedOperations.isEmpty {
+            fleet.pass(milliseconds: 25)
+        }
+        copy = SampleCluster.copy(of: fleet)
+        copy.at -= 3_600_000
+        fleet = try SimulatedFleet(copy, paces: .atOnce)
+        fleet.begin()
+        fleet.pass(milliseconds: 20_000)
+        copy = SampleCluster.copy(of: fleet)
+        let (fact, _) = try Forecaster.fact(copy, losing: ["node-0"], since: SampleCluster.madeAt)
+        #expect(fact.left == 0 && fact.wholeAfter == 0, "\(fact)")
+        let course = try ask(copy) { $0.nodes = ["node-0"] }.course
+        #expect(course.missedAt == nil && course.replaced == 0, "that was no part of the forecast")
+    }
+
+    @Test func whatIsMoreThanAForecastCanHaveIsRefused() {
+        let copy = SampleCluster.copy(of: SampleCluster.fleet())
+        #expect(throws: DatabaseError.self) { try ask(copy) { $0.away = .max } }
     }
 
     /// What is foretold in large steps of time comes in small ones, and the records of the controller tell the same of it.

@@ -100,15 +100,22 @@ extension Controller {
                 held[status.group, default: []].insert(shard.table)
             }
         }
+        func live(_ places: [Placement]) -> [String] {
+            places.compactMap { nodes[$0.node] }.filter(\.isLive).map(\.record.name)
+        }
         return groups.elements.compactMap { group in
             guard let ids = held[group.record.id] else { return nil }
-            let tables = ids.sorted().compactMap { self.tables[$0] }
+            let tables = ids.sorted().compactMap { id -> LeaderlessGroup.Table? in
+                guard let table = self.tables[id],
+                    let terms = table.quorum?.among(group.record.placements.count)
+                else { return nil }
+                return LeaderlessGroup.Table(
+                    name: table.name, reads: terms.reads, writes: terms.writes,
+                    isSloppy: terms.isSloppy)
+            }
             return LeaderlessGroup(
-                id: group.record.id.rawValue, tables: tables.map(\.name),
-                owners: group.record.placements.compactMap { place in
-                    nodes[place.node].flatMap { $0.isLive ? $0.record.name : nil }
-                }, copies: group.wanted, reads: tables.compactMap(\.quorum?.reads).max() ?? 0,
-                writes: tables.compactMap(\.quorum?.writes).max() ?? 0)
+                id: group.record.id.rawValue, tables: tables, owners: live(group.record.placements),
+                substitutes: live(group.substitutes), copies: group.wanted)
         }
     }
 }
