@@ -212,6 +212,37 @@ import Testing
         #expect(changes.news(of: all, next: 1, now: .origin + .seconds(10)).count == 8)
     }
 
+    /// Nodes are restarted one after the other, some in a moment; then one fails.
+    @Test(arguments: [5, 15] as [UInt64])
+    func whatIsOverKeepsNothingFromBeingTold(seconds: UInt64) {
+        var changes = FindingChanges([])
+        var now = Instant.origin
+        func find(_ text: String?, for seconds: UInt64) -> [FindingChanges.News] {
+            (0..<seconds / 5).flatMap { _ in
+                now = now + .seconds(5)
+                let findings = text.map { [Finding(code: "RK020", text: $0)] } ?? []
+                return changes.news(of: findings, next: 1, now: now)
+            }
+        }
+        for node in 1...12 {
+            _ = find("node-\(node) is down for 5 s", for: seconds) + find(nil, for: 15)
+        }
+        for text in ["node-13 is down for 5 s", "node-1 is down for 9 s"] {
+            #expect(find(text, for: 15) == [.found("RK020: \(text)")])
+            _ = find(nil, for: 15)
+        }
+    }
+
+    @Test func theNextControllerKnowsAlertsWhateverTheirLabelsAre() throws {
+        let bench = try Self.bench()
+        var alert = Alert(name: "Odd (reason disk: full)", summary: "a: b", isFiring: true)
+        bench.step(.alerts([alert]))
+        var next = AlertChanges(bench.store.durable.decisions)
+        #expect(next.news(of: [alert], next: 9) == [])
+        alert.isFiring = false
+        #expect(next.news(of: [alert], next: 9).count == 1)
+    }
+
     @Test func anAlertIsToldWhenItBeginsAndWhenItIsOver() throws {
         let bench = try Self.bench()
         func send(_ isFiring: Bool) {

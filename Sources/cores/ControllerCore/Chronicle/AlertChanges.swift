@@ -44,11 +44,13 @@ struct AlertChanges: Sendable {
     mutating func news(of alerts: [Alert], next: UInt64) -> [FindingChanges.News] {
         var news: [FindingChanges.News] = []
         for alert in alerts {
-            let text = "\(alert.name): \(alert.summary)"
-            if alert.isFiring, told[alert.name] == nil, told.count < Self.countMax {
-                told[alert.name] = next + UInt64(news.count)
+            // The next controller takes what stands before the first ": " for the name; labels may have one too.
+            let name = alert.name.replacing(": ", with: ":\u{A0}")
+            let text = "\(name): \(alert.summary)"
+            if alert.isFiring, told[name] == nil, told.count < Self.countMax {
+                told[name] = next + UInt64(news.count)
                 news.append(.found(text))
-            } else if !alert.isFiring, let number = told.removeValue(forKey: alert.name) {
+            } else if !alert.isFiring, let number = told.removeValue(forKey: name) {
                 news.append(.over(text, told: number))
             }
         }

@@ -31,6 +31,8 @@ struct FindingChanges: Sendable {
         var since: Instant
         /// The decision that tells of it; 0 while none does.
         var told: UInt64 = 0
+        /// It was told of at some time, and that it was over.
+        var wasOver = false
         var pace = Pace(longest: .seconds(600))
     }
 
@@ -39,6 +41,8 @@ struct FindingChanges: Sendable {
     private static let memory = Nanoseconds.seconds(1_800)
     /// Findings of one code that are told of at a time: when a rack fails there are thousands.
     private static let countMax = 8
+    /// With those that are over and not forgotten: ever new ones must not push everything else out of the log.
+    private static let rememberedMax = 32
 
     private var known: [Known] = []
 
@@ -60,20 +64,24 @@ struct FindingChanges: Sendable {
     mutating func news(of findings: [Finding], next: UInt64, now: Instant) -> [News] {
         // For look-up only.
         var places: [String: Int] = [:]
-        var counts: [Substring: Int] = [:]
+        var counts: [Substring: (open: Int, all: Int)] = [:]
         for (place, one) in known.enumerated() {
             places[one.words] = place
-            counts[one.code, default: 0] += 1
+            counts[one.code, default: (0, 0)].all += 1
+            if one.isThere || one.told != 0 { counts[one.code, default: (0, 0)].open += 1 }
         }
         var found: Set<Int> = []
         for finding in findings {
             let text = "\(finding.code): \(finding.text)"
             let words = Refusals.words(of: text)
+            let (open, all) = counts[finding.code[...]] ?? (0, 0)
             if let place = places[words] {
                 found.insert(place)
-            } else if counts[finding.code[...], default: 0] < Self.countMax {
+                // It has come again, with other figures.
+                if !known[place].isThere, known[place].told == 0 { known[place].text = text }
+            } else if open < Self.countMax, all < Self.rememberedMax {
                 places[words] = known.count
-                counts[finding.code[...], default: 0] += 1
+                counts[finding.code[...]] = (open + 1, all + 1)
                 found.insert(known.count)
                 known.append(Known(words: words, code: finding.code[...], text: text, since: now))
             }
@@ -89,10 +97,13 @@ struct FindingChanges: Sendable {
                 one.pace.allows(now)
             else { continue }
             known[place].told = isThere ? next + UInt64(news.count) : 0
+            if !isThere { known[place].wasOver = true }
             known[place].pace.told(now)
             news.append(isThere ? .found(one.text) : .over(one.text, told: one.told))
         }
-        known.removeAll { !$0.isThere && $0.told == 0 && now - $0.since >= Self.memory }
+        known.removeAll {
+            !$0.isThere && $0.told == 0 && (!$0.wasOver || now - $0.since >= Self.memory)
+        }
         return news
     }
 }
