@@ -75,6 +75,25 @@ def test_the_story_tells_who_changed_what_to_what(cluster):
     assert cluster.kvctl("config", "set", "split.rate", "default").returncode == 0
 
 
+def test_what_somebody_has_said_stays_text_on_its_line(cluster):
+    assert cluster.kvctl("config", "set", "split.rate", "1\n03:00:00  anna: \x1b[2Jtable drop").returncode == 7
+    for command in ("story", "audit"):
+        shown = cluster.kvctl(command).stdout
+        assert "\x1b" not in shown and "\n03:00:00  anna" not in shown and r"1\x0A03:00:00  anna: \x1B[2J" in shown
+    refused = cluster.kvctl("story", "table", "t" * 100_000)
+    assert refused.returncode != 0 and "more than 128 bytes" in refused.stderr
+
+
+def test_the_story_says_what_is_wrong_with_a_question_or_a_command(cluster):
+    assert cluster.kvctl("story", "--since", "1m", "--until", "5m").returncode == 2
+    assert cluster.kvctl("story", "--since", "9:30").returncode == 0
+    for words in (("story", "node", "node"), ("why", "node", "never"), ("slow", "--table", "never")):
+        refused = cluster.kvctl(*words)
+        assert refused.returncode == 7 and f"named {words[-1]}" in refused.stderr, refused
+    assert cluster.kvctl("drain", "nobody").returncode == 7
+    assert "refused: refused" not in cluster.kvctl("story").stdout
+
+
 def test_the_story_of_a_table_has_its_commands_and_operations(cluster, tmp_path):
     assert cluster.kvctl("table", "create", "told").returncode == 0
     plan = tmp_path / "plan.json"

@@ -136,6 +136,8 @@ def test_removal_of_a_node(pool):
              what="the removal")
     assert "node-5" not in [one["name"] for one in pool.json("nodes")["nodes"]]
     assert "node-5" in pool.kvctl("why").stdout
+    # It keeps its story.
+    assert "is forgotten" in pool.kvctl("story", "node", "node-5").stdout
 
     def refused():
         return [one for one in pool.json("doctor")["findings"] if one["code"] == "RK028"]

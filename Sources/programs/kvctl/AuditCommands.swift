@@ -49,13 +49,13 @@ enum AuditReport {
         guard !commands.isEmpty else { return ["nothing was asked for yet"] }
         return commands.map { command in
             let outcome = command["outcome"].text
-            let text = command["text"].text
+            let text = TextTable.plain(command["text"].text)
             let words = text.isEmpty ? outcome : "\(outcome): \(text)"
             // Who it was by certificate, beside what its tool says.
             let proven = command["proven"].string.map { "\($0) as " } ?? ""
             return "\(OperationReport.time(command["at"].int))  #\(command["number"].text)  "
-                + "\(proven)\(command["caller"].text) (\(command["address"].text))  "
-                + "\(command["verb"].text) \(command["arguments"].text)  "
+                + "\(proven)\(TextTable.plain(command["caller"].text)) (\(command["address"].text))  "
+                + "\(command["verb"].text) \(TextTable.plain(command["arguments"].text))  "
                 + (outcome == "done" ? palette.good(words) : palette.warning(words))
         }
     }

@@ -106,7 +106,8 @@ struct LocalTime {
     }
 
     private static func clock(_ word: Substring, into fields: inout tm) -> Bool {
-        let numbers = numbers(word, ":", [2, 2]) ?? numbers(word, ":", [2, 2, 2])
+        let forms = [[2, 2], [1, 2], [2, 2, 2], [1, 2, 2]]
+        let numbers = forms.lazy.compactMap { Self.numbers(word, ":", $0) }.first
         guard let numbers, numbers[0] < 24, numbers.dropFirst().allSatisfy({ $0 < 60 }) else {
             return false
         }

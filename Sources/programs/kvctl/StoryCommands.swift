@@ -77,6 +77,9 @@ extension Command {
                 arguments[flag] = .integer(Int64(time))
             }
         }
+        if let since = arguments["since"]?.int, let until = arguments["until"]?.int, until < since {
+            throw invocation.usage("--until names a time before that of --since")
+        }
         if let limit = try invocation.int("limit", in: 1...limitMax) {
             arguments["limit"] = .integer(Int64(limit))
         }
@@ -120,7 +123,7 @@ enum StoryReport {
     }
 
     private static func words(_ entry: JSONValue, _ palette: Palette) -> String {
-        var text = entry["text"].text
+        var text = TextTable.plain(entry["text"].text)
         switch entry["kind"].text {
         case "finding", "alert": text = palette.warning(text)
         case "relief": text = palette.good(text)
@@ -136,11 +139,13 @@ enum StoryReport {
             .joined(separator: " ")
         let outcome = command["outcome"].text
         // What it changed says more than that it was done.
-        if text.isEmpty { text = command["text"].text }
-        let answer =
-            outcome == "done"
-            ? text : palette.warning(text.isEmpty ? outcome : "\(outcome): \(text)")
-        return "\(who): \(asked)" + (answer.isEmpty ? "" : "; \(answer)")
+        if text.isEmpty { text = TextTable.plain(command["text"].text) }
+        // The decision about a refusal begins with the word.
+        if outcome != "done", !text.hasPrefix("\(outcome) ") {
+            text = text.isEmpty ? outcome : "\(outcome): \(text)"
+        }
+        let answer = outcome == "done" ? text : palette.warning(text)
+        return TextTable.plain("\(who): \(asked)") + (answer.isEmpty ? "" : "; \(answer)")
     }
 
     /// `name=orders`; very long ones are cut.

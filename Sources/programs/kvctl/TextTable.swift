@@ -1,5 +1,7 @@
 // Columns of text, aligned, and quantities that people can read.
 
+import KVBase
+
 /// A table whose columns are as wide as their widest cell. Cells may carry color.
 struct TextTable {
     struct Column {
@@ -28,6 +30,19 @@ struct TextTable {
     /// side often begin alike, so the end is kept too.
     static func shortened(_ key: String) -> String {
         key.utf8.count > 48 ? "\(key.prefix(30))...\(key.suffix(15))" : key
+    }
+
+    /// Words of somebody else, with `\xNN` for what would begin another line or steer the terminal.
+    static func plain(_ text: String) -> String {
+        var plain = ""
+        for scalar in text.unicodeScalars {
+            if scalar.properties.generalCategory == .control {
+                plain += EscapedText.text(String(scalar).utf8)
+            } else {
+                plain.unicodeScalars.append(scalar)
+            }
+        }
+        return plain
     }
 
     func lines(_ palette: Palette) -> [String] {

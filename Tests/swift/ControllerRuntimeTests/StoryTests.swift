@@ -37,7 +37,7 @@ import Testing
                 decision(5, at: 60, operation: 7),
                 // The finding with this number is no command.
                 decision(6, at: 70, cause: 5, .relief), decision(7, at: 80, operation: 9),
-            ], steps: steps
+            ], steps: steps, now: 100
         ) { $0 == OperationID(8) ? OperationID(7) : $0 }
     }
 
@@ -47,6 +47,18 @@ import Testing
         #expect(entries.map { $0.command?.number } == [nil, 1, 3, 5, nil, nil])
         #expect(entries.map { $0.decisions.map(\.number) } == [[1], [2], [3, 4, 5], [], [6], [7]])
         #expect(entries.map(\.operation.rawValue) == [0, 0, 7, 0, 0, 9])
+    }
+
+    @Test func whatAWrongClockHasDatedAheadDoesNotStayTheNewest() {
+        let ahead: UInt64 = 86_400_000
+        var late = command(2, "drain")
+        late.at += ahead
+        let entries = StoryEntry.list(
+            [command(1, "config.set"), late],
+            [decision(1, at: 15), decision(2, at: 25 + ahead), decision(3, at: 35)], steps: false,
+            now: 40
+        ) { $0 }
+        #expect(entries.map(\.at) == [10, 20 + ahead, 15, 25 + ahead, 35])
     }
 
     @Test func stepsStandByThemselves() {

@@ -234,8 +234,9 @@ extension ControllerServer {
     func readAudit(
         _ call: AdminCall, _ body: @escaping ([MetadataRecord], AuditHead) -> Void
     ) {
-        home.metadata?.range(prefix: AuditEntry.storePrefix) { [unowned self] in
-            guard let head = controller?.auditHead else { return }
+        guard let store = home.metadata else { return call.fail(notActing) }
+        store.range(prefix: AuditEntry.storePrefix) { [unowned self] in
+            guard let head = controller?.auditHead else { return call.fail(notActing) }
             guard case .success(let snapshot) = $0 else {
                 return call.fail(
                     DatabaseError(.unavailable, "the metadata store does not answer"))

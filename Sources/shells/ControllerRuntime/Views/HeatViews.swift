@@ -39,7 +39,7 @@ struct HeatView: Encodable {
 
     var by: String
     /// Of a column.
-    var stepSeconds: UInt32
+    var stepSeconds: UInt64
     var columns: [Column]
     var rows: [Row]
     /// In the order of time.
@@ -52,9 +52,9 @@ extension ClusterViews {
     private static let marksMax = 200
 
     func heat(_ map: HeatMap, _ frame: HeatMap.Frame) -> HeatView {
-        let marks = marks(in: map, of: frame.table)
+        let (marks, omitted) = marks(in: map, of: frame.table)
         return HeatView(
-            by: frame.measure.rawValue, stepSeconds: map.step * 60,
+            by: frame.measure.rawValue, stepSeconds: UInt64(map.step) * 60,
             columns: map.columns.map {
                 HeatView.Column(at: UInt64($0.start) * 60_000, seconds: $0.seconds)
             },
@@ -67,22 +67,25 @@ extension ClusterViews {
                     start: KeyText.bound(row.range.start, of: partitioning),
                     end: Nullable(row.range.end.map { KeyText.bound($0, of: partitioning) }),
                     amounts: row.amounts)
-            }, marks: marks.suffix(Self.marksMax), omitted: max(0, marks.count - Self.marksMax))
+            }, marks: marks, omitted: omitted)
     }
 
-    /// Decisions that have to do with keys, and who came to lead them.
-    private func marks(in map: HeatMap, of table: String?) -> [HeatView.Mark] {
+    /// The newest decisions that have to do with keys, and who came to lead them; and how many earlier ones there are.
+    private func marks(
+        in map: HeatMap, of table: String?
+    ) -> (marks: [HeatView.Mark], omitted: Int) {
         guard let first = map.columns.first?.start, let last = map.columns.last?.start else {
-            return []
+            return ([], 0)
         }
         let (from, step) = (UInt64(first) * 60_000, UInt64(map.step) * 60_000)
-        let until = UInt64(last) * 60_000 + step
-        let told = story(
-            [], about: table.map { .table($0) }, steps: false, limit: .max
-        ) { $0 >= from && $0 < until }
-        return told.entries.compactMap { entry in
-            // An operation may have begun before.
-            guard entry.at >= from, let show = wayToMore(of: entry) else { return nil }
+        let time = from..<UInt64(last) * 60_000 + step
+        // An operation may have begun at another time.
+        let told = entries([], about: table.map { .table($0) }, steps: false, where: time.contains)
+            .compactMap { entry in
+                time.contains(entry.at) ? wayToMore(of: entry).map { (entry, $0) } : nil
+            }
+        let marks = told.suffix(Self.marksMax).map { entry, show in
+            let entry = view(entry)
             let operation = entry.operation.map { OperationID($0) }
             return HeatView.Mark(
                 at: entry.at, column: Int((entry.at - from) / step),
@@ -90,19 +93,20 @@ extension ClusterViews {
                 operation: entry.operation, show: show,
                 undo: Nullable(operation.flatMap { controller.wayBack(of: $0) }))
         }
+        return (marks, told.count - marks.count)
     }
 
     /// Nil for what has nothing to do with keys.
-    private func wayToMore(of entry: StoryEntryView) -> String? {
-        switch entry.kind {
-        case "leaders": entry.groups.first.map { "kvctl story group \($0)" }
-        case "operation":
-            entry.operation.flatMap { id in
-                let isAboutKeys = controller.storedOperation(OperationID(id))?.record.work != nil
-                return isAboutKeys || entry.shard != nil ? "kvctl story op \(id)" : nil
-            }
-        case "decision": entry.shard.map { "kvctl why shard \($0)" }
-        default: nil
+    private func wayToMore(of entry: StoryEntry) -> String? {
+        guard entry.operation == .none else {
+            let isAboutKeys = controller.storedOperation(entry.operation)?.record.work != nil
+            return isAboutKeys || entry.shard != nil ? "kvctl story op \(entry.operation)" : nil
+        }
+        guard let decision = entry.decisions.first else { return nil }
+        return switch decision.kind {
+        case .leaders: decision.groups.first.map { "kvctl story group \($0)" }
+        case .decision: entry.shard.map { "kvctl why shard \($0)" }
+        case .daemon, .finding, .relief, .alert: nil
         }
     }
 

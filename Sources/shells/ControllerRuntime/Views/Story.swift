@@ -7,6 +7,7 @@ import ShardCore
 /// What `kvctl why` and `kvctl story` are asked about.
 enum StorySubject {
     case table(String)
+    /// `.none`: there is none of this name, or none any more.
     case node(NodeID, String)
     case group(GroupID)
     case shard(ShardID)
@@ -67,6 +68,7 @@ struct StoryEntry {
     var operation = OperationID.none
 
     var at: UInt64 { command?.at ?? decisions.first?.at ?? 0 }
+    var shard: ShardID? { decisions.first { $0.shard != .none }?.shard }
 }
 
 struct StoryEntryView: Encodable {
@@ -95,21 +97,40 @@ extension ClusterViews {
     // MARK: Subjects
 
     func subject(_ arguments: AdminRequest.Arguments) throws(DatabaseError) -> StorySubject? {
-        if let name = arguments.table { return .table(name) }
+        if let name = arguments.table {
+            return .table(try checked(name, of: "table", bytesMax: Limits.tableNameBytesMax))
+        }
         if let name = arguments.node {
-            guard let node = controller.nodes.elements.first(where: { $0.record.name == name })
-            else { throw DatabaseError(.refused, "there is no node named \(name)") }
-            return .node(node.record.id, name)
+            let node = controller.nodes.elements.first { $0.record.name == name }
+            return .node(
+                node?.record.id ?? .none,
+                try checked(name, of: "node", bytesMax: Limits.daemonNameBytesMax))
         }
         if let id = arguments.group { return .group(GroupID(id)) }
         if let id = arguments.shard { return .shard(ShardID(id)) }
         return arguments.operation.map { .operation(OperationID($0)) }
     }
 
-    /// Refuses what there is not.
+    /// It is looked for in thousands of texts, on the loop.
+    private func checked(
+        _ name: String, of thing: String, bytesMax: Int
+    ) throws(DatabaseError) -> String {
+        guard name.utf8.count <= bytesMax else {
+            throw DatabaseError(
+                .refused, "there is no \(thing) with a name of more than \(bytesMax) bytes")
+        }
+        return name
+    }
+
+    /// Refuses what there is not, unless decisions of another time tell of it.
     func checkKnown(_ subject: StorySubject?) throws(DatabaseError) {
+        guard let subject, !controller.storedDecisions.contains(where: { isAbout(subject, $0) })
+        else { return }
         switch subject {
-        case nil, .node: break
+        case .node(let id, let name):
+            guard id != .none else {
+                throw DatabaseError(.refused, "there is no node named \(name)")
+            }
         case .table(let name):
             guard controller.tables.elements.contains(where: { $0.name == name }) else {
                 throw DatabaseError(.tableNotFound, "there is no table named \(name)")
@@ -122,6 +143,10 @@ extension ClusterViews {
 
     func isAbout(_ subject: StorySubject, _ decision: Decision) -> Bool {
         switch subject {
+        // The id of one that was removed is not known any more.
+        case .node(.none, let name):
+            let isOfRemoved = decision.nodes.contains { controller.nodes[$0] == nil }
+            return isOfRemoved && decision.text.mentions(name)
         case .node(let id, _): if decision.nodes.contains(id) { return true }
         case .group(let id):
             if decision.group == id || decision.groups.contains(id) { return true }
@@ -157,9 +182,18 @@ extension ClusterViews {
         _ commands: [AuditedCommandView], about subject: StorySubject?, steps: Bool, limit: Int,
         where isAsked: (UInt64) -> Bool
     ) -> StoryView {
+        let entries = entries(commands, about: subject, steps: steps, where: isAsked)
+        return StoryView(
+            entries: entries.suffix(limit).map(view), omitted: max(0, entries.count - limit))
+    }
+
+    func entries(
+        _ commands: [AuditedCommandView], about subject: StorySubject?, steps: Bool,
+        where isAsked: (UInt64) -> Bool
+    ) -> [StoryEntry] {
         let groups = subject.flatMap(groupsOfTable) ?? []
-        let entries = StoryEntry.list(
-            commands, controller.storedDecisions, steps: steps, root: root
+        return StoryEntry.list(
+            commands, controller.storedDecisions, steps: steps, now: wallClock, root: root
         ).filter { entry in
             guard isAsked(entry.at) || entry.decisions.contains(where: { isAsked($0.at) }) else {
                 return false
@@ -173,8 +207,6 @@ extension ClusterViews {
                     || decision.kind == .leaders && decision.groups.contains(where: groups.contains)
             }
         }
-        return StoryView(
-            entries: entries.suffix(limit).map(view), omitted: max(0, entries.count - limit))
     }
 
     /// Who leads them matters to the clients of a table.
@@ -191,13 +223,12 @@ extension ClusterViews {
         return parent == .none ? id : parent
     }
 
-    private func view(_ entry: StoryEntry) -> StoryEntryView {
+    func view(_ entry: StoryEntry) -> StoryEntryView {
         let decisions = entry.decisions
         var texts = decisions.map(text)
         // What an operation did in between is told by `kvctl story op ID`.
         if entry.operation != .none, texts.count > 2 { texts = [texts[0], texts[texts.count - 1]] }
         let groups = Set(decisions.flatMap { [$0.group] + $0.groups }).filter { $0 != .none }
-        let shard = decisions.first { $0.shard != .none }?.shard
         let last = decisions.last?.at ?? 0
         return StoryEntryView(
             at: entry.at, until: last > entry.at ? last : nil,
@@ -206,7 +237,7 @@ extension ClusterViews {
                 : entry.command != nil ? "command" : "\(decisions.first?.kind ?? .decision)",
             text: texts.joined(separator: "; "),
             nodes: Set(decisions.flatMap(\.nodes)).sorted().map { nodeName($0) },
-            groups: groups.sorted().map(\.rawValue), shard: shard?.rawValue,
+            groups: groups.sorted().map(\.rawValue), shard: entry.shard?.rawValue,
             table: decisions.first { !$0.table.isEmpty }?.table,
             operation: entry.operation == .none ? nil : entry.operation.rawValue,
             command: entry.command)
@@ -214,10 +245,13 @@ extension ClusterViews {
 }
 
 extension StoryEntry {
-    /// In the order of time. `root`: the operation that one is part of.
+    /// Clocks of controllers may differ by so much, in milliseconds.
+    private static let tolerance: UInt64 = 60_000
+
+    /// In the order of time. `now`: the wall clock. `root`: the operation that one is part of.
     static func list(
         _ commands: [AuditedCommandView], _ decisions: some Sequence<Decision>, steps: Bool,
-        root: (OperationID) -> OperationID
+        now: UInt64, root: (OperationID) -> OperationID
     ) -> [StoryEntry] {
         var entries = commands.map { StoryEntry(command: $0, decisions: []) }
         // For look-up only.
@@ -250,9 +284,18 @@ extension StoryEntry {
                             ? .none : root(decision.operation)))
             }
         }
-        return entries.enumerated().sorted {
-            ($0.element.at, $0.offset) < ($1.element.at, $1.offset)
+        // What a wrong clock has dated ahead would stay the newest: it follows what came before it in its log.
+        var times: [(place: UInt64, at: UInt64)] = []
+        var last: UInt64 = 0
+        for (index, entry) in entries.enumerated() {
+            if index == commands.count { last = 0 }
+            let at = entry.at
+            if at <= now + tolerance { last = at }
+            times.append((last, at))
         }
-        .map(\.element)
+        return entries.indices.sorted {
+            (times[$0].place, times[$0].at, $0) < (times[$1].place, times[$1].at, $1)
+        }
+        .map { entries[$0] }
     }
 }
