@@ -205,21 +205,23 @@ def test_damage_is_named_and_passed_by(backed_up):
     assert cluster.records("before") == records
 
 
-def test_tables_without_a_leader_are_said_to_be_left_out(backed_up):
+@pytest.mark.long
+def test_a_place_that_was_emptied_is_told(backed_up):
     cluster = backed_up
-    made = cluster.work("table", "create", "carts", "--consistency", "quorum", "--vranges", "4")
-    assert "'carts' has no leader, so it is not in the backup" in made.stderr
-    cluster.work("table", "create", "range")
-    with cluster.redis() as client:
-        client.hset("carts", "a", 1)
-        client.hset("range", "a", 1)
-    ended = cluster.work("data-backup", "now")
-    assert "but for tables without a leader (carts)" in ended.stdout + ended.stderr
-    status = cluster.work("data-backup", "status").stdout
-    assert "tables without a leader: carts" in status and "of writes to other tables" in status
-    assert cluster.json("data-backup", "status")["tablesWithout"] == ["carts"]
-    assert "not stored: no leader" in cluster.work("data-backup", "list").stdout
-    assert "RK068" in cluster.kvctl("doctor").stdout
-    for refused in [("restore-table", "carts", "--at", "1ms", "--as", "old"), ("data-backup", "drill", "carts")]:
-        result = cluster.kvctl(*refused)
-        assert result.returncode == 7 and "no leader" in result.stderr, result.stderr
+    cluster.load(random.Random(5), ["t"], 1)
+    cluster.work("data-backup", "now")
+    for moment, cause in ("30d", "it begins at"), ("2100-01-01", "yet to come"):
+        refused = cluster.kvctl("data-backup", "keep", "--at", moment)
+        assert refused.returncode != 0 and cause in refused.stderr, refused
+    # Until then a table counts as new.
+    time.sleep(30)
+    cluster.work("data-backup", "now")
+    for path in cluster.data.iterdir():
+        path.unlink(missing_ok=True)
+    refused = cluster.kvctl("data-backup", "now")
+    assert refused.returncode != 0, refused
+    wait_for(lambda: "was emptied" in cluster.kvctl("doctor").stdout, what="a finding")
+    wait_for(lambda: cluster.kvctl("data-backup", "now").returncode == 0, 120, "new copies")
+    cluster.restore(int(time.time() * 1000), "t", "again")
+    cluster.wait_for_tables("again")
+    assert cluster.records("again") == cluster.model["t"]

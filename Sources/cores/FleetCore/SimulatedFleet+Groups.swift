@@ -48,7 +48,8 @@ extension SimulatedFleet {
         case .removeReplica(let id, let replica, _):
             if nodes[place].replicas[id]?.replica == replica { nodes[place].replicas.remove(id) }
         case .shard(let group, let command): return carryOut(command, in: group)
-        case .createShard, .dropShard, .holdCopy, .setAside, .write, .mark, .renewPages, .hold:
+        case .createShard, .dropShard, .holdCopy, .setAside, .write, .mark, .renewPages, .hold,
+            .refill:
             break
         }
         return (nil, .zero)
@@ -93,6 +94,13 @@ extension SimulatedFleet {
     func hasMajority(_ id: GroupID) -> Bool {
         guard let group = groups[id] else { return false }
         return group.voters.count { isLive($0.node) } > group.voters.count / 2
+    }
+
+    /// Outages count from now on, and so do those of groups that have no majority already.
+    mutating func beginOutages() {
+        outages = groups.elements.filter { controller.groups[$0.id] != nil && !hasMajority($0.id) }
+            .map { SimulatedOutage(group: $0.id, from: now, to: nil) }
+        for outage in outages { groups.update(outage.group) { $0.leader = .none } }
     }
 
     /// Nobody leads a group any more whose leader or majority is gone.

@@ -48,7 +48,7 @@ extension ClusterSimulation {
                         mapRevision: .none, loopDelay: node.loopDelay, disks: disks(of: node),
                         replicas: reports,
                         shards: sizes(of: node),
-                        load: load(of: node), copies: copies(of: node),
+                        load: load(of: node), copies: copies(of: node) + refills(of: node),
                         digests: isSilentAboutMoves
                             ? [] : node.digests.keys.sorted().compactMap { node.digests[$0] },
                         marked: node.levels.marked,
@@ -68,7 +68,9 @@ extension ClusterSimulation {
                     group: duty.group, number: duty.number,
                     stored: node.backupFailsSince == nil ? own?.lastIndex ?? .none : duty.stored,
                     storedTerm: own?.lastTerm ?? .none,
-                    lag: node.backupFailsSince.map { now - $0 } ?? .zero)
+                    lag: node.backupFailsSince.map { now - $0 } ?? .zero,
+                    gap: node.hasBackupGap ? LogIndex(1) : .none,
+                    pagesDue: node.hasBackupGap ? 1 : 0)
             })
     }
 

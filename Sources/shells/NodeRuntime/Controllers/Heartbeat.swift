@@ -27,7 +27,8 @@ extension NodeServer {
                 return report
             }, shards: shards,
             load: withLoad ? loadReport : nil,
-            copies: replicas.elements.flatMap { $0.copyReports() }, digests: digestReports(),
+            copies: replicas.elements.flatMap { $0.copyReports() } + refills.reports,
+            digests: digestReports(),
             marked: cluster.levels.marked,
             silentFollowers: replicas.elements.flatMap { $0.silentFollowers(now: now) },
             datedAhead: datedAhead, backup: capture?.keeper.current.report)
@@ -50,9 +51,9 @@ extension NodeServer {
 
     // MARK: Load
 
-    /// Of the groups that are led here, in order of their ids.
+    /// Of the groups that are led here, or have no leader, in order of their ids.
     var groupTotals: [LoadMeter.GroupTotals] {
-        replicas.elements.filter { $0.isLed && $0.isLeader && !$0.isFailed }.map {
+        replicas.elements.filter { $0.isLeader && !$0.isFailed }.map {
             LoadMeter.GroupTotals(
                 group: $0.group, reads: $0.admittedReads, writes: $0.admittedWrites)
         }

@@ -33,6 +33,7 @@ extension NodeServer {
         guard epoch == request.epoch else {
             return answer(asker, request.number, epoch, .key(.notTaken))
         }
+        if case .router = asker, held?.isSubstitute == false { countLoad(request, in: replica) }
         do throws(DatabaseError) {
             guard request.content.mayChange else {
                 metrics.rangeReads.increment()
@@ -45,11 +46,8 @@ extension NodeServer {
             }
             metrics.rangeWrites.increment()
             if case .copies = request.content { times.noteDisturbance(at: now) }
-            let isFull =
-                replica.disk.lackOfRoom != nil
-                || held?.isSubstitute == true && keepers.hintBytes >= settings.hintsBytes
-            if request.content.needsRoom, isFull {
-                return answer(asker, request.number, epoch, .key(.notTaken))
+            if let refusal = lackOfRoom(for: request, in: replica) {
+                return answer(asker, request.number, epoch, .key(refusal))
             }
             let step = RangeStep(
                 shard: request.shard, epoch: request.epoch, .request(request.content))
@@ -57,6 +55,38 @@ extension NodeServer {
         } catch {
             if error.fault != nil { replica.disk.report(error) }
             answer(asker, request.number, epoch, .key(.notTaken))
+        }
+    }
+
+    /// What another owner has already may take more of a disk than a new write, as followers do: else it could not be read.
+    private func lackOfRoom(for request: QuorumRequest, in replica: GroupReplica) -> KeyReply? {
+        guard request.content.needsRoom else { return nil }
+        if replica.store.ranges?[request.shard]?.isSubstitute == true {
+            let isFull = replica.disk.lackOfRoom != nil || keepers.hintBytes >= settings.hintsBytes
+            return isFull ? .notTaken : nil
+        }
+        if case .key(_, .store(_, isNew: false)) = request.content, !replica.disk.isSpent {
+            return nil
+        }
+        return replica.disk.lackOfRoom.map { .refused($0) }
+    }
+
+    /// So that the counts of all owners add up to what clients asked for: a read where its value is wanted, a write, which
+    /// all of them get, where the shard is looked after. A page of a list counts at each owner that reads it.
+    private func countLoad(_ request: QuorumRequest, in replica: GroupReplica) {
+        guard let owned = replica.store.state.shards[request.shard] else { return }
+        func count(_ key: Bytes, isWrite: Bool, bytes: Int) {
+            key.withUnsafeBytes {
+                replica.count(owned, routedKey: $0, isWrite: isWrite, bytes: key.count + bytes)
+            }
+        }
+        switch request.content {
+        case .key(let key, .ask(withValues: true)): count(key, isWrite: false, bytes: 0)
+        case .key(let key, .store(let record, isNew: true)) where keepers.keeps(request.shard):
+            count(key, isWrite: true, bytes: record.values.first?.bytes.count ?? 0)
+        case .key(let key, .put(let value, _)): count(key, isWrite: true, bytes: value?.count ?? 0)
+        case .page: replica.countList([owned], from: [])
+        default: break
         }
     }
 
@@ -178,7 +208,12 @@ extension NodeServer {
     private func takeOwnAnswers() {
         let answers = ranges.ownAnswers
         ranges.ownAnswers = []
-        for answer in answers { keepers.receive(answer, at: self) }
+        for answer in answers { receive(answer) }
+    }
+
+    /// To what this node has asked.
+    func receive(_ answer: QuorumAnswer) {
+        if !refills.receive(answer) { keepers.receive(answer, at: self) }
     }
 
     /// Asks one of the replicas, here or elsewhere, for a keeper.
