@@ -60,20 +60,23 @@ extension Forecast {
             group.owners.removeAll { question.nodes.contains($0) }
             group.substitutes.removeAll { question.nodes.contains($0) }
             let left = group.owners.count
-            if let stopped = group.short(of: \.reads, owners: left) {
+            let stopped = group.short(of: \.reads, owners: left)
+            if let stopped {
                 outages.append(
                     Outage(
                         groups: [group.id], tables: stopped.tables.map(\.name), at: madeAt,
                         lasts: wasServed ? question.away.map { $0 * 1_000 } : nil))
-                continue
+                group.tables.removeAll(where: stopped.tables.contains)
+                if group.tables.isEmpty { continue }
             }
             if let short = group.short(of: \.writes, owners: left) {
                 waiting.append(short)
             } else if left < before {
                 fewer.append(group)
             }
-            // Of one that is made whole again nobody knows yet where the next owner is.
-            let next = isMended ? max(left, group.copies) : left
+            // Of one that is made whole again nobody knows yet where the next owner is. Filling one
+            // takes as many as a read.
+            let next = isMended && stopped == nil ? max(left, group.copies) : left
             if group.short(of: { max($0.reads, $0.writes) }, owners: next - 1) != nil {
                 for owner in group.owners { single[owner, default: []].append(group.id) }
             }

@@ -98,6 +98,8 @@ import Testing
         let forecast = try Forecaster.answer(
             question, about: SampleCluster.copy(of: SampleCluster.fleet()), controllers)
         #expect(forecast.outages.first { $0.groups == [7] }?.tables == stopped)
+        // The weak one is served on, by the last owner.
+        #expect(forecast.dangers.contains { $0.nodes == ["node-2"] && $0.groups == [7] })
     }
 
     @Test func theSameQuestionHasTheSameAnswer() throws {
