@@ -149,30 +149,35 @@ def test_what_was_deleted_while_a_node_was_away_stays_deleted(fresh_cluster):
         assert client.hmget("t", [f"key {number}" for number in range(100)]) == [None] * 100
 
 
+@pytest.fixture
+def three_nodes(tmp_path):
+    yield from _running(tmp_path / "cluster", "--nodes", "3", "--spares", "0")
+
+
 @pytest.mark.long
 @pytest.mark.fault
-def test_full_disks_are_named_and_keys_stay_readable(tmp_path, small_disk):
-    for cluster in _running(tmp_path / "cluster", "--nodes", "3", "--spares", "0"):
-        cluster.wait_until_risen()
-        client = cluster.redis(timeout=20)
-        client.execute_command("KV.CREATE", "t", "CONSISTENCY", "QUORUM", "VRANGES", "2")
-        client.hset("t", "k", 1)
-        for node in NODES[:2]:
-            disk = Path(cluster.daemons[node]["data"][0])
-            cluster.kill(node)
-            small_disk(disk, "400m")
-            cluster.start(node)
-            # Too little for clients, enough for copies.
-            with open(disk / "ballast", "wb") as ballast:
-                os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(disk).free - (18 << 20))
+def test_full_disks_are_named_and_keys_stay_readable(small_disk, three_nodes):
+    cluster = three_nodes
+    cluster.wait_until_risen()
+    client = cluster.redis(timeout=20)
+    client.execute_command("KV.CREATE", "t", "CONSISTENCY", "QUORUM", "VRANGES", "2")
+    client.hset("t", "k", 1)
+    for node in NODES[:2]:
+        disk = Path(cluster.daemons[node]["data"][0])
+        cluster.kill(node)
+        small_disk(disk, "400m")
+        cluster.start(node)
+        # Too little for clients, enough for copies.
+        with open(disk / "ballast", "wb") as ballast:
+            os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(disk).free - (18 << 20))
 
-        def is_refused():
-            try:
-                client.hset("t", "k", 2)
-            except redis.ResponseError as error:
-                return str(error).startswith("UNKNOWN") and "is full" in str(error)
-        wait_for(is_refused, what="an answer that names the disk")
-        assert [client.hget("t", "k") for _ in range(6)] == [b"2"] * 6
+    def is_refused():
+        try:
+            client.hset("t", "k", 2)
+        except redis.ResponseError as error:
+            return str(error).startswith("UNKNOWN") and "is full" in str(error)
+    wait_for(is_refused, what="an answer that names the disk")
+    assert [client.hget("t", "k") for _ in range(6)] == [b"2"] * 6
 
 
 @pytest.fixture
