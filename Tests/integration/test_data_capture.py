@@ -61,7 +61,9 @@ def test_a_gap_ends_with_new_copies(tmp_path):
     try:
         cluster.environment = small_logs | switched_on
         cluster.up()
-        cluster.load(seed, ["t"], 2)
+        cluster.work("table", "create", "carts", "--consistency", "quorum", "--vranges", "2")
+        tables = ["t", "carts"]
+        cluster.load(seed, tables, 2)
         cluster.work("data-backup", "now")
         cluster.down()
         cluster.environment = small_logs
@@ -69,16 +71,20 @@ def test_a_gap_ends_with_new_copies(tmp_path):
         with cluster.redis() as client:
             for number in range(KEYS):
                 key = f"k{number:04}".encode()
-                cluster.model["t"][key] = seed.randbytes(10_000)
-                client.hset("t", key, cluster.model["t"][key])
+                for table, size in zip(tables, [10_000, 100]):
+                    cluster.model[table][key] = seed.randbytes(size)
+                    client.hset(table, key, cluster.model[table][key])
         cluster.down()
         cluster.environment = small_logs | switched_on
         cluster.up()
-        cluster.load(seed, ["t"], 2)
+        cluster.load(seed, tables, 2)
         # From the first copy on there is no gap.
-        wait_for(lambda: cluster.kvctl("restore-table", "t", "--at", text(int(time.time() * 1000)), "--as", "after",
-                                       "--no-wait").returncode == 0, 30, "a moment that can be restored")
-        cluster.wait_for_tables("after")
-        assert cluster.records("after") == cluster.model["t"]
+        for table in tables:
+            wait_for(lambda table=table: cluster.kvctl("restore-table", table, "--at", text(int(time.time() * 1000)),
+                                                       "--as", f"{table}-after", "--no-wait").returncode == 0,
+                     30, "a moment that can be restored")
+        for table in tables:
+            cluster.wait_for_tables(f"{table}-after")
+            assert cluster.records(f"{table}-after") == cluster.model[table]
     finally:
         cluster.kvctl("playground", "down")

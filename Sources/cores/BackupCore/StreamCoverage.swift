@@ -130,8 +130,11 @@ extension Coverage {
             let found = copies(keys, at: moment)
             guard found.isEnough, let ownership = found.ownership else { break }
             var starts: [(replica: ReplicaID, since: Sequencer)] = []
+            // Before this placement it may have taken other owners, or more.
+            var placed = moment
             for (stream, known) in ownerships.streams(of: keys.start) {
                 let replica = ReplicaID(stream: stream)
+                placed = min(placed, known.first { $0.ownership == ownership }?.since ?? moment)
                 guard found.filled.contains(replica),
                     let filled = known.first(where: { $0.ownership.isFilled(replica) }),
                     let span = span(of: stream, in: keys, until: moment)
@@ -142,7 +145,7 @@ extension Coverage {
                 ownership.canBeRead(from: starts.filter { $0.since <= since }.map(\.replica))
             }
             guard let start else { break }
-            oldest = start
+            oldest = max(start, placed)
         }
         return oldest
     }

@@ -11,9 +11,9 @@ import Testing
 private func at(_ time: UInt64) -> Sequencer { Sequencer(endOf: time) }
 private func ids(_ numbers: UInt32...) -> [ReplicaID] { numbers.map { ReplicaID($0) } }
 
-/// Table 7 with one virtual range. An entry's index is its time.
+/// Table 7 with two virtual ranges, to which the same happens. An entry's index is its time.
 private struct Streams {
-    static let partitioning = Partitioning.hash(virtualRanges: 1)
+    static let partitioning = Partitioning.hash(virtualRanges: 2)
     static let first = QuorumPlacement(epoch: Epoch(1), owners: ids(1, 2, 3), substitutes: [])
 
     var archive = Archive()
@@ -42,10 +42,12 @@ private struct Streams {
             var kinds = [RangeEvent.Kind.placed(Ownership(placement, terms))]
             if isNew, events.isEmpty { kinds.insert(.created(Self.partitioning), at: 0) }
             for kind in kinds {
-                let event = RangeEvent(
-                    index: LogIndex(time), sequencer: at(time), table: table.id, range: .all,
-                    kind: kind)
-                events.append(event.inStream(of: ReplicaID(number)))
+                events += Self.partitioning.virtualRanges.map { range in
+                    RangeEvent(
+                        index: LogIndex(time), sequencer: at(time), table: table.id, range: range,
+                        kind: kind
+                    ).inStream(of: ReplicaID(number))
+                }
             }
         }
         let run = GroupRun(
@@ -56,16 +58,19 @@ private struct Streams {
 
     mutating func page(_ number: UInt32, _ index: UInt64) {
         let replica = ReplicaID(number)
-        let header = PageHeader(
-            table: TableID(streamOf: replica), partitioning: Self.partitioning,
-            range: StreamKey.range(table.id, .all), group: GroupID(streamOf: replica),
-            position: position(index), floor: at(index), records: 0, digest: 0,
-            ownership: Ownership(Self.first, terms))
-        archive.pages.append(StoredPage(name: "p\(number)-\(index)", bytes: 100, header: header))
+        for (place, range) in Self.partitioning.virtualRanges.enumerated() {
+            let header = PageHeader(
+                table: TableID(streamOf: replica), partitioning: Self.partitioning,
+                range: StreamKey.range(table.id, range), group: GroupID(streamOf: replica),
+                position: position(index), floor: at(index), records: 0, digest: 0,
+                ownership: Ownership(Self.first, terms))
+            let name = "\(place == 0 ? "p" : "q")\(number)-\(index)"
+            archive.pages.append(StoredPage(name: name, bytes: 100, header: header))
+        }
     }
 
     func copies(_ time: UInt64) -> StoredCopies {
-        Coverage(archive).copies(of: table.id, .all, at: at(time))
+        Coverage(archive).copies(of: table.id, Self.partitioning.virtualRanges[1], at: at(time))
     }
 
     var span: [UInt64]? {

@@ -54,7 +54,8 @@ extension Controller {
         var change = OperationChange(record: record, usesIDs: true)
         change.record.restore = TableRestore(
             records: wanted.records, source: wanted.source.name, table: table.id,
-            bytes: wanted.bytes)
+            // Without a leader the backup has each record once for each replica.
+            bytes: wanted.bytes / UInt64(table.quorum == nil ? 1 : max(1, table.replicas)))
         change.record.restore?.proofs = wanted.moments.map { ShardProof(floor: $0) }
         let ranges = TableRules.ranges(of: table.partitioning, splits: wanted.cuts)
         guard wanted.moments.isEmpty || wanted.moments.count == ranges.count else {
