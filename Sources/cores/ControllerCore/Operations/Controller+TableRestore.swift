@@ -59,7 +59,8 @@ extension Controller {
         var change = OperationChange(record: record, usesIDs: true)
         change.record.restore = TableRestore(
             records: wanted.records, source: wanted.source.name, table: table.id,
-            bytes: wanted.bytes)
+            // Without a leader the backup has each record once for each replica.
+            bytes: wanted.bytes / UInt64(table.quorum == nil ? 1 : max(1, table.replicas)))
         change.record.restore?.proofs = wanted.moments.map { ShardProof(floor: $0) }
         do throws(DatabaseError) {
             try hide(table, ranges, in: &change)
