@@ -20,17 +20,24 @@ addEventListener('pagehide', () => localStorage.setItem(LOOKED, present()));
 
 /// What may fail next takes seconds to find out. It changes with the nodes and what they hold; seldom, their numbers stay.
 const dangersOnce = askOnce();
-async function dangers(answer) {
+/// While nodes come and go forecasts must not pile up in the controller: the next one waits for this one.
+let foreseen;
+async function dangers(answer, isWanted) {
     const {nodes} = await answer;
+    await foreseen?.catch(() => {});
+    if (foreseen && !isWanted()) return foreseen;
     const question = {nodes: [], controllers: [], full: [], added: 0, load: [], data: [], settings: [], seconds: 1};
-    return dangersOnce(JSON.stringify([Math.floor(performance.now() / 600_000), nodes.map((node) => [node.name, node.state, node.replicas])]),
+    return foreseen = dangersOnce(JSON.stringify([Math.floor(performance.now() / 600_000), nodes.map((node) => [node.name, node.state, node.replicas])]),
         () => call('forecast', {question, lose: [], fill: []}));
 }
 
 /// A picture is made of thousands of columns, and gets another one each minute.
 const heatOnce = askOnce();
 
+let rounds = 0;
+
 function ask({address}) {
+    const mine = ++rounds;
     const {since, until} = address.time;
     const table = address.get('table');
     const nodes = call('nodes');
@@ -45,7 +52,7 @@ function ask({address}) {
         // However much else has happened since.
         commands: call('story', {since, until, table, kind: 'change', limit: ENTRIES / 4}),
         ...looked ? {news: call('story', {since: looked, limit: ENTRIES})} : {},
-        dangers: dangers(nodes),
+        dangers: dangers(nodes, () => mine === rounds),
     };
 }
 
