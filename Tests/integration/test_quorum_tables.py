@@ -1,6 +1,10 @@
 """Tables without a leader on real processes: kills and frozen nodes, and what each level promises then."""
 
+import os
 import random
+import shutil
+import time
+from pathlib import Path
 
 import pytest
 import redis
@@ -47,6 +51,38 @@ def test_both_of_two_writes_are_kept(client):
     client.delete("kept")
 
 
+def test_kvctl_shows_and_replaces_what_is_kept(cluster, client):
+    client.execute_command("KV.CREATE", "kept-kvctl", "CONSISTENCY", "QUORUM", "CONFLICTS", "KEEP", "VRANGES", "2")
+    for value in ("tea", "milk"):
+        cluster.json("put", "kept-kvctl", "k", value)
+    shown = cluster.kvctl("get", "kept-kvctl", "k")
+    assert shown.returncode == 0 and sorted(shown.stdout.split()) == ["milk", "tea"], shown
+    cluster.json("put", "kept-kvctl", "k", "both", "--replaces", shown.stderr.split()[-1])
+    record = cluster.json("get", "kept-kvctl", "k")
+    assert record["values"] == [{"value": "both"}]
+    assert cluster.json("del", "kept-kvctl", "k", "--replaces", record["context"]) == {"deleted": True}
+    assert cluster.kvctl("get", "kept-kvctl", "k").returncode == 1
+    client.delete("kept-kvctl")
+
+
+def test_load_and_records_are_counted(cluster, client):
+    client.execute_command("KV.CREATE", "counted", "CONSISTENCY", "QUORUM", "VRANGES", "2")
+    client.hset("counted", mapping={number: "v" for number in range(30)})
+    client.hdel("counted", *range(20))
+
+    def shard():
+        for _ in range(200):
+            client.hset("counted", "hot", "v")
+            client.hget("counted", "hot")
+        return next((one for one in cluster.json("top", "--once", "--limit", "1000")["shards"]
+                     if one["table"] == "counted" and one.get("hottest") == "hot"), None)
+    counted = wait_for(shard, 60, "the hot key")
+    assert counted["reads"] > 0 and counted["writes"] > 0, counted
+    wait_for(lambda: sum(one.get("records") or 0 for one in cluster.json("shards", "counted")["shards"]) == 11, 60,
+             "records without the deleted ones")
+    client.delete("counted")
+
+
 def test_an_export_is_a_copy_to_come_back_to(cluster, client, tmp_path):
     def create(name):
         made = cluster.kvctl("table", "create", name, "--consistency", "quorum", "--vranges", "8")
@@ -64,6 +100,10 @@ def test_an_export_is_a_copy_to_come_back_to(cluster, client, tmp_path):
     imported = cluster.kvctl("import", "kept-copy", file)
     assert imported.returncode == 0, imported.stderr
     assert client.hgetall("kept-copy") == before
+    expiring = tmp_path / "expiring.csv"
+    expiring.write_text("key,value,ends\nlasts,1,\nexpires,2,4102444800000\n")
+    refused = cluster.kvctl("import", "kept-copy", expiring, "--deadline", "ends")
+    assert refused.returncode == 7 and "line 3" in refused.stderr and client.hget("kept-copy", "lasts") is None, refused
 
 
 @pytest.mark.long
@@ -109,6 +149,32 @@ def test_what_was_deleted_while_a_node_was_away_stays_deleted(fresh_cluster):
         assert client.hmget("t", [f"key {number}" for number in range(100)]) == [None] * 100
 
 
+@pytest.mark.long
+@pytest.mark.fault
+def test_full_disks_are_named_and_keys_stay_readable(tmp_path, small_disk):
+    for cluster in _running(tmp_path / "cluster", "--nodes", "3", "--spares", "0"):
+        cluster.wait_until_risen()
+        client = cluster.redis(timeout=20)
+        client.execute_command("KV.CREATE", "t", "CONSISTENCY", "QUORUM", "VRANGES", "2")
+        client.hset("t", "k", 1)
+        for node in NODES[:2]:
+            disk = Path(cluster.daemons[node]["data"][0])
+            cluster.kill(node)
+            small_disk(disk, "400m")
+            cluster.start(node)
+            # Too little for clients, enough for copies.
+            with open(disk / "ballast", "wb") as ballast:
+                os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(disk).free - (18 << 20))
+
+        def is_refused():
+            try:
+                client.hset("t", "k", 2)
+            except redis.ResponseError as error:
+                return str(error).startswith("UNKNOWN") and "is full" in str(error)
+        wait_for(is_refused, what="an answer that names the disk")
+        assert [client.hget("t", "k") for _ in range(6)] == [b"2"] * 6
+
+
 @pytest.fixture
 def five_nodes(tmp_path):
     yield from _running(tmp_path / "cluster", "--nodes", "5", "--spares", "0")
@@ -117,6 +183,11 @@ def five_nodes(tmp_path):
 def kept(cluster):
     """How many writes substitutes keep for owners."""
     return metrics(cluster, "controller-1", "kvcontroller_kept_writes")["kvcontroller_kept_writes"]
+
+
+def awaited(cluster):
+    """For how many shards owners are still to be compared."""
+    return sum(metrics(cluster, "controller-1", "kvcontroller_awaited_shards").values())
 
 
 def owners(cluster, table):
@@ -133,7 +204,6 @@ def all_records(client, table):
 
 @pytest.mark.long
 @pytest.mark.fault
-@pytest.mark.xfail(reason="an owner that was away may show deleted records for longer than substitutes keep writes")
 def test_a_sloppy_table_takes_writes_while_two_of_three_owners_are_gone(five_nodes):
     cluster = five_nodes
     cluster.wait_until_risen()
@@ -157,7 +227,9 @@ def test_a_sloppy_table_takes_writes_while_two_of_three_owners_are_gone(five_nod
     wait_for(lambda: kept(cluster) > 0, what="kept writes")
     for owner in away:
         cluster.start(owner)
-    wait_for(lambda: kept(cluster) == 0 and cluster.kvctl("doctor").returncode == 0, 60, "the owners' records")
+    # Until they have said what they lack.
+    time.sleep(2)
+    wait_for(lambda: kept(cluster) == awaited(cluster) == 0 and cluster.kvctl("doctor").returncode == 0, 58, "the owners' records")
     # Each owner has them all: it is left with a substitute that keeps nothing.
     last, *others = owners(cluster, "loose")[0]
     cluster.kill(*others)

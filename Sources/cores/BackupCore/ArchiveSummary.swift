@@ -11,6 +11,11 @@ extension Archive {
             pages.reduce(.zero) { max($0, $1.header.floor) })
     }
 
+    /// No table can be had before it: each begins with pages, or with its creation. Nil: nothing is stored yet.
+    public var oldest: Sequencer? {
+        (pages.map(\.header.floor) + sets.flatMap(\.runs).flatMap(\.events).map(\.sequencer)).min()
+    }
+
     /// Pages and parts of changes, each object once.
     private var objects: [String: UInt64] {
         var objects: [String: UInt64] = [:]
@@ -52,9 +57,11 @@ extension Coverage {
     }
 
     /// Ranges of a table of which the way ends before `moment`, or at a hole, in order.
-    public func ends(of table: TableID, before moment: Sequencer) -> [End] {
+    public func ends(
+        of table: TableID, in range: KeyRange = .all, before moment: Sequencer
+    ) -> [End] {
         var ends: [End] = []
-        for (interval, bases) in basesByInterval(of: table) {
+        for (interval, bases) in basesByInterval(of: table, in: range) {
             let (known, reason): (Sequencer, CoverageGap.Reason?)
             switch state(of: interval, table, bases, at: nil) {
             case .success(let found): (known, reason) = (found.walk.known, found.walk.obstacle)

@@ -27,6 +27,7 @@ final class DataBackupKeeper {
         var placeProblem: String?
         /// More can be put together than one round does.
         var hasMore = false
+        var hadCatalogue = true
     }
 
     /// Between two catalogues, unless a table came or went.
@@ -46,6 +47,8 @@ final class DataBackupKeeper {
 
     private(set) var summary: Summary?
     private(set) var problem: String?
+    /// When the last look was before the place was found empty, in milliseconds since 1970; nil: nothing is missing.
+    private(set) var emptiedAfter: UInt64?
     private var tables: [Table] = []
     /// When each table was seen first: of a new one nothing may be stored yet.
     private var tablesSeen: [TableID: Instant] = [:]
@@ -79,6 +82,7 @@ final class DataBackupKeeper {
         plans = [:]
         summary = nil
         problem = nil
+        emptiedAfter = nil
         tables = []
         tablesSeen = [:]
         nextAt = .origin
@@ -137,51 +141,74 @@ final class DataBackupKeeper {
         let inUse =
             (plans.values.flatMap(\.requests).map(\.records.moment)
             + [controller.oldestMomentInUse].compactMap { $0 }).min()
-        let leftOut = present.filter { $0.quorum != nil }.map(\.name).sorted()
         let operations = waiting
         waiting = []
+        let streams = controller.backedUpStreams
         let stored = Self.stored(as: controller)
         let awaited = operations.isEmpty ? [:] : stored
         let known = knownLongSince(stored, now: now)
         upkeep.run("data-catalogue") { () throws(DatabaseError) -> Summary in
             try Self.expect(awaited, in: archive)
             return try Self.keep(
-                archive, present, clocks, keep: keep.count, inUse: inUse, stored: known)
+                archive, present, clocks, keep: keep.count, inUse: inUse, streams: streams,
+                stored: known)
         } _: { [unowned self] result in
             isUnderWay = false
             switch result {
             case .success(var found):
-                if known.isEmpty { found.placeProblem = summary?.placeProblem }
-                found.holes.removeAll { settled[$0.table] == nil }
-                (summary, problem) = (found, nil)
+                if known.isEmpty, awaited.isEmpty { found.placeProblem = summary?.placeProblem }
                 if isTorn || !found.holes.isEmpty { nextAt = now + Self.holesInterval }
+                found.holes.removeAll { settled[$0.source] == nil }
+                noteEmptying(found)
+                (summary, problem) = (found, nil)
                 // Nodes store an object a second each: what they bring in the meantime may be more than a round.
                 if found.hasMore { nextAt = now }
                 if !found.holes.isEmpty { holes(found.holes) }
             case .failure(let error):
                 problem = error.message
+                // The next round does not wait for the nodes, and so succeeds.
+                if !awaited.isEmpty, error.code == .refused {
+                    summary?.placeProblem = error.message
+                }
                 metrics.failed(error)
                 nextAt = now + Self.retryInterval
             }
-            for operation in operations {
-                ended(
-                    operation,
-                    result.map { found in
-                        "everything is in \(place.store.description)"
-                            + (leftOut.isEmpty
-                                ? ""
-                                : ", but for tables without a leader (\(leftOut.joined(separator: ", ")))")
-                            + ": \(found.objects) objects"
-                    })
-            }
+            for operation in operations { ended(operation, result.flatMap { _ in outcome }) }
         }
     }
 
-    /// The last entries of the groups, by the word of the nodes that store them.
+    /// For who waits until everything is stored.
+    private var outcome: Result<String, DatabaseError> {
+        let lacking = Set((summary?.holes ?? []).map(\.table))
+        guard let table = tables.first(where: { lacking.contains($0.id) }) else {
+            return .success(
+                "everything is in \(place.store.description): \(summary?.objects ?? 0) objects")
+        }
+        return .failure(
+            DatabaseError(
+                .refused,
+                "table \(table.name) cannot be restored as it is now, until its copies are taken: see kvctl "
+                    + "data-backup status"))
+    }
+
+    /// Operators are told for a day, unless the earlier moments are back: a mount may have been missing.
+    private func noteEmptying(_ found: Summary) {
+        if let last = summary, last.oldest != 0, !found.hadCatalogue {
+            emptiedAfter = emptiedAfter ?? last.at
+        } else if let time = emptiedAfter,
+            // New copies of tables that nobody writes to are as old as their last mark.
+            found.oldest != 0 && found.oldest + Self.markTime / 1_000_000 < time
+                || found.at > time + 86_400_000
+        {
+            emptiedAfter = nil
+        }
+    }
+
+    /// The last entries of the groups, by the word of the nodes that store them. What a lost replica stored may be gone by now.
     private static func stored(as controller: Controller) -> [GroupID: LogIndex] {
         var stored: [GroupID: LogIndex] = [:]
         for backup in controller.dataBackup.elements
-        where controller.groups[backup.group]?.record.state == .active {
+        where controller.groups[backup.source]?.record.state == .active && !backup.isSpared {
             stored[backup.group] = backup.stored
         }
         return stored
@@ -221,14 +248,17 @@ final class DataBackupKeeper {
     /// For so long a directory on the network may show what it held before.
     private static let mountPatience = Nanoseconds.seconds(40)
 
-    /// One round: fold, delete what is too old, and say what there is. `stored`: what nodes have said to be here.
+    /// One round: fold, delete what is too old, and say what there is. `streams`: what has to be there of tables without a leader.
+    /// `stored`: what nodes have said to be here.
     static func keep(
         _ archive: DataArchive, _ present: [Table], _ clocks: RetentionClocks, keep: UInt64,
-        inUse: Sequencer?, stored: [GroupID: LogIndex] = [:], folds: Int = DataBackupKeeper.foldsMax
+        inUse: Sequencer?, streams: [(stream: TableID, range: KeyRange)] = [],
+        stored: [GroupID: LogIndex] = [:], folds: Int = DataBackupKeeper.foldsMax
     ) throws(DatabaseError) -> Summary {
         var known = try archive.load()
         _ = known.note(present, at: Sequencer(endOf: clocks.controller))
         var summary = Summary(at: clocks.controller / 1_000_000)
+        summary.hadCatalogue = !known.catalogue.isEmpty
         // What is likely to be wanted next stays as it is.
         let recent = Sequencer(endOf: clocks.controller - min(clocks.controller, Self.foldAfter))
         summary.placeProblem = known.groupBehind(stored).map { isElsewhere($0, archive) }
@@ -263,16 +293,23 @@ final class DataBackupKeeper {
         if let obstacle { throw obstacle }
         (summary.objects, summary.bytes) = known.size
         let coverage = Coverage(known)
-        let oldest = present.compactMap { coverage.span(of: $0.id)?.lowerBound.time }.min()
+        let spans = present.map { coverage.span(of: $0) }
+        let oldest = spans.compactMap { $0?.lowerBound.time }.min()
         summary.oldest = (oldest ?? 0) / 1_000_000
         let current = Sequencer(endOf: clocks.controller - min(clocks.controller, Self.markTime))
-        // Of tables without a leader nothing is stored, and nothing will come.
-        summary.holes = present.filter { $0.quorum == nil }.flatMap { table in
-            coverage.ends(of: table.id, before: current).map {
-                BackupHole(
-                    table: table.id, range: $0.range, known: $0.known, isCut: $0.isCut)
+        func holes(_ table: TableID, in range: KeyRange = .all) -> [BackupHole] {
+            coverage.ends(of: table, in: range, before: current).map {
+                BackupHole(table: table, range: $0.range, known: $0.known, isCut: $0.isCut)
             }
         }
+        summary.holes = zip(present, spans).flatMap { table, span in
+            guard table.quorum != nil else { return holes(table.id) }
+            // One replica may lack something that others have.
+            let known = span?.upperBound ?? .zero
+            return known < current
+                ? [BackupHole(table: table.id, range: .all, known: known, isCut: true)] : []
+        }
+        summary.holes += streams.flatMap { holes($0.stream, in: $0.range) }
         return summary
     }
 
