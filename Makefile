@@ -100,7 +100,7 @@ PYTEST = RANGEKEEPER_BIN="$$($(SWIFT) build -c release --show-bin-path $(SWIFT_F
 
 .PHONY: test-integration
 test-integration: build .build/venv
-	$(PYTEST) -n 5 --dist loadfile --no-loadscope-reorder Tests/integration
+	$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder Tests/integration
 
 .PHONY: upgrades
 upgrades: build .build/venv ## mixed clusters with work after each step; chaos of controllers, tables without a leader under kills; newer forms given to released programs; a long outage of etcd; names while leaders are cut off

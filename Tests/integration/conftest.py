@@ -340,10 +340,13 @@ def _running(directory, *flags, environment=None, released=None):
             shutil.rmtree(node, ignore_errors=True)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    """One cluster for all tests that leave its processes alone and use tables of their own."""
-    yield from _running(tmp_path_factory.mktemp("cluster"))
+    """One cluster for all tests of a file that leave its processes alone and use tables of their own. Not for the
+    session: idle clusters take a twentieth of a processor each."""
+    for cluster in _running(tmp_path_factory.mktemp("cluster")):
+        cluster.wait_until_risen()
+        yield cluster
 
 
 @pytest.fixture

@@ -130,10 +130,10 @@ def test_the_story_tells_who_came_to_lead(cluster):
 
     def change():
         return [one["text"] for one in story(cluster, "group", group["id"])
-                if one["kind"] == "leaders" and one["text"].startswith(f"{target} leads group")]
+                if one["kind"] == "leaders" and one["text"].startswith(f"{target} leads group")
+                and f"instead of {group['leader']}" in one["text"]]
 
     wait_for(change, what="the change of leaders in the story")
-    assert f"instead of {group['leader']}" in change()[-1]
     assert change()[-1] in cluster.kvctl("why", "node", target).stdout
 
 

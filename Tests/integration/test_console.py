@@ -1,12 +1,16 @@
 """The web console in a browser: Debian's chromium, without the internet, on a cluster with a history."""
 
 import re
+import os
 import shutil
 import time
 
 import pytest
-from conftest import Cluster, wait_for
+from conftest import Cluster, preloadable, wait_for
 from playwright.sync_api import expect, sync_playwright
+
+# Other tests keep the processors busy.
+expect.set_options(timeout=30_000)
 
 PAGES = ["now", "story", "heat", "who", "cluster", "work", "whatif"]
 #: A desk, a wall and a telephone.
@@ -45,9 +49,11 @@ def cluster(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def chromium():
+def chromium(tmp_path_factory):
+    calm = {"LD_PRELOAD": str(preloadable("calm_network", tmp_path_factory.mktemp("chromium")))}
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"],
+                                             env=os.environ | calm)
         yield browser
         browser.close()
 
@@ -60,7 +66,7 @@ def page(cluster, chromium):
     complaints = []
     page.on("console", lambda message: complaints.append(message.text) if message.type in ("error", "warning") else None)
     page.on("pageerror", lambda error: complaints.append(str(error)))
-    page.set_default_timeout(10_000)
+    page.set_default_timeout(30_000)
     page.goto(f"http://{cluster.info['controllers'][0]['admin']}/console")
     expect(page.locator("nav a[aria-current]")).to_have_text("Now")
     yield page

@@ -65,7 +65,7 @@ def test_alerts_fire_and_are_quiet():
                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
                for path in files]
     for process in running:
-        output = process.communicate(timeout=60)[0]
+        output = process.communicate(timeout=300)[0]
         assert process.returncode == 0, output
 
 

@@ -221,41 +221,6 @@ BROKEN = {page: "broken_cluster" for page in OF_THE_BROKEN} | {
 MADE_ALIKE = set(BROKEN) - OF_THE_BROKEN
 
 
-@pytest.mark.parametrize("page", ALERT_PAGES, ids=lambda page: page.stem)
-def test_diagnosis(page, request):
-    is_broken = page.stem in BROKEN
-    shell = (request.getfixturevalue(BROKEN[page.stem]) if is_broken
-             else Shell(request.getfixturevalue("calm_cluster")))
-    for kind, commands in blocks(page):
-        for command in commands if kind == "" else []:
-            output = shell.check(command)
-            # What is made here for the page is as the page shows it.
-            if is_broken and command.shown:
-                assert verdict(output.splitlines()) == verdict(command.shown), command.text
-            if page.stem in MADE_ALIKE:
-                printed = {gist(line) for line in output.splitlines()}
-                assert {gist(line) for line in command.shown} <= printed, f"{command.text}\n{output}"
-
-
-def test_commands_of_the_released_pages(calm_cluster, released):
-    """Scripts were made of them. Those of console blocks are today's too, which are run here."""
-    run_here = {command.text for page in PAGES for _, commands in blocks(page) for command in commands}
-    # Console blocks of today's pages have these no more.
-    looks = {"kvctl version"}
-    run_here |= looks
-    for page in (released / "usr/share/rangekeeper/Runbooks").glob("*.md"):
-        gone = {command.text for _, commands in blocks(page) for command in commands} - run_here
-        assert not gone, f"{page.name}: no page of today has these any more, so run them here: {gone}"
-        text = re.sub(r"^```\w.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
-        for block in re.findall(r"^```\n(.*?)^```$", text, re.DOTALL | re.MULTILINE):
-            looks |= set(re.findall(r"^kvctl [^#\n]*[^#\s]", block, re.MULTILINE))
-    assert len(looks) == 21
-    shell = Shell(calm_cluster)
-    for look in sorted(looks):
-        named = re.sub(r"\b(group|shard) ID", lambda match: f"{match[1]} {match[1].upper()}", look)
-        shell.check(Command(named.replace(" ID", " OPERATION")))
-
-
 def gist(line):
     """A line of output without what differs from cluster to cluster: numbers, places, units."""
     line = re.sub(r"/[\w./-]+", "PATH", line)
@@ -326,3 +291,41 @@ def test_procedure(page, tmp_path):
 def state_of(cluster, name):
     return next((node["state"] for node in cluster.json("nodes")["nodes"] if node["name"] == name),
                 None)
+
+
+# Last in this file: their six clusters run until its end.
+
+
+@pytest.mark.parametrize("page", ALERT_PAGES, ids=lambda page: page.stem)
+def test_diagnosis(page, request):
+    is_broken = page.stem in BROKEN
+    shell = (request.getfixturevalue(BROKEN[page.stem]) if is_broken
+             else Shell(request.getfixturevalue("calm_cluster")))
+    for kind, commands in blocks(page):
+        for command in commands if kind == "" else []:
+            output = shell.check(command)
+            # What is made here for the page is as the page shows it.
+            if is_broken and command.shown:
+                assert verdict(output.splitlines()) == verdict(command.shown), command.text
+            if page.stem in MADE_ALIKE:
+                printed = {gist(line) for line in output.splitlines()}
+                assert {gist(line) for line in command.shown} <= printed, f"{command.text}\n{output}"
+
+
+def test_commands_of_the_released_pages(calm_cluster, released):
+    """Scripts were made of them. Those of console blocks are today's too, which are run here."""
+    run_here = {command.text for page in PAGES for _, commands in blocks(page) for command in commands}
+    # Console blocks of today's pages have these no more.
+    looks = {"kvctl version"}
+    run_here |= looks
+    for page in (released / "usr/share/rangekeeper/Runbooks").glob("*.md"):
+        gone = {command.text for _, commands in blocks(page) for command in commands} - run_here
+        assert not gone, f"{page.name}: no page of today has these any more, so run them here: {gone}"
+        text = re.sub(r"^```\w.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
+        for block in re.findall(r"^```\n(.*?)^```$", text, re.DOTALL | re.MULTILINE):
+            looks |= set(re.findall(r"^kvctl [^#\n]*[^#\s]", block, re.MULTILINE))
+    assert len(looks) == 21
+    shell = Shell(calm_cluster)
+    for look in sorted(looks):
+        named = re.sub(r"\b(group|shard) ID", lambda match: f"{match[1]} {match[1].upper()}", look)
+        shell.check(Command(named.replace(" ID", " OPERATION")))

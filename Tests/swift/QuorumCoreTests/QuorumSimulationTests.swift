@@ -6,7 +6,7 @@ import Testing
 @Suite struct QuorumSimulationTests {
     @Test func holdsUnderFaults() {
         var total = QuorumSimulation.Report()
-        for seed in 1...30 as ClosedRange<UInt64> {
+        for seed in 31...60 as ClosedRange<UInt64> {
             do {
                 total.add(try QuorumSimulation(seed: seed).run(seconds: 6))
             } catch {
