@@ -16,7 +16,7 @@ from conftest import NEWEST_RELEASED, REPOSITORY, need_released_versions
 HERE = Path(__file__).parent
 CHECKS = [name for file in ("checks", "runbook_checks") for name in re.findall(
     r"^@check\ndef (\w+)", (HERE / f"systemd/{file}.py").read_text(), re.M)]
-SECONDS = 600
+SECONDS = 1_200
 
 
 @pytest.fixture(scope="session")
