@@ -103,7 +103,7 @@ test-integration: build .build/venv
 	$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder Tests/integration
 
 .PHONY: upgrades
-upgrades: build .build/venv ## mixed clusters with work after each step; chaos of controllers, tables without a leader under kills; newer forms given to released programs; a long outage of etcd; names while leaders are cut off
+upgrades: build .build/venv ## mixed clusters with work after each step; chaos of controllers, tables without a leader under kills and changes of owners; rare troubles of backups; newer forms given to released programs; a long outage of etcd; names while leaders are cut off
 	$(PYTEST) -m long Tests/integration
 
 # How long `make chaos` takes, and which faults it draws.

@@ -55,8 +55,8 @@ def pytest_configure():
 
 
 #: Files with tests of minutes. They come first, so that no worker is left with one at the end.
-LONGEST = ("test_systemd", "test_upgrade", "test_metadata_chaos", "test_partition_chaos", "test_etcd_outage", "test_order",
-           "test_runbooks", "test_quorum_tables", "test_incidents")
+LONGEST = ("test_systemd", "test_runbooks", "test_migrate", "test_operations", "test_split", "test_storage", "test_stalls",
+           "test_upgrade", "test_upgrade_etcd")
 
 
 def pytest_collection_modifyitems(items):

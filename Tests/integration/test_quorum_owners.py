@@ -26,6 +26,7 @@ def owners(cluster):
             for group in cluster.groups() if group.get("leaderless")]
 
 
+@pytest.mark.long
 def test_owners_change_under_load(four_nodes):
     cluster = four_nodes
     cluster.wait_until_risen()

@@ -14,7 +14,8 @@ pytestmark = pytest.mark.fault
 @pytest.fixture
 def lopsided(tmp_path):
     """Three nodes that hold everything, and one that was a spare; the rule does nothing."""
-    for cluster in _running(tmp_path / "cluster", "--nodes", "4", "--spares", "1", "--groups", "4"):
+    patient = {"KVCONTROLLERD_NODE_SUSPECT_AFTER": "10s", "KVCONTROLLERD_NODE_DOWN_AFTER": "11s"}
+    for cluster in _running(tmp_path / "cluster", "--nodes", "4", "--spares", "1", "--groups", "4", environment=patient):
         do(cluster, "config", "set", "rebalance", "off")
         do(cluster, "node", "spare", "node-4", "--end")
         yield cluster
@@ -63,8 +64,13 @@ def test_a_node_is_filled_while_requests_go_on(lopsided):
 
 def test_it_is_paused_and_stopped_between_steps(lopsided):
     cluster = lopsided
-    operation = json.loads(do(cluster, "rebalance", "--no-wait", "-o", "json"))["id"]
-    do(cluster, "ops", "pause", operation)
+    # Else steps without records are quicker than the next command.
+    cluster.pause("node-4")
+    try:
+        operation = json.loads(do(cluster, "rebalance", "--no-wait", "-o", "json"))["id"]
+        do(cluster, "ops", "pause", operation)
+    finally:
+        cluster.resume("node-4")
     shown_paused = shown(cluster, operation)
     assert shown_paused["paused"] and not shown_paused["finished"]
     result = cluster.kvctl("ops", "cancel", operation, "--wait")

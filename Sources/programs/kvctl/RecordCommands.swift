@@ -31,6 +31,7 @@ extension Command {
             examples: [
                 "put stocks A 120 --dir /tmp/rk", "put pages index - --dir /tmp/rk < index.html",
                 "put stocks A 121 --if 189d8a3c5e1f0000-00000000-00000001 --dir /tmp/rk",
+                "put carts anna 'tea, milk' --replaces k0000000000000000 --dir /tmp/rk",
             ],
             run: put),
         Command(
