@@ -95,7 +95,8 @@ def test_any_moment_while_owners_die_and_are_replaced(started):
     load()
     cluster.work("replace", "node-3", "--no-wait")
     load()
-    wait_for(lambda: all(one["step"] in ("done", "cancelled") for one in cluster.json("ops", "list")["operations"]),
+    # Not the end of the operation: a substitute of the sloppy table on that node is waited for five minutes.
+    wait_for(lambda: not any(one["replicas"] for one in cluster.json("nodes")["nodes"] if one["name"] == "node-3"),
              120, "new owners")
     load()
     # What the new owners sent is needed now, and they are given the records while another one is away.
