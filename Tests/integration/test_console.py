@@ -1,7 +1,7 @@
 """The web console in a browser: Debian's chromium, without the internet, on a cluster with a history."""
 
-import re
 import os
+import re
 import shutil
 import time
 
