@@ -94,7 +94,8 @@ def backed_up(tmp_path):
         cluster.kvctl("playground", "down")
 
 
-def test_any_moment_while_nodes_die_and_shards_move(backed_up):
+@pytest.mark.parametrize("moments", [8, pytest.param(300, marks=pytest.mark.long)])
+def test_any_moment_while_nodes_die_and_shards_move(backed_up, moments):
     cluster, seed = backed_up, random.Random(1)
     cluster.work("table", "create", "range", "--split", "k0200")
     cluster.work("table", "create", "hash", "--partition", "hash", "--vranges", "4", "--engine", "btree")
@@ -110,6 +111,8 @@ def test_any_moment_while_nodes_die_and_shards_move(backed_up):
     cluster.load(seed, tables, 4)
     cluster.start(victim)
     cluster.load(seed, tables, 3)
+    while len(cluster.moments) < moments:
+        cluster.load(seed, tables, 1)
     # The accident: one table is gone, the other one overwritten.
     dropped, overwritten = dict(cluster.model["range"]), dict(cluster.model["hash"])
     accident = int(time.time() * 1000)
@@ -120,15 +123,16 @@ def test_any_moment_while_nodes_die_and_shards_move(backed_up):
     cluster.work("data-backup", "now")
     cluster.restore(accident, "range", "range")
     cluster.restore(accident, "hash", "hash-before")
-    chosen = {f"at-{number}": moment
-              for number, moment in enumerate(seed.sample(cluster.moments, 8))}
-    for name, (moment, table, _) in chosen.items():
-        cluster.restore(moment, table, name)
-    cluster.wait_for_tables("range", "hash-before", *chosen)
+    drawn = seed.sample(cluster.moments, moments)
+    for first in range(0, moments, 30):
+        chosen = {f"at-{number}": moment for number, moment in enumerate(drawn[first:first + 30], first)}
+        for name, (moment, table, _) in chosen.items():
+            cluster.restore(moment, table, name)
+        cluster.wait_for_tables("range", "hash-before", *chosen)
+        for name, (moment, table, records) in chosen.items():
+            assert cluster.records(name) == records, f"{table} at {text(moment)}"
     assert cluster.records("range") == dropped
     assert cluster.records("hash-before") == overwritten
-    for name, (moment, table, records) in chosen.items():
-        assert cluster.records(name) == records, f"{table} at {text(moment)}"
     assert set(cluster.records("hash").values()) == {b"wrong"}
     # A part of the keys, which lie on all shards of a HASH table.
     for name, table, whole in [("part-range", "range", dropped), ("part-hash", "hash", overwritten)]:
