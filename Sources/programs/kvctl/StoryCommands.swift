@@ -34,6 +34,7 @@ extension Command {
                 "story --since yesterday --dir /tmp/rk", "story table orders --dir /tmp/rk",
                 "story node node-2 --since 03:00 --until 04:00 --dir /tmp/rk",
                 "story group 1 --since 7d --dir /tmp/rk -o json",
+                "story --kind change --since yesterday --dir /tmp/rk",
             ],
             run: story),
         Command(
