@@ -161,9 +161,9 @@ class Judge:
             case "put", [table, key, value, *_]:
                 self.records.setdefault(table, {})[key] = value
             case "del", [table, key, *_]:
-                self.records[table].pop(key, None)
+                self.records.get(table, {}).pop(key, None)
             case "table drop", [table, *_]:
-                del self.records[table]
+                self.records.pop(table, None)
             case "config set", [setting, value, *_]:
                 self.settings[setting] = value
 
