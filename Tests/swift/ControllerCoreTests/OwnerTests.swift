@@ -479,6 +479,26 @@ import Testing
         #expect(simulation.violations == [])
     }
 
+    /// The first drain uses up the node that stayed free. The second one is asked for beside it, or after it.
+    @Test(arguments: [0, 120] as [UInt64], [false, true])
+    func substitutesMakeRoomForDrains(pause: UInt64, isSloppy: Bool) {
+        let simulation = Self.cluster(seed: 23, nodes: 5, isEmpty: true)
+        simulation.request(1, Self.create(wish: QuorumWish(isSloppy: isSloppy)))
+        simulation.run(for: .seconds(10))
+        #expect(Set(Self.substitutes(simulation)) == [1])
+        for index in [0, 1] {
+            let request = UInt64(10 + index)
+            simulation.operate(request, .drain(node: simulation.nodes[index].name))
+            if pause > 0 { simulation.run(for: .seconds(pause)) }
+        }
+        simulation.run(for: .seconds(240))
+        let owners = simulation.nodes.indices.map { Self.owners(simulation, on: $0) }
+        #expect(
+            owners == [0, 0, 5, 5, 5], "\(simulation.operationAnswers) \(Self.outcomes(simulation))"
+        )
+        #expect(simulation.violations == [])
+    }
+
     /// Two of five nodes are lost for good, and the substitute's is the only one left for a third owner.
     @Test func aSubstituteOfASloppyTableThatKeepsNothingMakesRoomForAnOwner() throws {
         let (simulation, group, _) = try Self.bereft(

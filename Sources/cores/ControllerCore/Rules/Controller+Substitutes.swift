@@ -120,18 +120,35 @@ extension Controller {
             self.shards[status.shard].flatMap { tables[$0.table]?.quorum?.isSloppy } == true
         }
         let areOwnersUp = group.record.placements.allSatisfy { nodes[$0.node]?.isLive == true }
-        let isInTheWay =
-            (group.lacking > 0 || !areOwnersUp) && freePlaces(of: group, most: 1, now: now).isEmpty
+        let isInTheWay = isSubstituteInTheWay(in: group, now: now)
         if isSloppy {
             // Unless it says so it may keep something.
             let keepsNothing = shards.allSatisfy { status in
                 let report = status.members.first { $0.replica == place.replica }?.report
                 return report?.kept == 0 && report?.epoch == status.placement.epoch
             }
-            let isGone = node.downSince.map { now - $0 >= Self.lossPatience } ?? false
-            return node.isHeld && isGone
+            return node.isHeld && isGone(node, now: now)
                 || keepsNothing && areOwnersUp && (node.isHeld || isInTheWay)
         }
         return node.isHeld || node.health == .down || isInTheWay
+    }
+
+    /// Whether the next owner would find no place: one is wanted now, or the node that stayed free is not just away for a while.
+    private func isSubstituteInTheWay(in group: GroupStatus, now: Instant) -> Bool {
+        let isOwnerWanted =
+            group.lacking > 0
+            || group.record.placements.contains { place in
+                nodes[place.node].map { !$0.isLive || $0.isHeld } ?? true
+            }
+        if isOwnerWanted { return freePlaces(of: group, most: 1, now: now).isEmpty }
+        let taken = group.stored.places.map(\.node)
+        return nodes.elements.allSatisfy { node in
+            taken.contains(node.record.id) || node.isHeld || node.weight == 0
+                || isGone(node, now: now)
+        }
+    }
+
+    private func isGone(_ node: NodeStatus, now: Instant) -> Bool {
+        node.downSince.map { now - $0 >= Self.lossPatience } ?? false
     }
 }
