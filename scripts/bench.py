@@ -12,6 +12,7 @@ left out. docs/benchmarks.md says what the table means.
 import argparse
 import contextlib
 import json
+import math
 import os
 import resource
 import shutil
@@ -23,6 +24,7 @@ import sys
 import tempfile
 import time
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -191,7 +193,14 @@ class BackedUpRangekeeper(Rangekeeper):
 
     def __init__(self, directory: Path, port: int, binaries: Path) -> None:
         super().__init__(directory, port, binaries)
-        self.flags = ("--data-backup-to", str(self.directory / "backup"))
+        self.backup = self.directory / "backup"
+        self.flags = ("--data-backup-to", str(self.backup))
+
+    def stored(self) -> int:
+        """Bytes of the backup, once it has everything that was put."""
+        subprocess.run([self.binaries / "kvctl", "data-backup", "now", "--dir", self.cluster], capture_output=True,
+                       check=True)
+        return sum(path.stat().st_size for path in self.backup.rglob("*") if path.is_file())
 
 
 def pids_of(value: Any) -> Iterator[int]:
@@ -379,6 +388,8 @@ class Bench:
     round_trips: list[float] = field(default_factory=list)
     #: Processors that the servers took which were not asked.
     others: list[float] = field(default_factory=list)
+    #: Bytes of keys and values that each server was given, those of the first records included.
+    put: Counter[str] = field(default_factory=Counter)
     has_errors: bool = False
 
     def start(self, stack: contextlib.ExitStack) -> None:
@@ -404,10 +415,15 @@ class Bench:
         if not done.stdout:
             raise BenchError(f"{server.title}: {done.stderr.strip()}")
         report: dict[str, Any] = json.loads(done.stdout)
+        if workload != "get":
+            self.put[server.name] += report["requests"] * self.record_bytes()
         if done.returncode:
             self.has_errors = True
             say(f"{server.title}, {workload}: {report['errors']} {done.stderr.strip()}")
         return report
+
+    def record_bytes(self) -> int:
+        return 16 + int(self.options.value_bytes)
 
     def measure(self, case: Case, server: Server) -> None:
         before = [each.processor_seconds() for each in self.servers]
@@ -423,7 +439,7 @@ class Bench:
             throughput=report["throughput"], p50=latency["p50"] / 1e3, p99=latency["p99"] / 1e3,
             processor=own * 1e6 / count, client=(client_seconds() - client) * 1e6 / count, written=None)
         if case.workload == "put" and written is not None:
-            put = count * (16 + self.options.value_bytes)
+            put = count * self.record_bytes()
             result.written = ((disk_written(self.directory) or 0) - written) / put
         self.results.setdefault((case, server.name), []).append(result)
 
@@ -485,6 +501,36 @@ def main_table(bench: Bench) -> str:
                 spread([r.client for r in results], ".0f"), spread(written, ".0f") if written else "-", ratio])
     return table(["requests", "server", "in a second", "p50 ms", "p99 ms", "CPU us for one", "load generator's",
                   "bytes written per byte put", f"rate of {first.title} to it"], rows)
+
+
+def mean_ratio(pairs: Iterable[tuple[float, float]]) -> str:
+    """The geometric mean, and two standard errors of it: with many short rounds a small cost shows on a restless machine."""
+    logarithms = [math.log(max(1e-9, one) / max(1e-9, other)) for one, other in pairs]
+    mean = math.exp(statistics.mean(logarithms))
+    if len(logarithms) == 1:
+        return f"{mean:.2f}"
+    return f"{mean:.2f} ± {2 * mean * statistics.stdev(logarithms) / math.sqrt(len(logarithms)):.2f}"
+
+
+def cost_table(bench: Bench) -> str | None:
+    """Other kinds of Rangekeeper against the first one."""
+    kinds = [server for server in bench.servers if isinstance(server, Rangekeeper)]
+    rows = []
+    for case in bench.cases():
+        for kind in kinds[1:]:
+            rounds = list(zip(bench.results[case, kind.name], bench.results[case, kinds[0].name], strict=True))
+            rows.append([f"{case.workload}, {case.shape}", kind.title,
+                         mean_ratio((one.throughput, other.throughput) for one, other in rounds),
+                         mean_ratio((one.p99, other.p99) for one, other in rounds)])
+    return table(["requests", f"against {kinds[0].title}", "rate", "p99"], rows) if rows else None
+
+
+def backup_line(bench: Bench) -> str | None:
+    for server in bench.servers:
+        if isinstance(server, BackedUpRangekeeper):
+            put = bench.put[server.name]
+            return f"the backup has {server.stored() / put:.2f} bytes for each of {put:,} that were put"
+    return None
 
 
 def machine_lines(bench: Bench) -> Iterator[str]:
@@ -585,15 +631,13 @@ def main() -> int:
             if not bench.servers:
                 raise BenchError("there is nothing to measure")
             bench.run()
-            usual = usual_table(bench)
+            more = cost_table(bench), backup_line(bench), usual_table(bench)
         except BenchError as error:
             say(str(error))
             return 1
     print(f"{options.rounds} round{'s' * (options.rounds > 1)} of {options.seconds} s, {options.records:,} records of {options.value_bytes} bytes, "
           f"{os.cpu_count()} processors: median (least-most)\n")
-    print(main_table(bench), *machine_lines(bench), sep="\n\n")
-    if usual:
-        print(f"\n{usual}")
+    print(main_table(bench), *machine_lines(bench), *filter(None, more), sep="\n\n")
     return int(bench.has_errors)
 
 

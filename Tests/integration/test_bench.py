@@ -18,7 +18,8 @@ RECORDS = 20
 
 class SlowServer:
     """Answers SET, GET, MSET and MGET. `verdict(key)` says with what: None stands for an OK, a number for one
-    after so many seconds, no bytes for a connection that is closed. WAIT finds one replica, and AUTH is kept."""
+    after so many seconds, no bytes for a connection that is closed. WAIT finds one replica, and AUTH is kept: a
+    password that is a number takes so many seconds."""
 
     def __init__(self, verdict, tls=None):
         self.verdict = verdict
@@ -42,6 +43,7 @@ class SlowServer:
                     words.append((await reader.readexactly(count + 2))[:-2])
                 if words[0] == b"AUTH":
                     self.user = words[1:]
+                    await asyncio.sleep(float(words[-1]) if words[-1].isdigit() else 0)
                     writer.write(b"+OK\r\n")
                     continue
                 key, command = int(words[1]), words[0].decode()
@@ -239,6 +241,14 @@ def test_ycsb(bench, workload, reads, writes):
 def test_a_server_without_the_command_ends_the_run(bench):
     _, report = bench(lambda key: b"-ERR unknown command 'SET'\r\n", "--duration", "60s", code=1)
     assert report["seconds"] < 30
+
+
+def test_time_counts_from_when_all_connections_are_ready(bench, monkeypatch):
+    monkeypatch.setenv("REDISCLI_AUTH", "1")
+    began = time.monotonic()
+    _, report = bench(lambda key: None, "--requests", "8")
+    assert report["requests"] == 8
+    assert report["seconds"] <= time.monotonic() - began - 1
 
 
 def test_tls_knows_both_sides(bench, tmp_path, monkeypatch):

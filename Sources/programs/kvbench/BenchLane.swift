@@ -9,6 +9,8 @@ final class BenchLane: TCPConnectionDelegate {
     private var isOpen = false
     private var scanner = ReplyScanner()
     private var isGreeting = false
+    /// Its first connection was ready for requests, or has failed.
+    private var isSettled = false
     /// The requests in flight; a ring of `pipeline` places.
     private var requests: [BenchRequest]
     private var oldest = 0
@@ -39,7 +41,14 @@ final class BenchLane: TCPConnectionDelegate {
         isGreeting = !run.greeting.isEmpty
         if isGreeting { connection.write(run.greeting) }
         run.laneDidConnect()
+        if !isGreeting { settle() }
         fill()
+    }
+
+    private func settle() {
+        guard !isSettled else { return }
+        isSettled = true
+        run.laneDidSettle()
     }
 
     func connection(_ connection: TCPConnection, didReceive bytes: UnsafeRawBufferPointer) {
@@ -61,6 +70,7 @@ final class BenchLane: TCPConnectionDelegate {
             connection.close()
             return
         }
+        if !isGreeting { settle() }
         fill()
     }
 
@@ -77,6 +87,7 @@ final class BenchLane: TCPConnectionDelegate {
         self.connection = nil
         guard !run.isOver else { return }
         run.laneDidClose(inFlight: lost, reason: reason)
+        settle()
         run.endIfDone()
         run.loop.schedule(after: .milliseconds(100)) { [weak self] in self?.connect() }
     }

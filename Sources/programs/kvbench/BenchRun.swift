@@ -43,7 +43,9 @@ final class BenchRun {
     /// Requests of the mix's main kind that are due.
     private var mainDue = 0.0
     private var startedAt: Instant
-    /// When the first connection stood: from then on requests are due.
+    private var hasConnected = false
+    private var settledLanes = 0
+    /// When all connections were ready: from then on requests are due, and time counts.
     private var openedAt: Instant?
     private var isEnding = false
     private var shownAnswered = 0
@@ -81,6 +83,18 @@ final class BenchRun {
         loop.onSignal(SIGALRM) { [unowned self] in sendDue() }
         for _ in 0..<options.connections { lanes.append(BenchLane(self)) }
         for lane in lanes { lane.connect() }
+        loop.schedule(after: Self.patience) { [unowned self] in open() }
+    }
+
+    /// With a server that does not answer, before the run and after it.
+    private static let patience = Nanoseconds.seconds(10)
+
+    /// Handshakes and passwords take milliseconds each, which would count against the requests of a short run.
+    private func open() {
+        guard openedAt == nil, !isOver else { return }
+        startedAt = loop.now
+        openedAt = startedAt
+        counters.stalls.asked(at: startedAt)
         if let duration = options.duration {
             loop.schedule(after: Nanoseconds(duration)) { [unowned self] in drain() }
         }
@@ -88,6 +102,8 @@ final class BenchRun {
             let second = Nanoseconds.seconds(1)
             loop.schedule(after: second, repeating: second) { [unowned self] in showProgress() }
         }
+        guard options.rate == nil else { return sendDue() }
+        for lane in lanes { lane.fill() }
     }
 
     // MARK: What lanes ask and tell
@@ -130,17 +146,16 @@ final class BenchRun {
         return options.workload == .ycsbD ? keys.chooseNewest(of: added.end) : keys.choose()
     }
 
-    func laneDidConnect() {
-        counters.stalls.asked(at: loop.now)
-        if openedAt == nil {
-            openedAt = loop.now
-            if options.rate != nil { sendDue() }
-        }
+    func laneDidConnect() { hasConnected = true }
+
+    func laneDidSettle() {
+        settledLanes += 1
+        if settledLanes == lanes.count { open() }
     }
 
     /// What the server says to the password. That it wants none is no reason to stop.
     func didGreet(_ reply: ReplyScanner.Reply) {
-        if case .error(let line) = reply, !line.hasPrefix("ERR") {
+        if case .error(let line) = reply, options.security.password != nil, !line.hasPrefix("ERR") {
             end(cutOff: "the server refuses the password in REDISCLI_AUTH")
         }
     }
@@ -174,7 +189,7 @@ final class BenchRun {
         if !inFlight.isEmpty { counters.errors["closed", default: 0] += inFlight.count }
         for request in inFlight { didFail(request) }
         // A server says only after the handshake that it does not take the client's certificate.
-        if openedAt == nil || reason?.code == .unauthenticated {
+        if !hasConnected || reason?.code == .unauthenticated {
             end(cutOff: reason?.message ?? "cannot connect")
         }
     }
@@ -201,7 +216,7 @@ final class BenchRun {
     /// When the next request was due, if it is by now. In a closed loop one always is.
     private func nextDue(at now: Instant) -> Instant? {
         if options.rate != nil { return dueTime.flatMap { $0 <= now ? $0 : nil } }
-        return isEnding || !hasMore ? nil : now
+        return openedAt == nil || isEnding || !hasMore ? nil : now
     }
 
     private var hasMore: Bool { options.requests.map { sent < $0 } ?? true }
@@ -243,7 +258,7 @@ final class BenchRun {
         isEnding = true
         endIfDone()
         // A server that does not answer must not keep the run from ending.
-        loop.schedule(after: .seconds(10)) { [unowned self] in
+        loop.schedule(after: Self.patience) { [unowned self] in
             let now = loop.now
             let waiting = lanes.flatMap(\.waiting)
             for request in waiting { noteStall(request) }

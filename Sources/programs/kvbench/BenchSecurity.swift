@@ -14,16 +14,18 @@ struct BenchSecurity {
     /// From the environment, since everybody sees a command line.
     var password: Bytes?
 
-    /// What each connection says first; nil when there is nothing to say.
+    private var isSecure: Bool { usesTLS || authorities != nil || certificate != nil }
+
+    /// What each connection says first; nil when there is nothing to say. A client's part of a TLS handshake ends before the
+    /// server's: only an answer shows that both are done.
     var greeting: [Bytes]? {
-        password.map {
-            [Bytes("AUTH".utf8)] + [user.map { Bytes($0.utf8) }, $0].compactMap(\.self)
-        }
+        guard let password else { return isSecure ? [Bytes("PING".utf8)] : nil }
+        return [Bytes("AUTH".utf8)] + [user.map { Bytes($0.utf8) }, password].compactMap(\.self)
     }
 
     /// Nil for plain text.
     func context(host: String) throws(DatabaseError) -> TLSContext? {
-        guard usesTLS || authorities != nil || certificate != nil else { return nil }
+        guard isSecure else { return nil }
         let known = try certificates("--ca", authorities)
         let chain = try certificates("--cert", certificate)
         let key = Self.read(key).flatMap { PrivateKey(pem: $0) }
