@@ -237,9 +237,11 @@ public struct RangeKeeper: Sendable {
         if let newcomer = placement.newcomer {
             guard !isFilled else { return }
             let readers = placement.readers
-            let sources = (0..<terms.among(readers.count).reads).map {
-                readers[(turn + $0) % readers.count]
-            }
+            let turned = readers.indices.map { readers[(turn + $0) % readers.count] }
+            // Mostly it comes for an owner that is dead.
+            let reached = turned.filter { !rounds.away.contains($0) }
+            let wanted = terms.among(readers.count).reads
+            let sources = Array((reached.count < wanted ? turned : reached).prefix(wanted))
             begin(.fill, RangeRound(filling: newcomer, from: sources))
             job?.copy = RangeCopy(of: uncopied, from: sources)
             return

@@ -262,6 +262,17 @@ import Testing
         #expect(!world.keeper.isFilled)
     }
 
+    @Test(arguments: [1, 2, 3] as [UInt32]) func aNewOwnerDoesNotWaitForTheDeadOne(dead: UInt32) {
+        let world = World()
+        world.write(key(1), [1], at: 10, on: [1, 2, 3])
+        world.set(dead, away: true)
+        let new = ReplicaID(5)
+        world.add(new, isFirst: false)
+        world.place(world.placement.filling(new, for: ReplicaID(dead)))
+        world.run(seconds: 5)
+        #expect(world.keeper.isFilled && world.records(5).count == 1)
+    }
+
     @Test func whoIsLeftFillsANewOwner() {
         let world = World()
         for number in 0..<500 { world.write(key(number), [1], at: 10, on: [1, 2, 3]) }
