@@ -78,8 +78,10 @@ BOARD = board(
                        ("instance_disk:kvnode_disk_free:ratio", "{{instance}} {{disk}}"),
                        width=6, maximum=1, runbook="KVDiskLow"),
             timeseries("Free in four hours", "bytes",
-                       "If it goes on as in the last four. Below zero it is full before.",
-                       ("predict_linear(" + chosen("kvnode_disk_free_bytes") + "[4h], 14400)",
+                       "If it goes on as in the last four. Below zero it is full before. "
+                       "Nothing for a disk's first hour: minutes foretell nothing.",
+                       ("predict_linear(" + chosen("kvnode_disk_free_bytes") + "[4h], 14400) and "
+                        + chosen("kvnode_disk_free_bytes") + " offset 1h",
                         "{{instance}} {{disk}}"), width=6, minimum=None, runbook="KVDiskFilling"),
             timeseries("Data", "bytes", "Records?",
                        (chosen("kvnode_data_bytes", 'kind!="log"'),
