@@ -110,6 +110,7 @@ public enum ControllerMain {
 
     /// Runs the daemon; never returns.
     public static func run() -> Never {
+        if CommandLine.arguments.dropFirst() == [ForecastChild.argument] { ForecastChild.run() }
         let daemon = DaemonContext.start(
             name: "kvcontrollerd", summary: "The metadata store and controller of Rangekeeper.",
             settings: settings

@@ -2,6 +2,7 @@
 Standard library alone."""
 
 import glob
+import http.client
 import json
 import os
 import re
@@ -274,6 +275,17 @@ def the_target_starts_a_cluster():
         assert show(unit, "ActiveState") == "active", unit
         assert show(unit, "Slice") == "rangekeeper.slice", unit
     wait_for(healthy, "a healthy cluster")
+
+
+@check
+def the_console_has_its_forecasts_made():
+    """By a child of the controller, which the unit has to allow."""
+    question = {"nodes": ["node-1"], "controllers": [], "full": [], "added": 0, "load": [], "data": [], "settings": []}
+    body = {"verb": "forecast", "arguments": {"question": question, "lose": [], "fill": []}}
+    connection = http.client.HTTPConnection("127.0.0.1:7301", timeout=150)
+    connection.request("POST", "/console/call", json.dumps(body), {"Content-Type": "application/json"})
+    answer = json.load(connection.getresponse())
+    assert answer["ok"] and answer["result"]["nodes"], answer
 
 
 @check

@@ -3,10 +3,10 @@
 import ControllerCore
 import EventLoop
 import FleetCore
-import Glibc
 import KVBase
 import OperatorClient
 import ShardCore
+import SystemdSupport
 import Trust
 import WireProtocol
 
@@ -41,14 +41,7 @@ final class ConsoleJobs {
 }
 
 private struct ForecastRequest: Decodable {
-    struct Arguments: Decodable {
-        var question: Question
-        /// Words of a command line: nodes, zones and controllers.
-        var lose: [String]
-        var fill: [String]
-    }
-
-    var arguments: Arguments
+    var arguments: ForecastOrder.Asked
 }
 
 extension ControllerServer {
@@ -119,17 +112,19 @@ extension ControllerServer {
                 || !asked.fill.isEmpty
         else { throw DatabaseError(.invalidRequest, "what if what?") }
         let (copy, census) = try clusterCopy()
-        try desk.forecasts.run("forecast") { () throws(DatabaseError) -> Forecast in
-            // Of this thread alone: the loop, the logs and everybody else come first.
-            _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 19)
-            let copy = try copy()
-            var question = asked.question
-            let names = Names(copy, census)
-            for name in asked.lose { try names.lose(name, in: &question) }
-            for name in asked.fill { try names.fill(name, in: &question) }
-            return try Forecaster.answer(question, about: copy, census)
-        } _: {
-            call.finish($0)
+        let (order, deadline) = (ForecastOrder(asked, census), loop.now + ForecastProcess.patience)
+        try desk.forecasts.run("forecast") { () throws(DatabaseError) -> Bytes in
+            try ForecastProcess.answer(order, until: deadline, about: copy)
+        } _: { [log] result in
+            switch result {
+            case .success(let json): call.caller.answer(call.token, json)
+            case .failure(let error):
+                // The others are about the question.
+                if error.code == .unavailable {
+                    log.warning("a forecast failed", [LogField("reason", error.message)])
+                }
+                call.fail(error)
+            }
         }
     }
 

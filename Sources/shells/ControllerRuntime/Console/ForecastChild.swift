@@ -1,0 +1,121 @@
+// The process that makes one forecast of the console: this program, started by `ForecastProcess`.
+
+import ControllerCore
+import Daemon
+import FleetCore
+import Glibc
+import KVBase
+import Threads
+
+/// What a forecast is made of, beside the copy of the cluster.
+struct ForecastOrder: Codable, Sendable {
+    struct Asked: Codable, Sendable {
+        var question: Question
+        /// Words of a command line: nodes, zones and controllers.
+        var lose: [String]
+        var fill: [String]
+    }
+
+    var asked: Asked
+    private var names: [String]
+    private var acting: String
+    private var live: [String]
+    private var needed: Int
+    private var leaderless: [LeaderlessGroup]
+
+    init(_ asked: Asked, _ census: ControllerCensus) {
+        self.asked = asked
+        (names, acting, live) = (census.names, census.acting, census.live)
+        (needed, leaderless) = (census.needed, census.leaderless)
+    }
+
+    var census: ControllerCensus {
+        ControllerCensus(
+            names: names, acting: acting, live: live, needed: needed, leaderless: leaderless)
+    }
+}
+
+/// Reads the order as JSON and the copy from its standard input, each behind its length. Writes an error or none, and the
+/// answer for the browser. Both sides are the same program, so this has no versions.
+enum ForecastChild {
+    /// The only one on its command line.
+    static let argument = "--internal-forecast"
+
+    static func run() -> Never {
+        // It would be called `exe`.
+        NamedThread.nameThisThread("forecast")
+        restrain()
+        var writer = ByteWriter()
+        do throws(DatabaseError) {
+            let (order, copy) = (try readPiece(), try readPiece())
+            // The controller keeps the pipe open. It closes when that one ends or begins anew, in whichever way.
+            _ = try NamedThread(name: "parent") {
+                var byte: UInt8 = 0
+                while read(STDIN_FILENO, &byte, 1) < 0, errno == EINTR {}
+                _exit(1)
+            }
+            let answer = AdminJSON.encode(AdminSuccess(result: try forecast(order, copy)))
+            writer.write(DatabaseError?.none)
+            writer.write(answer)
+        } catch {
+            writer.write(error)
+            writer.write(Bytes())
+        }
+        var rest = writer.take()[...]
+        while !rest.isEmpty {
+            let count = rest.withUnsafeBytes { write(STDOUT_FILENO, $0.baseAddress, $0.count) }
+            guard count >= 0 || errno == EINTR else { _exit(1) }
+            rest = rest.dropFirst(max(count, 0))
+        }
+        _exit(0)
+    }
+
+    private static func forecast(_ json: Bytes, _ bytes: Bytes) throws(DatabaseError) -> Forecast {
+        guard let order: ForecastOrder = try? AdminJSON.decode(json) else {
+            throw DatabaseError(.malformed, "this is no order of a forecast")
+        }
+        let copy = try ClusterCopy(bytes)
+        var question = order.asked.question
+        let names = Names(copy, order.census)
+        for name in order.asked.lose { try names.lose(name, in: &question) }
+        for name in order.asked.fill { try names.fill(name, in: &question) }
+        return try Forecaster.answer(question, about: copy, order.census)
+    }
+
+    /// As far as the system lets it: a forecast is made without these too.
+    private static func restrain() {
+        // Every viewer can ask again and again for one that traps: no disk fills with cores.
+        var limit = rlimit(rlim_cur: 0, rlim_max: 0)
+        setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &limit)
+        // It fails by itself before the kernel has to choose whom to end, and is the first choice then.
+        let bytes = rlim_t(ProcessMemory.bytesMax() / 2)
+        limit = rlimit(rlim_cur: bytes, rlim_max: bytes)
+        setrlimit(__rlimit_resource_t(RLIMIT_DATA.rawValue), &limit)
+        let score = open("/proc/self/oom_score_adj", O_WRONLY)
+        guard score >= 0 else { return }
+        _ = write(score, "1000", 4)
+        close(score)
+    }
+
+    private static func readPiece() throws(DatabaseError) -> Bytes {
+        let count = try ByteReader.decode(try readInput(4)) { (reader) throws(DatabaseError) in
+            try reader.readUInt32()
+        }
+        return try readInput(Int(count))
+    }
+
+    private static func readInput(_ count: Int) throws(DatabaseError) -> Bytes {
+        var bytes: Bytes = []
+        var buffer = Bytes(repeating: 0, count: 64 << 10)
+        while bytes.count < count {
+            let wanted = min(buffer.count, count - bytes.count)
+            let got = read(STDIN_FILENO, &buffer, wanted)
+            if got < 0, errno == EINTR { continue }
+            guard got > 0 else {
+                throw DatabaseError(.malformed, "the order of a forecast ends early")
+            }
+            bytes += buffer[..<got]
+        }
+        return bytes
+    }
+}

@@ -1,0 +1,122 @@
+// Has a forecast made by a process of its own. It runs a whole controller on what any viewer asks: a trap or an endless
+// run there must not be one of the controller that acts.
+
+import CConsole
+import ControllerCore
+import EventLoop
+import Glibc
+import KVBase
+
+enum ForecastProcess {
+    /// From the question on, with the wait for others. Less than `ConsoleDesk.patience`, so that who asked hears why.
+    static let patience = Nanoseconds.seconds(140)
+    /// Of what the child says on its standard error.
+    private static let complaintBytesMax = 300
+
+    /// The whole answer, as JSON. Blocks, and leaves the calling thread at the lowest priority.
+    static func answer(
+        _ order: ForecastOrder, until deadline: Instant,
+        about copy: () throws(DatabaseError) -> ClusterCopy
+    ) throws(DatabaseError) -> Bytes {
+        // Of this thread alone, and of the child, which inherits it: the loop, the logs and everybody else come first.
+        _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 19)
+        guard EventLoop.monotonicNow() < deadline else { throw late }
+        var writer = ByteWriter()
+        writer.write(AdminJSON.encode(order))
+        writer.write(try copy().encode())
+
+        var child = rangekeeper_child()
+        let error = rangekeeper_start_child("kvcontrollerd", ForecastChild.argument, &child)
+        guard error == 0 else {
+            throw failure("its process does not start: \(String(cString: strerror(error)))")
+        }
+        defer { for end in [child.input, child.output, child.error] { close(end) } }
+        let said: (output: Bytes, complaint: Bytes)
+        do throws(DatabaseError) {
+            said = try exchange(writer.take(), with: child, until: deadline)
+        } catch {
+            kill(child.pid, SIGKILL)
+            _ = end(of: child.pid)
+            throw error
+        }
+        let ending = end(of: child.pid)
+        let outcome = try? ByteReader.decode(said.output) { (reader) throws(DatabaseError) in
+            (error: try reader.readError(), answer: try reader.readBytes())
+        }
+        guard let outcome else {
+            let line = said.complaint.split(separator: UInt8(ascii: "\n")).first
+            throw failure(
+                "its process \(ending)"
+                    + (line.map { ": " + String(decoding: $0, as: UTF8.self) } ?? ""))
+        }
+        if let error = outcome.error { throw error }
+        return outcome.answer
+    }
+
+    private static var late: DatabaseError {
+        failure("it was not ready after \(patience.count / 1_000_000_000) s")
+    }
+
+    private static func failure(_ reason: String) -> DatabaseError {
+        DatabaseError(
+            .unavailable,
+            "there is no forecast: \(reason). The cluster is not affected; kvctl whatif makes one on your machine"
+        )
+    }
+
+    /// Feeds the child, and reads until it has closed its ends, which it does by ending.
+    private static func exchange(
+        _ input: Bytes, with child: rangekeeper_child, until deadline: Instant
+    ) throws(DatabaseError) -> (output: Bytes, complaint: Bytes) {
+        // `poll` passes over negative descriptors.
+        var pipes = [
+            pollfd(fd: child.input, events: Int16(POLLOUT), revents: 0),
+            pollfd(fd: child.output, events: Int16(POLLIN), revents: 0),
+            pollfd(fd: child.error, events: Int16(POLLIN), revents: 0),
+        ]
+        var (rest, output, complaint) = (input[...], Bytes(), Bytes())
+        var buffer = Bytes(repeating: 0, count: 64 << 10)
+        func take(_ pipe: inout pollfd) -> ArraySlice<UInt8> {
+            guard pipe.revents != 0 else { return [] }
+            let count = buffer.withUnsafeMutableBytes { read(pipe.fd, $0.baseAddress, $0.count) }
+            if count == 0 || count < 0 && !isPassing(errno) { pipe.fd = -1 }
+            return buffer[..<max(count, 0)]
+        }
+        while pipes[1].fd >= 0 || pipes[2].fd >= 0 {
+            let left = deadline - EventLoop.monotonicNow()
+            guard left > .zero else { throw late }
+            guard poll(&pipes, 3, Int32(left.millisecondsRoundedUp)) >= 0 else {
+                if isPassing(errno) { continue }
+                throw failure("cannot wait for its process: \(String(cString: strerror(errno)))")
+            }
+            if pipes[0].revents != 0 {
+                let count = rest.withUnsafeBytes { write(child.input, $0.baseAddress, $0.count) }
+                let isGone = count < 0 && !isPassing(errno)
+                rest = rest.dropFirst(max(count, 0))
+                if isGone || rest.isEmpty { pipes[0].fd = -1 }
+            }
+            output += take(&pipes[1])
+            let room = complaintBytesMax - complaint.count
+            complaint += take(&pipes[2]).prefix(room)
+            guard output.count <= Limits.answerBytesMax else {
+                throw failure("it has more than \(Limits.answerBytesMax) bytes")
+            }
+        }
+        return (output, complaint)
+    }
+
+    private static func isPassing(_ error: Int32) -> Bool { error == EINTR || error == EAGAIN }
+
+    /// Waits for it, and says how it went.
+    private static func end(of pid: pid_t) -> String {
+        var status: Int32 = 0
+        while waitpid(pid, &status, 0) < 0 {
+            // Whoever started the controller with SIGCHLD ignored has the kernel forget it.
+            guard errno == EINTR else { return "ended" }
+        }
+        let signal = status & 0x7F
+        return signal == 0
+            ? "ended with code \(status >> 8 & 0xFF)"
+            : "was ended by signal \(signal) (\(String(cString: strsignal(signal))))"
+    }
+}
