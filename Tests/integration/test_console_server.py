@@ -1,5 +1,6 @@
 """The web console's server: who is heard, by which role, and what no page of a stranger can do."""
 
+import html
 import http.client
 import json
 import re
@@ -14,17 +15,17 @@ JSON = {"Content-Type": "application/json"}
 class Browser:
     """Somebody at the admin address of a daemon, with what a browser would send along."""
 
-    def __init__(self, address, secure=False):
-        self.address, self.secure, self.cookie = address, secure, None
+    def __init__(self, address, secure=False, timeout=20):
+        self.address, self.secure, self.timeout, self.cookie = address, secure, timeout, None
 
     def ask(self, method, path, body=None, **fields):
         """The status, the header and the body."""
         if self.secure:
             context = ssl.create_default_context()
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-            connection = http.client.HTTPSConnection(self.address, timeout=20, context=context)
+            connection = http.client.HTTPSConnection(self.address, timeout=self.timeout, context=context)
         else:
-            connection = http.client.HTTPConnection(self.address, timeout=20)
+            connection = http.client.HTTPConnection(self.address, timeout=self.timeout)
         header = {name.replace("_", "-"): value for name, value in fields.items()}
         if self.cookie:
             header["Cookie"] = self.cookie
@@ -210,3 +211,37 @@ def test_a_standby_sends_browsers_to_the_controller_that_acts(closed):
             assert (status, header["Location"]) == (307, place)
         answer = there.post("call", {"verb": "status"})[1]
         assert (answer["code"], answer["acting"]) == ("notLeader", acting(closed)["rpc"])
+
+
+def rows(page, heading):
+    """The texts in the table below that heading of a plain page."""
+    table = page.partition(f"<h2>{heading}</h2>")[2].partition("</table>")[0]
+    return [[html.unescape(re.sub("<.*?>", "", cell)) for cell in re.findall("<td.*?>(.*?)</td>", row)]
+            for row in table.splitlines() if "<td" in row]
+
+
+def test_while_none_acts_only_who_is_proven_sees_more_than_readiness(closed):
+    """The last one: it leaves the cluster without most of its controllers."""
+    def page_with(words, browser, **fields):
+        def page():
+            text = browser.ask("GET", "/console/", **fields)[2].decode()
+            return words in text and text
+        return wait_for(page, what=f"a page with {words!r}")
+
+    first, node = acting(closed), closed.daemons["node-1"]
+    standby, other = (one for one in closed.info["controllers"] if one["name"] != first["name"])
+    at_node, at_standby = Browser(node["admin"]), Browser(standby["admin"], secure=True)
+    wait_for(lambda: at_node.ask("GET", "/console")[1]["Location"] == f"https://{first['admin']}/console/",
+             what="the way to the login, by TLS though the node has none")
+    proof = closed.kvctl("debug", "page", "node-1", "/console/", "--header").stdout.partition(": ")[2].strip()
+    closed.kill(other["name"], first["name"])
+
+    for browser, readiness in ((at_node, "It is ready"), (at_standby, "It is not ready")):
+        page = page_with(readiness, browser)
+        assert "requires proof" in page and "kvctl status --nodes HOST:PORT" in page
+        assert not re.search(r"node-\d|controller-\d|127\.0\.0\.1|<table|href", page), page
+
+    page_with(f'href="https://{standby["admin"]}/runbooks/KVControllerNotServing.md"', at_node, Authorization=proof)
+    page = page_with(f'{node["admin"]}/console/">node-1</a>', at_standby, Authorization=proof)
+    assert f"{standby['name']} knows no acting controller" in page and "../runbooks/KVControllerNotServing.md" in page
+    assert len(rows(page, "Controllers")) == 3

@@ -272,9 +272,9 @@ def test_health_and_pages(used):
         assert page(daemon, "/debug/")["pages"] == pages
         index = fetch(daemon, "/")[2].decode().splitlines()
         assert index[0] + "\n" == run(program, "--version").stdout
-        more = [f"/targets/{job}" for job in ("kvcontrollerd", "kvnode", "kvrouter")] + [
-            "/runbooks/", "/console", "/console/"]
-        assert index[1:] == ["/metrics", "/livez", "/readyz", *pages, *(more if program == "kvcontrollerd" else [])]
+        targets, console = [f"/targets/{job}" for job in ("kvcontrollerd", "kvnode", "kvrouter")], ["/console", "/console/"]
+        more = {"kvcontrollerd": [*targets, "/runbooks/", *console], "kvnode": console, "kvrouter": []}[program]
+        assert index[1:] == ["/metrics", "/livez", "/readyz", *pages, *more]
         assert {"/debug/log", "/debug/queues", "/debug/settings", "/debug/stages"} <= set(pages)
         for path in pages:
             assert isinstance(page(daemon, path), dict), (program, path)

@@ -137,7 +137,7 @@ public enum ControllerMain {
             daemon.addReadinessCheck("controller") {
                 metrics.unreadiness(obstacle: pages.obstacle)
             }
-            pages.console.add(to: daemon, hosts: own.keyring.hosts)
+            pages.console.add(to: daemon, hosts: own.keyring.hosts) { metrics.isServing.value == 1 }
             try daemon.startAdmin()
             try daemon.serve { (loop) throws(DatabaseError) in
                 let server = try ControllerServer(
@@ -206,6 +206,8 @@ struct ControllerServerSettings: Sendable {
     var joinsAt: [SocketAddress]
     /// Empty when there is no admin HTTP.
     var adminAddress: String
+    /// `http` or `https`.
+    var adminScheme: String
     /// Nil when no backup is asked for.
     var backup: Backup?
     /// Likewise of the data.
@@ -242,6 +244,7 @@ extension ControllerServerSettings {
         }
         rpcAddress = listening
         adminAddress = try settings.adminAddress()
+        adminScheme = settings.boolean("admin.tls") ? "https" : "http"
         let backupPlace = settings.isSet("backup.to") ? try settings.directory("backup.to") : nil
         if let place = backupPlace?.value {
             backup = Backup(

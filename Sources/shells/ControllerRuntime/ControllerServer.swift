@@ -478,7 +478,8 @@ final class ControllerServer: LoopService {
         Hello(
             role: .controller, cluster: home.cluster,
             node: home.helloNode, name: settings.core.name,
-            addresses: [settings.adminAddress], version: BuildInfo.version,
+            // The second is for nodes, which send browsers here.
+            addresses: [settings.adminAddress, settings.adminScheme], version: BuildInfo.version,
             levels: .own(from: rise.admitted))
     }
 

@@ -27,9 +27,12 @@ struct AdminAccess: Sendable {
     var token: Bytes?
 
     /// Nil when whoever asks may have the page; else the answer. `now`: in seconds since 1970. While others are heard who
-    /// prove nothing, they look at `/debug` as they always did.
-    func refusal(of request: AdminRequest, now: UInt64) -> AdminResponse? {
-        let path = String(request.path.dropFirst())
+    /// prove nothing, they look at `/debug` as they always did. `shown`: the path of the page whose content it would get, where
+    /// that is another one than it asks for.
+    func refusal(of request: AdminRequest, showing shown: String? = nil, now: UInt64)
+        -> AdminResponse?
+    {
+        let path = String((shown ?? request.path).dropFirst())
         let page = path.hasPrefix(Self.targets) ? "metrics" : path
         let isOfDebug = page == "debug" || page.hasPrefix("debug/")
         guard
@@ -94,13 +97,16 @@ extension DaemonContext {
 
     /// The same page, for those who may see it.
     func guarded(_ page: @escaping AdminServer.Handler) -> AdminServer.Handler {
-        { [self] request in
-            let (security, settings) = state.withLock { ($0.security, $0.settings) }
-            let access = AdminAccess(
-                state: security, open: Set(settings.list("admin.open")),
-                token: settings.optionalString("admin.token").map { Bytes($0.utf8) })
-            let now = EventLoop.wallClockNanoseconds() / 1_000_000_000
-            return access.refusal(of: request, now: now) ?? page(request)
-        }
+        { [self] request in refusal(of: request) ?? page(request) }
+    }
+
+    /// As `AdminAccess` has it, now.
+    func refusal(of request: AdminRequest, showing shown: String? = nil) -> AdminResponse? {
+        let (security, settings) = state.withLock { ($0.security, $0.settings) }
+        let access = AdminAccess(
+            state: security, open: Set(settings.list("admin.open")),
+            token: settings.optionalString("admin.token").map { Bytes($0.utf8) })
+        let now = EventLoop.wallClockNanoseconds() / 1_000_000_000
+        return access.refusal(of: request, showing: shown, now: now)
     }
 }

@@ -244,7 +244,7 @@ final class HealthMonitor: Sendable {
     }
 
     /// Why `/readyz` says no; empty when it says yes.
-    private func reasonsNotReady() -> [String] {
+    func reasonsNotReady() -> [String] {
         let (isReady, isEnding, checks, stalled) = state.withLock {
             ($0.isReady, $0.isEnding, $0.checks, $0.stalled)
         }

@@ -98,6 +98,7 @@ public enum NodeMain {
             status.registerScrubs(in: daemon.metrics, period: nodeSettings.scrubPeriod)
             daemon.addReadinessCheck("node") { status.problem() }
             status.addPages(to: daemon)
+            status.addConsole(to: daemon, name: nodeSettings.name)
             daemon.learn(credentials)
             try daemon.startAdmin()
             try daemon.serve { (loop) throws(DatabaseError) in

@@ -34,13 +34,14 @@ final class ConsolePages: Sendable {
 
     /// Nil until the loop listens.
     private let inbox = Mutex<Mailbox<ConsoleRequest>?>(nil)
-    /// The admin address of the controller that acts, while this one does not.
-    private let acting = Mutex<String?>(nil)
+    /// For while this controller does not act.
+    private let standby = Mutex(StandbyPicture())
 
-    /// Before the admin server starts. `hosts`: names of this controller.
-    func add(to daemon: DaemonContext, hosts: [String]) {
+    /// Before the admin server starts. `hosts`: names of this controller. `isActing` knows it at once, sooner than
+    /// the loop publishes anything.
+    func add(to daemon: DaemonContext, hosts: [String], isActing: @escaping @Sendable () -> Bool) {
         daemon.addPage("/console") { [self] request in
-            redirect(to: elsewhere(request) ?? "console/")
+            (isActing() ? nil : elsewhere(request)) ?? .console(at: "console/")
         }
         var number = 0
         while let file = rangekeeper_console_file(number) {
@@ -49,7 +50,12 @@ final class ConsolePages: Sendable {
                 UnsafeBufferPointer(start: file.pointee.bytes, count: file.pointee.count))
             let isFirst = number == 0
             daemon.addPage(Self.path + String(cString: file.pointee.name)) { [self] request in
-                if isFirst, let place = elsewhere(request) { return redirect(to: place) }
+                if isFirst, !isActing() {
+                    return elsewhere(request)
+                        ?? daemon.inPlaceOfConsole(request) {
+                            standby.withLock { $0 }.page(for: request)
+                        }
+                }
                 var response = AdminResponse(contentType: type, body: body)
                 response.fields = Self.fields
                 return response
@@ -76,18 +82,11 @@ final class ConsolePages: Sendable {
 
     func open(_ inbox: Mailbox<ConsoleRequest>) { self.inbox.withLock { $0 = inbox } }
 
-    func publish(acting address: String?) { acting.withLock { $0 = address } }
+    func publish(_ picture: StandbyPicture) { standby.withLock { $0 = picture } }
 
-    private func elsewhere(_ request: AdminHTTP.AdminRequest) -> String? {
-        acting.withLock { $0 }.map {
-            (request.isSecure ? "https" : "http") + "://\($0)\(Self.path)"
-        }
-    }
-
-    private func redirect(to place: String) -> AdminResponse {
-        var response = AdminResponse.text("the console is at \(place)\n", status: 307)
-        response.fields = [(name: "Location", value: place)]
-        return response
+    private func elsewhere(_ request: AdminHTTP.AdminRequest) -> AdminResponse? {
+        request.link(to: Self.path, at: standby.withLock { $0.acting?.admin ?? "" })
+            .map { .console(at: $0) }
     }
 }
 

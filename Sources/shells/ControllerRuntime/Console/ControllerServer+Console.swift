@@ -45,6 +45,8 @@ final class ConsoleDesk {
 
     let tickets = ConsoleTickets()
     var calls: [ConnectionID: BrowserCall] = [:]
+    /// When this controller acted last, or knew one that does; nil: not since its start.
+    var actingKnownAt: Instant?
     /// Asks other daemons. Neither this nor forecasts are ever closed: whoever stops waits for nobody.
     let inquiries: ConsoleJobs
     let forecasts: ConsoleJobs
@@ -88,14 +90,24 @@ extension ControllerServer {
 
     /// Has a standby send browsers on, and answers what nobody else has.
     func keepConsole() {
-        let acting = isActing ? "" : standing.acting
-        let admin = acting.isEmpty ? nil : controllerViews().first { $0.name == acting }?.admin
-        pages.console.publish(acting: admin?.isEmpty == false ? admin : nil)
+        pages.console.publish(standbyPicture())
         for call in desk.calls.values
         where !isActing || loop.now - call.askedAt > ConsoleDesk.patience {
             let reason = isActing ? "did not answer in time" : "stopped acting meanwhile"
             call.adminFailure(0, DatabaseError(.unknownOutcome, "the controller \(reason)"))
         }
+    }
+
+    private func standbyPicture() -> StandbyPicture {
+        let standing = standing
+        if !standing.acting.isEmpty { desk.actingKnownAt = loop.now }
+        var picture = StandbyPicture(name: settings.core.name, actingKnownAt: desk.actingKnownAt)
+        guard !standing.isActing else { return picture }
+        picture.reason = notActing.message
+        picture.controllers = controllerViews()
+        picture.acting = picture.controllers.first { $0.name == standing.acting }
+        picture.nodes = pages.nodes
+        return picture
     }
 
     private var wallClock: UInt64 { EventLoop.wallClockNanoseconds() / 1_000_000 }

@@ -38,6 +38,9 @@ final class ControllerPages: Sendable {
         daemon.addDebugPage("queues") { [self] _ in .json(queues.withLock { $0 }) }
     }
 
+    /// As far as they are known.
+    var nodes: [ScrapeTarget] { targets.withLock { $0["kvnode"] ?? [] } }
+
     func publish(targets: [String: [ScrapeTarget]]) { self.targets.withLock { $0 = targets } }
 
     func publish(_ server: ControllerServer) {

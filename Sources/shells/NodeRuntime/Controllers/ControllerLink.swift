@@ -23,15 +23,28 @@ final class ControllerLink {
     /// The newest report of the load that was sent here.
     private var loadNumber: UInt64 = 0
     private var lastError: DatabaseError?
+    private let address: SocketAddress
+    /// When it answered last as the one that acts. One that is frozen keeps its connection.
+    private var heardAt: Instant?
 
     init(node: NodeServer, address: SocketAddress) {
         self.node = node
+        self.address = address
         client = RPCClient(
             transport: node.transport, address: address, hello: { [unowned node] in node.hello() },
             delegate: self)
     }
 
     var isConnected: Bool { client?.connection != nil }
+
+    var picture: NodeStatus.ControllerPicture {
+        let peer = client?.connection?.peer
+        return NodeStatus.ControllerPicture(
+            address: address, name: peer?.name,
+            admin: SocketAddress.text(peer?.addresses.first ?? "", reachedAt: address.host),
+            isSecure: peer?.addresses.dropFirst().first.map { $0 == "https" },
+            isRegistered: isRegistered, heardAt: heardAt, problem: lastError?.message)
+    }
 
     func close() { client?.close() }
 
@@ -112,7 +125,9 @@ extension ControllerLink: RPCConnectionDelegate {
     func connectionDidOpen(_ connection: RPCConnection) {
         let name = connection.peer?.name ?? ""
         connection.didMeasure = { [unowned self] in
-            if isRegistered { node.compareClock($0, with: name) }
+            guard isRegistered else { return }
+            heardAt = node.now
+            node.compareClock($0, with: name)
         }
         register(connection)
     }
@@ -136,6 +151,7 @@ extension ControllerLink: RPCConnectionDelegate {
             let admission = try NodeAdmission(from: &reader)
             try node.admitted(admission)
             isRegistered = true
+            heardAt = node.now
             toldThrough = ShardID.none
             lastError = nil
             node.controllers.didAnswer(refusal: nil)

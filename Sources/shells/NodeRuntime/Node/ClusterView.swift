@@ -24,13 +24,15 @@ struct ClusterView {
     /// Where the nodes are, and what the tables are called.
     var book: AddressBook { map.revision == .none ? keptBook : AddressBook(map) }
 
+    /// Those of the book.
+    var nodes: [Node] { map.revision == .none ? keptBook.nodes : Array(map.nodes.elements) }
+
     mutating func take(_ book: AddressBook) { keptBook = book }
 
     /// Whether a node may be the one of this id, by what is known of both.
     func isNode(_ id: NodeID, named name: String) -> Bool {
-        let nodes = map.revision == .none ? keptBook.nodes : Array(map.nodes.elements)
         // A new one may be known to others first.
-        return nodes.first { $0.id == id || $0.name == name }.map { $0.id == id && $0.name == name }
+        nodes.first { $0.id == id || $0.name == name }.map { $0.id == id && $0.name == name }
             ?? true
     }
 

@@ -58,12 +58,12 @@ extension NodeStatus {
         return parts.joined(separator: ", ")
     }
 
-    private static func counted(_ count: Int, _ noun: String) -> String {
+    static func counted(_ count: Int, _ noun: String) -> String {
         "\(count) \(noun)\(count == 1 ? "" : "s")"
     }
 
     /// In binary units, rounded down: a status line changes only when there is something to tell.
-    private static func amount(_ bytes: UInt64) -> String {
+    static func amount(_ bytes: UInt64) -> String {
         bytes >= 1 << 30 ? "\(bytes >> 30) GiB" : "\(bytes >> 20) MiB"
     }
 }

@@ -79,6 +79,14 @@ extension GroupReplica {
             shards: store.state.shards.count, writesWaiting: requests.writeCount,
             readsWaiting: requests.readCount, pendingBytes: requests.unloggedBytes,
             retainedBytes: core.retainedBytes, snapshotsSending: snapshotSenders.count,
-            isReceivingSnapshot: snapshotReceiver != nil)
+            isReceivingSnapshot: snapshotReceiver != nil, service: service,
+            voters: core.membership.voters)
+    }
+
+    private var service: NodeStatus.Service {
+        guard !isFailed else { return .unknown }
+        guard isLed else { return .owners }
+        if isLeader { return core.canPropose ? .leader(node.cluster.node) : .nobody }
+        return node.peers.isOpen(leaderNode) ? .leader(leaderNode) : .nobody
     }
 }

@@ -54,6 +54,10 @@ final class NodeStatus: Sendable {
         var replicas: [ReplicaPicture] = []
         var peers: [PeerPicture] = []
         var controllersConnected = 0
+        var controllers: [ControllerPicture] = []
+        /// This one, and all of the cluster.
+        var node = NodeID.none
+        var nodes: [Node] = []
         var routers = 0
         /// Requests that wait for their answer.
         var requestsInFlight = 0
@@ -83,6 +87,34 @@ final class NodeStatus: Sendable {
         var retainedBytes: Int
         var snapshotsSending: Int
         var isReceivingSnapshot: Bool
+        var service: Service
+        var voters: [Member]
+    }
+
+    /// Who serves a group, as far as one of its replicas can tell.
+    enum Service: Equatable, Sendable {
+        case leader(NodeID)
+        case nobody
+        /// Of tables without a leader.
+        case owners
+        /// The replica has failed.
+        case unknown
+    }
+
+    /// One of the setting `controllers`.
+    struct ControllerPicture: Sendable {
+        var address: SocketAddress
+        /// Nil while there is no connection.
+        var name: String?
+        /// Empty when it has none, or there is no connection.
+        var admin: String
+        /// Whether that speaks TLS; nil for a version that does not tell.
+        var isSecure: Bool?
+        var isRegistered: Bool
+        /// When it answered last as the one that acts.
+        var heardAt: Instant?
+        /// Why the last connection ended.
+        var problem: String?
     }
 
     struct PeerPicture: Sendable {
@@ -449,6 +481,8 @@ extension NodeServer {
                 pendingBytes: $0.pendingBytes)
         }
         snapshot.controllersConnected = controllers.connectedCount
+        snapshot.controllers = controllers.pictures
+        (snapshot.node, snapshot.nodes) = (cluster.node, cluster.nodes)
         snapshot.routers = sessions.count
         snapshot.readCounts = LSMReadCounts.ofThisThread()
         let failures = transport.checksumFailures

@@ -1,0 +1,169 @@
+// A page for browsers that the server makes whole: no script, no further file.
+
+import EventLoop
+import Glibc
+import KVBase
+
+/// Takes text only, never markup, so that no name can become any.
+public struct PlainPage {
+    /// A piece of a sentence, or a cell of a table.
+    public enum Piece: ExpressibleByStringInterpolation {
+        case text(String)
+        /// What is not in order.
+        case bad(String)
+        case code(String)
+        /// Text alone when it leads nowhere.
+        case link(String, to: String?)
+
+        public init(stringLiteral text: String) { self = .text(text) }
+
+        /// Words are broken only where one would make the table wider than a telephone.
+        fileprivate var cell: String {
+            switch self {
+            case .text(let text), .bad(let text), .code(let text), .link(let text, _):
+                let isLong = text.split(separator: " ").contains { $0.count > 16 }
+                return (isLong ? "<td class=long>" : "<td>") + markup + "</td>"
+            }
+        }
+
+        fileprivate var markup: String {
+            switch self {
+            case .text(let text), .link(let text, nil): escaped(text)
+            case .bad(let text): "<strong>\(escaped(text))</strong>"
+            case .code(let text): "<code>\(escaped(text))</code>"
+            case .link(let text, let place?): "<a href=\"\(escaped(place))\">\(escaped(text))</a>"
+            }
+        }
+    }
+
+    /// The browser asks again after so many, and so comes to the console when there is one again.
+    private static let refreshSeconds = 10
+    /// Of a table: a page stays small whatever the cluster has.
+    private static let rowsMax = 200
+
+    /// In the colours of the console.
+    private static let style = """
+        :root { color-scheme: light dark; font: clamp(15px, .42vw + 9px, 25px)/1.45 system-ui, sans-serif;
+          --page: #f4f6f8; --ink: #1a2330; --soft: #586474; --line: #dbe1e8; --accent: #1f56c3; --bad: #b3261e }
+        @media (prefers-color-scheme: dark) { :root {
+          --page: #0f141a; --ink: #e6ebf1; --soft: #9dabbb; --line: #2d3846; --accent: #82aeff; --bad: #ff8f85 } }
+        body { max-width: 52rem; margin: 0 auto; padding: 1rem; background: var(--page); color: var(--ink);
+          overflow-wrap: anywhere }
+        h1 { font-size: 1.35rem; line-height: 1.25 } h2 { font-size: 1.05rem; margin: 1.6rem 0 .4rem } p { margin: .5rem 0 }
+        a { color: var(--accent) } strong { color: var(--bad) } footer { margin-top: 1.6rem; color: var(--soft) }
+        code { display: inline-block; font: .92em ui-monospace, monospace; background: var(--line); padding: .1em .3em; border-radius: .2em }
+        table { width: 100%; border-collapse: collapse }
+        th, td { padding: .3rem .7rem .3rem 0; border-bottom: 1px solid var(--line); text-align: left; vertical-align: top }
+        th { color: var(--soft); font-weight: normal; white-space: nowrap } td { overflow-wrap: normal } td.long { overflow-wrap: anywhere }
+        """
+
+    private let title: String
+    private var body = ""
+
+    public init(_ title: String) { self.title = title }
+
+    public mutating func heading(_ text: String) { body += "<h2>\(escaped(text))</h2>\n" }
+
+    public mutating func paragraph(_ pieces: Piece...) {
+        body += "<p>\(pieces.map(\.markup).joined())</p>\n"
+    }
+
+    /// Nothing without rows. Those that matter most come first: the last ones may be left out.
+    public mutating func table(_ heads: [String], _ rows: [[Piece]]) {
+        guard !rows.isEmpty else { return }
+        body += "<table>\n<tr>\(heads.map { "<th>\(escaped($0))</th>" }.joined())</tr>\n"
+        for row in rows.prefix(Self.rowsMax) {
+            body += "<tr>\(row.map(\.cell).joined())</tr>\n"
+        }
+        body += "</table>\n"
+        if rows.count > Self.rowsMax { paragraph("And \(rows.count - Self.rowsMax) more.") }
+    }
+
+    public var response: AdminResponse {
+        // Without `url` a browser whose address has a fragment, as those of the console have, would only scroll.
+        let markup = """
+            <!doctype html>
+            <html lang="en">
+            <meta charset="utf-8">
+            <meta name="viewport" content="width=device-width, initial-scale=1">
+            <meta http-equiv="refresh" content="\(Self.refreshSeconds); url=?">
+            <title>\(escaped(title))</title>
+            <style>
+            \(Self.style)
+            </style>
+            <main>
+            <h1>\(escaped(title))</h1>
+            \(body)</main>
+            <footer>As of \(Self.time(ago: .zero)). Every \(Self.refreshSeconds) s this page looks for the console again.</footer>
+            </html>
+
+            """
+        var response = AdminResponse(
+            contentType: "text/html; charset=utf-8", body: Bytes(markup.utf8))
+        response.fields = [
+            (
+                name: "Content-Security-Policy",
+                value: "default-src 'none'; style-src 'unsafe-inline'; form-action 'none'; "
+                    + "base-uri 'none'; frame-ancestors 'none'"
+            ),
+            (name: "X-Content-Type-Options", value: "nosniff"),
+            (name: "Referrer-Policy", value: "no-referrer"),
+        ]
+        return response
+    }
+
+    /// "since 2031-05-04 01:13:06 UTC (4 min ago)". `moment`: by the monotonic clock; nil for the start of the process.
+    public static func since(_ moment: Instant?) -> String {
+        guard let moment else { return "since it started" }
+        let age = EventLoop.monotonicNow() - moment
+        let seconds = age.count / 1_000_000_000
+        let length =
+            switch seconds {
+            case ..<120: "\(seconds) s"
+            case ..<7_200: "\(seconds / 60) min"
+            default: "\(seconds / 3_600) h"
+            }
+        return "since \(time(ago: age)) (\(length) ago)"
+    }
+
+    private static func time(ago age: Nanoseconds) -> String {
+        var seconds = time_t(
+            (Nanoseconds(EventLoop.wallClockNanoseconds()) - age).count / 1_000_000_000)
+        var parts = tm()
+        gmtime_r(&seconds, &parts)
+        var buffer = [CChar](repeating: 0, count: 40)
+        let count = strftime(&buffer, 40, "%F %T UTC", &parts)
+        return String(
+            decoding: buffer[..<count].map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
+    }
+}
+
+/// By scalars: a mark that combines with `<` would hide it from a comparison of characters.
+private func escaped(_ text: String) -> String {
+    var result = ""
+    for scalar in text.unicodeScalars {
+        switch scalar {
+        case "&", "<", ">", "\"", "'": result += "&#\(scalar.value);"
+        default: result.unicodeScalars.append(scalar)
+        }
+    }
+    return result
+}
+
+extension AdminRequest {
+    /// To a page at another daemon's admin address; nil when it has none. Unless it is known whether that one speaks TLS,
+    /// it is taken to do as this one.
+    public func link(to path: String, at address: String, isSecure: Bool? = nil) -> String? {
+        address.isEmpty
+            ? nil : (isSecure ?? self.isSecure ? "https" : "http") + "://\(address)\(path)"
+    }
+}
+
+extension AdminResponse {
+    /// Sends the browser on.
+    public static func console(at place: String) -> AdminResponse {
+        var response = AdminResponse.text("the console is at \(place)\n", status: 307)
+        response.fields = [(name: "Location", value: place)]
+        return response
+    }
+}

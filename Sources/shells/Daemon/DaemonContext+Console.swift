@@ -1,0 +1,38 @@
+// What nodes and controllers have in common when they cannot send a browser to the console.
+
+import AdminHTTP
+
+extension DaemonContext {
+    /// `page` for those who may see `/debug`. Only the acting controller can check a password, so where proof is required a
+    /// browser gets what `/readyz` would tell it, and no more.
+    public func inPlaceOfConsole(_ request: AdminRequest, _ page: () -> PlainPage) -> AdminResponse
+    {
+        guard refusal(of: request, showing: "/debug") != nil else { return page().response }
+        var page = PlainPage("The console cannot be reached from here")
+        page.paragraph(
+            "The acting controller has it, and checks passwords. This cluster requires proof, so this daemon does not show what it knows."
+        )
+        if refusal(of: request, showing: "/readyz") == nil {
+            let reasons = health.reasonsNotReady()
+            if reasons.isEmpty { page.paragraph("It is ready.") }
+            for reason in reasons { page.paragraph(.bad("It is not ready: "), .text(reason)) }
+        }
+        page.addAdvice(node: nil, runbooks: nil)
+        return page.response
+    }
+}
+
+extension PlainPage {
+    /// What to do while no controller acts. `node`: the RPC address of one. `runbooks`: where a controller serves them.
+    public mutating func addAdvice(node: String?, runbooks: String?) {
+        let runbook = "KVControllerNotServing"
+        heading("What to do")
+        paragraph(
+            "If no controller acts, bring a majority of them back, or their etcd: the runbook ",
+            .link(runbook, to: runbooks.map { "\($0)\(runbook).md" }),
+            " has the steps. Until then nodes serve their data and replace leaders by themselves; nothing is created, moved or repaired."
+        )
+        paragraph("All nodes and groups: ", .code("kvctl status --nodes \(node ?? "HOST:PORT")"))
+        paragraph("The controllers: ", .code("kvctl controller list"))
+    }
+}
