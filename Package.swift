@@ -266,6 +266,7 @@ package.targets += tests([
     ],
     "RouterRuntimeTests": [
         "KVBase", "ValueCore", "SecurityCore", "Cryptography", "RESP", "EventLoop", "RouterRuntime",
+        "ShardCore",
     ],
     "ControllerRuntimeTests": [
         "KVBase", "Threads", "Checksum", "ReplicatedLog", "EventLoop", "Metrics", "SystemdSupport",

@@ -207,10 +207,15 @@ class FakeFleet:
                 "upstream_ms": took, "node": node, "tried": [{"node": node, "took_ms": took, "reason": None}]}
 
     async def route(self, name):
-        clients = [{"name": f"service-{place}", "user": "default", "address": "10.0.0.1", **usage(place)} for place in range(LINES)]
+        clients = [{"name": f"service-{place}", "user": "default", "address": "10.0.0.1", **usage(place),
+                    "tables": [table["name"] for table in self.tables[place % 10:][:3]]} for place in range(LINES)]
+        step = int(time.time()) // 300
+        answers = {"commands": 9_000_000, "errors": 3, "troubles_ms": 86_400_000,
+                   "durations": [{"above_us": place and 50 << place, "count": 1 << 18 - place} for place in range(18)],
+                   "troubles": [{"at": at * 300_000, "slow": at % 7, "errors": int(at % 40 == 0)} for at in range(step - 287, step + 1)]}
         tables = [{"table": table["name"], **usage(place)} for place, table in enumerate(self.tables)]
         admin = await self.serve({
-            "/debug/who": self.node_usage | {"tables": tables, "clients": clients, "other_clients": usage(LINES)},
+            "/debug/who": self.node_usage | {"tables": tables, "clients": clients, "other_clients": usage(LINES), "answers": answers},
             "/debug/slow": {"requests": [self.slow_request() for _ in range(SLOW_REQUESTS)]}})
         reader, _ = await self.connect(ROUTER, 0, name, [admin, admin])
         async for _ in frames(reader):

@@ -156,13 +156,23 @@ const [UNSERVED, LACKING] = ['RK010', 'RK011'];
 function clients(data, view) {
     return view.part(data.who, (who) => view.part(data.slow, ({requests}) => {
         const recent = requests.filter((one) => one.at > present() - RECENT);
-        const rate = who.tables.reduce((sum, one) => sum + one.operations, 0);
         const areServed = !data.doctor?.findings || !groupsOf(data.doctor, UNSERVED).length;
         const lack = without(data);
-        return [h('strong', {}, !areServed ? 'Some get no answer. ' : recent.length ? 'Some had to wait. ' : lack ? '' : 'All are served well. '), lack,
-            `${count(rate)} requests/s`, recent.length
-                ? [`; in the last 15 minutes ${recent.length === SLOW ? 'at least ' : ''}`, several(recent.length, 'request'), ' took long', whose(recent, view)] : ', none of them slow'];
+        return [h('strong', {}, !areServed ? 'Some get no answer. ' : recent.length ? `Some had to wait${who.answers?.errors ? ', some got errors' : ''}. `
+            : who.answers?.errors ? 'Some got errors. ' : lack ? '' : 'All are served well. '), lack,
+        `In the last ${duration(Math.round(who.seconds) * 1_000)}: ${[`${count(who.operations)} requests/s`, ...answered(who.answers)].join(', ')}.`,
+        h('br'), 'In the last 15 minutes ', recent.length
+            ? [recent.length === SLOW ? 'at least ' : '', several(recent.length, 'request'), ' took long', whose(recent, view)] : 'none took long'];
     }));
+}
+
+/// How fast and how well, as far as routers tell it.
+function answered(answers) {
+    if (!answers) return [];
+    const {slowestPercentMs: time, errors, commands, without: older} = answers;
+    return [...time === null ? [] : [`slowest 1 % from about ${time < 10 ? `${time.toFixed(1)} ms` : duration(time)}`],
+        (errors ? `${several(errors, 'error')} in ${several(commands, 'command')} (${errors / commands < 1e-4 ? 'below 0.01 %' : percent(errors / commands * 100)})` : 'no errors')
+        + (older.length ? ` (times and errors without ${list(older)}: an older version)` : '')];
 }
 
 /// Where most of them waited, and the slowest.
@@ -235,6 +245,27 @@ function marksOf(entries, kinds, span) {
     return marks;
 }
 
+/// Of what routers count together.
+const TROUBLE = 300_000;
+
+/// When requests were slow and when they failed, of all tables: a lane each, the more the darker.
+function troubleLanes(answers, {address}) {
+    const {since, end} = address.time;
+    const share = (at) => Math.max(0, Math.min(1, (at - since) / (end - since))) * 100;
+    const inside = answers?.troubles.filter((one) => one.at + TROUBLE > since && one.at < end) ?? [];
+    return [['slow', 'slow answer'], ['errors', 'error']].map(([field, word]) => {
+        const most = Math.max(...inside.map((one) => one[field]));
+        return h('div', {class: `lane ${field}`, role: 'group', 'aria-label': `${word}s`}, inside.filter((one) => one[field]).map((one) => {
+            const text = `${moment(one.at, false)} to ${moment(one.at + TROUBLE, false)}: ${several(one[field], word)}`;
+            return h('a', {
+                tabindex: -1, title: text, 'aria-label': text,
+                href: address.to(field === 'slow' ? 'who' : 'story', {since: one.at, until: one.at + TROUBLE, span: undefined}),
+                style: {left: `${share(one.at)}%`, width: `${share(one.at + TROUBLE) - share(one.at)}%`, opacity: 0.4 + 0.6 * Math.log1p(one[field]) / Math.log1p(most)},
+            });
+        }));
+    });
+}
+
 function strip(data, view) {
     const {since, end} = view.address.time;
     const place = (at) => `${(at - since) / (end - since) * 100}%`;
@@ -256,6 +287,7 @@ function strip(data, view) {
         ];
     });
     const slow = data.slow?.requests?.filter(isInside) ?? [];
+    const answers = data.who?.answers;
     const slowest = Math.max(1_000, ...slow.map((one) => one.took_ms));
     const happened = [...data.commands?.entries ?? [], ...data.story?.entries?.filter((one) => one.kind !== 'command') ?? []].filter(isInside);
     const lacking = [data.story?.omitted ? `events before ${moment(data.story.entries[0].at, false)}` : '',
@@ -275,11 +307,14 @@ function strip(data, view) {
             class: 'slow', tabindex: -1, href: view.address.around('who', one.at, 5), title: `${moment(one.at)}: ${duration(one.took_ms)}`,
             style: {left: place(one.at), bottom: `${Math.min(92, Math.log(one.took_ms) / Math.log(slowest) * 90)}%`},
         }))),
+        troubleLanes(answers, view),
         Object.entries(LANES).map(([lane, kinds]) => h('div', {class: 'marks', role: 'group', 'aria-label': lane},
             marksOf(happened, kinds, end - since).map((entries) => mark(entries, kinds)))),
         h('div', {class: 'axis'}, h('span', {}, moment(since, false)), h('span', {}, moment((since + end) / 2, false)), h('span', {}, moment(end, false))),
         h('p', {class: 'legend'}, h('i', {class: 'slow'}), ' slow request ',
             Object.values(LANES).flat().map((kind) => [h('i', {class: `mark ${kind}`}), ` ${kind} `])),
+        answers ? h('p', {class: 'legend'}, h('i', {class: 'lane slow'}), ' slow answers ', h('i', {class: 'lane errors'}),
+            ` errors: of all tables, by 5 minutes, known of the last ${duration(Math.round(answers.troubleSeconds) * 1_000)}`) : [],
         lacking.length ? h('p', {class: 'legend'}, `Too many to be drawn: ${lacking.join(', and ')}.`) : []);
 }
 

@@ -9,7 +9,8 @@ extension Command {
             path: ["who"], summary: "who takes up the cluster's time: tables and clients",
             details: """
                 Figures of the last minute or two, the busiest first. TIME is the share of the time that all
-                routers, or all nodes, worked: an estimate by operations, records and bytes.
+                routers, or all nodes, worked: an estimate by operations, records and bytes. Errors are failures of
+                the cluster, not wrong commands. The last line, if any, tells of those of the last day.
                 """,
             flags: [.option("limit", "N", "tables and clients shown; default: 10 of each")],
             examples: ["who --dir /tmp/rk", "who --limit 50 --dir /tmp/rk -o json"], run: who),
@@ -89,7 +90,9 @@ extension Command {
 
 extension WhoReport {
     func lines(_ palette: Palette) -> [String] {
-        guard !tables.isEmpty else { return ["nobody has asked for anything in the last minute"] }
+        guard !tables.isEmpty || answers?.errors ?? 0 > 0 else {
+            return ["nobody has asked for anything in the last minute"] + troubleLines
+        }
         let figures: [TextTable.Column] = [
             .number("OPS/S"), .number("RECORDS/S"), .number("IN/S"), .number("OUT/S"),
         ]
@@ -107,8 +110,37 @@ extension WhoReport {
             let name = line.name.map { $0.isEmpty ? "-" : $0 }
             clientLines.add(name + [Self.percent(line.routers)] + Self.figures(line))
         }
-        return ["of the last \(Quantity.duration(seconds: seconds))"] + tableLines.lines(palette)
-            + [""] + clientLines.lines(palette)
+        return ["of the last \(Quantity.duration(seconds: seconds))", answerLine]
+            + tableLines.lines(palette)
+            + [""] + clientLines.lines(palette) + troubleLines
+    }
+
+    private var answerLine: String {
+        var parts = ["\(Quantity.count(Int(operations.rounded()))) requests/s"]
+        guard let answers else { return parts[0] }
+        if let time = answers.slowestPercentMs {
+            let text = time < 10 ? "\(Quantity.decimal(time)) ms" : Quantity.milliseconds(Int(time))
+            parts.append("slowest 1 % from about \(text)")
+        }
+        let commands = Quantity.of(Int(answers.commands), "command")
+        parts.append(
+            answers.errors > 0
+                ? "\(Quantity.of(Int(answers.errors), "error")) in \(commands)" : "no errors")
+        let without = answers.without.joined(separator: ", ")
+        return parts.joined(separator: ", ")
+            + (without.isEmpty ? "" : " (times and errors without \(without): an older version)")
+    }
+
+    private var troubleLines: [String] {
+        guard let answers, let last = answers.troubles.last else { return [] }
+        let slow = Int(answers.troubles.reduce(0) { $0 + $1.slow })
+        let errors = Int(answers.troubles.reduce(0) { $0 + $1.errors })
+        let latest = LocalTime(milliseconds: last.at).clock.prefix(5)
+        return [
+            "",
+            "in the last \(Quantity.duration(seconds: answers.troubleSeconds)): \(Quantity.of(slow, "slow request")), "
+                + "\(Quantity.of(errors, "error")); the latest in the 5 minutes from \(latest) on",
+        ]
     }
 
     private static func percent(_ share: Double) -> String { "\(Quantity.decimal(share)) %" }

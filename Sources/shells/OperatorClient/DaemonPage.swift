@@ -38,6 +38,28 @@ public struct DaemonPage: Sendable {
 }
 
 public enum SlowRequests {
+    /// By each router.
+    public static let keptMax = 128
+
+    /// From when on no router has let one go, in milliseconds since 1970; nil when none has.
+    public static func keptSince(_ routers: [DaemonPage]) -> Int? {
+        routers.map { $0.page["requests"].elements }.filter { $0.count >= keptMax }
+            .compactMap { $0.first?["at"].int }.max()
+    }
+
+    /// What people know its client by.
+    public static func client(of request: JSONValue) -> String? {
+        ["client", "user", "address"].map { request[$0].text }.first { !$0.isEmpty }
+    }
+
+    /// The node that had it longest; nil when it waited longer for one.
+    public static func holder(of request: JSONValue) -> String? {
+        let longest = request["tried"].elements.max {
+            ($0["took_ms"].int ?? 0) < ($1["took_ms"].int ?? 0)
+        }
+        return (longest ?? request)["node"].string
+    }
+
     /// Those of all routers, the newest last. `since`: in milliseconds since 1970.
     public static func list(
         _ routers: [DaemonPage], since: UInt64, table: String?, limit: Int

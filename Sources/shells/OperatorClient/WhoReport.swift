@@ -12,11 +12,17 @@ public struct WhoReport {
         public var records = 0.0
         public var receivedBytes = 0.0
         public var sentBytes = 0.0
+        /// Of a client: those that it uses most at any router.
+        public var tables: Set<String> = []
     }
 
     public let limit: Int
     /// That the figures cover.
     public let seconds: Double
+    /// Per second, of all tables.
+    public private(set) var operations = 0.0
+    /// Nil when no router tells it.
+    public let answers: AnswerReport?
     public private(set) var tables: [Line] = []
     public private(set) var clients: [Line] = []
 
@@ -25,6 +31,7 @@ public struct WhoReport {
         routers: [DaemonPage], nodes: [DaemonPage], tableNames: [Int: String], limit: Int
     ) {
         self.limit = limit
+        answers = AnswerReport(routers)
         let (routers, nodes) = (routers.map(\.page), nodes.map(\.page))
         seconds = routers.map { Self.seconds($0) }.max() ?? 0
         var tables: [[String]: Line] = [:]
@@ -32,6 +39,9 @@ public struct WhoReport {
         let routersBusy = routers.reduce(0.0) { $0 + ($1["busy_ms"].number ?? 0) }
         for page in routers {
             let share = Self.share(of: page, busy: routersBusy)
+            for line in page["tables"].elements + [page["other_tables"]] {
+                operations += (line["operations"].number ?? 0) / Self.seconds(page)
+            }
             for line in page["tables"].elements {
                 let name = line["table"].text
                 Self.add(line, page, to: &tables[[name], default: Line(name: [name])], share)
@@ -55,6 +65,11 @@ public struct WhoReport {
         self.clients = Self.sorted(clients)
     }
 
+    /// `name`: of a client, or else its user, or else its address.
+    public func tables(ofClient name: String) -> [String] {
+        Set(clients.filter { $0.name.first { !$0.isEmpty } == name }.flatMap(\.tables)).sorted()
+    }
+
     private static func seconds(_ page: JSONValue) -> Double {
         max((page["span_ms"].number ?? 0) / 1_000, 0.001)
     }
@@ -75,6 +90,7 @@ public struct WhoReport {
         line.records += (counted["records"].number ?? 0) / seconds
         line.receivedBytes += (counted["received_bytes"].number ?? 0) / seconds
         line.sentBytes += (counted["sent_bytes"].number ?? 0) / seconds
+        line.tables.formUnion(counted["tables"].elements.map(\.text))
     }
 
     private static func sorted(_ lines: [[String]: Line]) -> [Line] {
@@ -94,7 +110,8 @@ public struct WhoReport {
             ]
         }
         return [
-            "seconds": .number(seconds),
+            "seconds": .number(seconds), "operations": .number(operations),
+            "answers": answers?.json ?? .null,
             "tables": .array(
                 tables.prefix(limit).map { line in
                     var fields = figures(line)
@@ -105,6 +122,7 @@ public struct WhoReport {
             "clients": .array(
                 clients.prefix(limit).map { line in
                     var fields = figures(line)
+                    fields["tables"] = .array(line.tables.sorted().map { .string($0) })
                     for (field, value) in zip(["name", "user", "address"], line.name) {
                         fields[field] = .string(value)
                     }

@@ -153,6 +153,9 @@ extension RouterLoop {
     /// Takes what clients have used lately into the books.
     func publishUsage() {
         for session in sessions { session?.use(session?.usage.table ?? .none) }
+        usage.answers.take(
+            AnswerBook.Counts(statistics, options.requestDurations), uptime: now - startTime,
+            clock: EventLoop.wallClockNanoseconds() / 1_000_000)
         usage.turn(now: now, busy: loop.busyNanoseconds)
         let names = core.map.tables
         status.publish(usage.report(now: now, busy: loop.busyNanoseconds) { names[$0]?.name })

@@ -4,6 +4,7 @@ import AdminHTTP
 import Daemon
 import EventLoop
 import KVBase
+import Metrics
 import RouterCore
 import ShardCore
 import Synchronization
@@ -49,14 +50,34 @@ extension UsageReport {
             "{\"table\":\(JSONText.quoted($0.name)),\($0.usage.json)}"
         }
         let clients = clients.lines.map { line in
-            "{\"name\":\(JSONText.quoted(line.key.name)),\"user\":\(JSONText.quoted(line.key.user))"
-                + ",\"address\":\(JSONText.quoted(line.key.host)),\(line.usage.json)}"
+            let used = (tablesOfClients[line.key] ?? []).map(JSONText.quoted).joined(separator: ",")
+            return
+                "{\"name\":\(JSONText.quoted(line.key.name)),\"user\":\(JSONText.quoted(line.key.user))"
+                + ",\"address\":\(JSONText.quoted(line.key.host)),\(line.usage.json)"
+                + ",\"tables\":[\(used)]}"
         }
         return "{\"span_ms\":\(span.count / 1_000_000),\"busy_ms\":\(busy.count / 1_000_000)"
             + ",\"tables\":[\(tables.joined(separator: ","))]"
             + ",\"other_tables\":{\(self.tables.rest.json)}"
             + ",\"clients\":[\(clients.joined(separator: ","))]"
-            + ",\"other_clients\":{\(self.clients.rest.json)}}\n"
+            + ",\"other_clients\":{\(self.clients.rest.json)},\"answers\":\(answers.json)}\n"
+    }
+}
+
+extension AnswerBook {
+    fileprivate var json: String {
+        let recent = recent
+        let durations = recent.durations.enumerated().map { place, count in
+            let above = place == 0 ? 0 : DurationHistogram.Scale.requests.bound(place - 1).count
+            return "{\"above_us\":\(above / 1_000),\"count\":\(count)}"
+        }
+        let troubles = troubles.map {
+            "{\"at\":\($0.at),\"slow\":\($0.slow),\"errors\":\($0.errors)}"
+        }
+        return "{\"commands\":\(recent.commands),\"errors\":\(recent.errors)"
+            + ",\"durations\":[\(durations.joined(separator: ","))]"
+            + ",\"troubles_ms\":\(troublesSpan.count / 1_000_000)"
+            + ",\"troubles\":[\(troubles.joined(separator: ","))]}"
     }
 }
 

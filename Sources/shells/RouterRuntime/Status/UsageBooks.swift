@@ -20,24 +20,54 @@ struct UsageBooks {
     /// Series of metrics.
     private static let seriesMax = 32
 
+    /// That are told of a client.
+    private static let tablesOfClientMax = 16
+    private static let usesMax = 4_000
+
+    private struct Use: Hashable, Comparable {
+        var client: ClientKey
+        var table: TableID
+
+        static func < (left: Use, right: Use) -> Bool {
+            (left.table, left.client) < (right.table, right.client)
+        }
+    }
+
     private var tables = UsageBook<TableID>()
     private var clients = UsageBook<ClientKey>(countMax: 1_000)
     private var users = UsageBook<String>(countMax: 1_000)
+    private var uses = UsageBook<Use>(countMax: UsageBooks.usesMax)
+    /// Not in the books yet: a client that changes its table with each request pays one look-up for all of them.
+    private var gathered: [Use: Usage] = [:]
     private var span: UsageSpan
+    var answers = AnswerBook()
 
     init(now: Instant) { span = UsageSpan(now: now) }
 
     mutating func add(_ usage: Usage, of table: TableID, by client: ClientKey) {
-        tables.add(usage, to: table)
-        clients.add(usage, to: client)
-        users.add(usage, to: client.user)
+        gathered[Use(client: client, table: table), default: Usage()] += usage
+        if gathered.count >= Self.usesMax { enter() }
     }
 
+    private mutating func enter() {
+        for (use, usage) in gathered {
+            tables.add(usage, to: use.table)
+            clients.add(usage, to: use.client)
+            users.add(usage, to: use.client.user)
+            uses.add(usage, to: use)
+        }
+        gathered.removeAll(keepingCapacity: true)
+    }
+
+    /// Before each report.
     mutating func turn(now: Instant, busy: UInt64) {
+        enter()
         guard span.turn(now: now, busy: busy) else { return }
         tables.turn()
         clients.turn()
         users.turn()
+        uses.turn()
+        answers.turn()
     }
 
     func report(now: Instant, busy: UInt64, _ name: (TableID) -> String?) -> UsageReport {
@@ -45,9 +75,15 @@ struct UsageBooks {
             lines.map { (name($0.key) ?? "table \($0.key)", $0.usage) }
         }
         let tables = tables.busiest(Self.linesMax)
+        var used: [ClientKey: [String]] = [:]
+        for use in uses.busiest(Self.usesMax).lines.map(\.key)
+        where used[use.client]?.count ?? 0 < Self.tablesOfClientMax {
+            if let table = name(use.table) { used[use.client, default: []].append(table) }
+        }
         return UsageReport(
             span: span.length(at: now), busy: span.busy(busy),
             tables: (named(tables.lines), tables.rest), clients: clients.busiest(Self.linesMax),
+            tablesOfClients: used, answers: answers,
             tableSums: named(self.tables.largest(Self.seriesMax)),
             userSums: users.largest(Self.seriesMax))
     }
@@ -62,6 +98,9 @@ struct UsageReport: Sendable {
     var busy = Nanoseconds.zero
     var tables: (lines: [TableLine], rest: Usage) = ([], Usage())
     var clients: (lines: [UsageBook<ClientKey>.Line], rest: Usage) = ([], Usage())
+    /// Those that take up most first.
+    var tablesOfClients: [ClientKey: [String]] = [:]
+    var answers = AnswerBook()
     /// Since the start, for metrics.
     var tableSums: [TableLine] = []
     var userSums: [UsageBook<String>.Line] = []

@@ -1,0 +1,48 @@
+// How clients are answered, added up over routers.
+
+import Testing
+
+@testable import OperatorClient
+
+@Suite struct AnswerReportTests {
+    /// `counts`: up to 1 ms, up to 2 ms, and above.
+    private static func router(_ counts: [Int64], errors: Int64 = 0, at: Int64 = 0) -> DaemonPage {
+        let durations = counts.enumerated().map { place, count -> JSONValue in
+            ["above_us": .integer(Int64(place) * 1_000), "count": .integer(count)]
+        }
+        let trouble: JSONValue = ["at": .integer(at), "slow": 1, "errors": .integer(errors)]
+        let answers: JSONValue = [
+            "commands": .integer(counts.reduce(0, +)), "errors": .integer(errors),
+            "durations": .array(durations), "troubles_ms": 9_000, "troubles": [trouble],
+        ]
+        return DaemonPage(name: "new", page: ["answers": answers])
+    }
+
+    @Test func theSlowestPercentIsThatOfAllRouters() throws {
+        let routers = [
+            Self.router([980, 0, 0], errors: 2, at: 5), Self.router([0, 20, 0], errors: 1, at: 5),
+        ]
+        let report = try #require(AnswerReport(routers))
+        #expect(report.commands == 1_000 && report.errors == 3 && report.troubleSeconds == 9)
+        #expect(abs((report.slowestPercentMs ?? 0) - 1.5) < 1e-6)
+        #expect(report.troubles.map(\.slow) == [2] && report.troubles.map(\.errors) == [3])
+        #expect(
+            AnswerReport([Self.router([1, 0, 9])])?.slowestPercentMs == 2,
+            "the last bucket has no end")
+        #expect(AnswerReport([Self.router([0, 0, 0])])?.slowestPercentMs == nil)
+    }
+
+    @Test func olderRoutersAreNamed() {
+        let old = DaemonPage(name: "old", page: ["span_ms": 60_000])
+        #expect(AnswerReport([old]) == nil)
+        #expect(AnswerReport([old, Self.router([1, 0, 0])])?.without == ["old"])
+    }
+
+    @Test func aSlowRequestIsOfTheNodeThatHadItLongest() {
+        let tried: JSONValue = [
+            ["node": "frozen", "took_ms": 900], ["node": "next", "took_ms": 2],
+        ]
+        #expect(SlowRequests.holder(of: ["node": "next", "tried": tried]) == "frozen")
+        #expect(SlowRequests.holder(of: ["node": "next", "tried": []]) == "next")
+    }
+}
