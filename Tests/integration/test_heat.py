@@ -77,12 +77,28 @@ def test_all_tables_are_named_and_nothing_is_no_picture():
     assert drawn(answer(rows=[], marks=[]))[0][-1] == "nobody asked for anything"
 
 
+def test_what_a_picture_is_confined_to_is_said():
+    rows = [{"table": None, "start": "", "end": None, "amounts": [0, 3, 0, 0, 0, 0, 0, 0]}]
+    slow = answer(by="slow", node="node-4", client="cart", notes=["Only those of cart."], rows=rows, marks=[])
+    lines, asked = drawn(slow, "orders", "--by", "slow", "--node", "node-4", "--client", "cart")
+    assert asked == [("heat", {"table": "orders", "by": "slow", "node": "node-4", "name": "cart", "columns": 44})]
+    assert lines[0].startswith("slow requests of orders") and lines[2].startswith("(the rest)")
+    assert "up to 3 in a column" in lines[-2] and lines[-1] == "Only those of cart."
+
+
+@pytest.mark.parametrize("flag", ["--node", "--client"])
+def test_a_picture_of_everything_does_not_pass_for_that_of_one(flag):
+    with FakeController(heat=answer()) as older:
+        done = run("kvctl", "heat", flag, "one", *older.flags)
+    assert done.returncode == 7 and f"a version without {flag}" in done.stderr
+
+
 def columns_with_load(address):
-    """Of the copy of one controller: {minute: cells, as they are encoded}."""
+    """Of the copy of one controller: {(kind of record, minute): cells, as they are encoded}."""
     found, mark, more = {}, None, True
     while more:
         with AdminClient(address) as client:
-            copy = client.call("heat.copy", mark=mark)["result"]
+            copy = client.call("heat.copy", mark=mark, by="node")["result"]
         mark, more = copy["mark"], copy["more"]
         records = base64.b64decode(copy["records"])
         while records:
@@ -90,10 +106,11 @@ def columns_with_load(address):
                 length = struct.unpack_from("<I", records, 5)[0]
                 records = records[9 + length + 2:]
                 continue
-            start, _, _, length = struct.unpack_from("<IIII", records, 1)
+            head = struct.Struct({2: "<BI8xI", 3: "<BI5xI"}[records[0]])
+            kind, start, length = head.unpack_from(records)
             if length:
-                found[start] = records[17:17 + length]
-            records = records[17 + length:]
+                found[kind, start] = records[head.size:head.size + length]
+            records = records[head.size + length:]
     return found
 
 
@@ -102,17 +119,27 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
     cluster.up()
     try:
         assert cluster.kvctl("table", "create", "orders", "--split", "m").returncode == 0
-        client = cluster.redis()
+        client = cluster.redis(client_name="cart")
         client.hset("orders", mapping={f"a{number}": "v" * 100 for number in range(300)})
         client.hset("orders", mapping={f"z{number}": "v" * 100 for number in range(100)})
 
-        def rows(measure):
-            shown = cluster.json("heat", "orders", "--by", measure)["rows"]
+        def rows(measure, *words):
+            shown = cluster.json("heat", "orders", "--by", measure, *words)["rows"]
             return {row["start"]: sum(row["amounts"]) for row in shown}
 
         # Nodes tell every ten seconds, the controller keeps it every fifteen.
         wait_for(lambda: rows("writes") == {"": 300, "m": 100}, 60, "each write in the row of its key")
         assert rows("bytes")["m"] > 100 * 100 and rows("time")[""] >= 300
+
+        def by_node():
+            return {node["name"]: rows("writes", "--node", node["name"]) for node in cluster.json("nodes")["nodes"]}
+
+        served = by_node()
+        assert [sum(one.get(start, 0) for one in served.values()) for start in ("", "m")] == [300, 100]
+        assert sum(map(bool, served.values())) < len(served), "only leaders serve"
+        assert rows("writes", "--client", "cart") == {"": 300, "m": 100}
+        for flag in ("--node", "--client"):
+            assert cluster.kvctl("heat", flag, "never").returncode == 7
 
         split = cluster.kvctl("split", "orders", "--at", "f", "--to", "none", "--wait")
         assert split.returncode == 0, split.stderr
@@ -130,6 +157,7 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
         wait_for(lambda: any(one["acting"] for one in cluster.json("controller", "list")["controllers"]
                              if one["name"] != acting["name"]), what="the next acting controller")
         wait_for(lambda: rows("writes") == {"": 300, "m": 100}, what="the history there")
+        assert by_node() == served
         unknown = cluster.kvctl("heat", "never")
         assert unknown.returncode == 7 and "there is no table named never" in unknown.stderr
     finally:

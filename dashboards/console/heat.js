@@ -3,9 +3,9 @@
 import {call} from './api.js';
 import {offer, undoButton} from './change.js';
 import {h, name} from './dom.js';
-import {bytes, clock, count, moment, percent} from './words.js';
+import {bytes, clock, count, moment, percent, several} from './words.js';
 
-const MEASURES = {time: 'time used', requests: 'requests', reads: 'reads', writes: 'writes', bytes: 'bytes'};
+const MEASURES = {time: 'time used', requests: 'requests', reads: 'reads', writes: 'writes', bytes: 'bytes', slow: 'slow answers'};
 const ROWS = 40;
 const COLUMNS = 240;
 /// As many doublings have colours of their own.
@@ -20,17 +20,29 @@ const measureOf = (address) => MEASURES[address.get('by')] ? address.get('by') :
 
 function ask({address}) {
     const {since, until} = address.time;
-    return {
-        heat: call('heat', {since, until, table: address.get('table'), by: measureOf(address), limit: ROWS, columns: COLUMNS}),
-        top: call('top', {limit: 200}),
-    };
+    const heat = call('heat', {since, until, table: address.get('table'), node: address.get('node'), name: address.get('client'),
+        by: measureOf(address), limit: ROWS, columns: COLUMNS});
+    // The picture does not need these, and would wait behind them.
+    const later = (verb, given) => heat.catch(() => {}).then(() => call(verb, given));
+    return {heat, top: later('top', {limit: 200}), nodes: later('nodes')};
 }
 
-/// What `amount` a second is in words; of time a share of one node's.
-function rate(measure, amount) {
+/// What `amount` a second is in words; of time a share of one node's, of slow answers those of a column.
+function rate({measure, heat}, amount) {
+    if (measure === 'slow') return several(Math.round(amount * heat.stepSeconds), 'slow answer');
     if (measure === 'bytes') return `${bytes(amount)}/s`;
     if (measure !== 'time') return `${count(amount)} ${measure}/s`;
     return `${amount < 1_000 ? `${count(amount)} µs/s` : percent(amount / 10_000)} of a node's time`;
+}
+
+/// What the row is called that has no table.
+const restOf = (heat) => heat.node || heat.by === 'slow' ? '(the rest)' : '(small tables)';
+
+function nodeChoice(data, address) {
+    const chosen = address.get('node');
+    const names = new Set([...data.nodes?.nodes?.map((node) => node.name) ?? [], ...chosen ? [chosen] : []]);
+    return h('select', {'aria-label': 'Node', value: chosen ?? '', onchange: (event) => { location.hash = address.to('heat', {node: event.target.value}); }},
+        h('option', {value: '', 'data-key': ' '}, 'all nodes'), [...names].map((node) => h('option', {value: node, 'data-key': node}, `only ${node}`)));
 }
 
 const show = (data, view) => {
@@ -41,19 +53,23 @@ const show = (data, view) => {
         h('div', {class: 'tools'}, h('span', {role: 'group', 'aria-label': 'Colour shows'},
             Object.entries(MEASURES).map(([word, text]) => h('a', {
                 href: address.to('heat', {by: word}), 'aria-current': word === measure ? 'true' : undefined,
-            }, text)))),
+            }, text))), nodeChoice(data, address)),
         view.part(data.heat, (heat) => {
-            if (!heat.rows.length) return h('p', {}, 'Nobody asked for anything in this time, or nothing was counted.');
+            const notes = heat.notes.length ? h('p', {class: 'about'}, heat.notes.join(' ')) : [];
+            if (!heat.rows.length) {
+                return [notes, h('p', {}, measure === 'slow' ? 'Nothing took long in this time.' : 'Nobody asked for anything in this time, or nothing was counted.')];
+            }
             const map = {heat, measure, view, most: mostOf(heat)};
             const cell = own.cell && own.cell.row < heat.rows.length && own.cell.column < heat.columns.length ? own.cell : undefined;
             return [
-                h('section', {class: 'card heatmap'},
+                notes,
+                h('section', {class: 'card heatmap', 'data-key': 'map'},
                     h('div', {class: 'axis'}, [0, 1 / 3, 2 / 3, 1].map((share) => h('span', {}, moment(heat.columns[0].at + share * heat.columns.length * heat.stepSeconds * 1_000, false)))),
                     h('ol', {class: 'rows', 'aria-hidden': 'true'}, heat.rows.map((row, place) => h('li', {},
-                        place && heat.rows[place - 1].table === row.table ? [] : h('strong', {}, name(row.table ?? '(small tables)')),
-                        h('span', {}, name(row.start || '(first)'))))),
+                        place && heat.rows[place - 1].table === row.table ? [] : h('strong', {}, name(row.table ?? restOf(heat))),
+                        h('span', {}, name(row.start || (row.end === null ? '(all keys)' : '(first)')))))),
                     canvas(map, cell),
-                    h('p', {class: 'legend'}, h('span', {class: 'ramp'}), ` up to ${rate(measure, map.most)}, each step half of it. `
+                    h('p', {class: 'legend'}, h('span', {class: 'ramp'}), ` up to ${rate(map, map.most)}, each step half of it. `
                         + 'Grey: nothing is known. A line: a decision about these keys.')),
                 h('section', {class: cell ? 'card chosen' : 'card', 'aria-live': 'polite', 'data-key': 'cell'}, cell ? details(map, cell, data.top) : h('p', {}, 'Choose a place in the picture for its keys, its load and what to do.')),
                 decisions(map),
@@ -67,11 +83,16 @@ const mostOf = (heat) => Math.max(1e-9, ...heat.rows.flatMap((row) => row.amount
 
 // The picture
 
-function colour(share, ramp) {
-    const place = Math.max(0, Math.min(1, 1 + Math.log2(share) / DOUBLINGS)) * (ramp.length - 1);
+/// Few enough for a browser to remember them: it reads each as text.
+const SHADES = 72;
+
+const shadesOf = (ramp) => Array.from({length: SHADES + 1}, (_, shade) => {
+    const place = shade / SHADES * (ramp.length - 1);
     const [from, to] = [ramp[Math.floor(place)], ramp[Math.ceil(place)]];
     return `rgb(${from.map((part, index) => Math.round(part + (to[index] - part) * (place % 1))).join(' ')})`;
-}
+});
+
+const colour = (share, shades) => shades[Math.round(Math.max(0, Math.min(1, 1 + Math.log2(share) / DOUBLINGS)) * SHADES)];
 
 function canvas(map, cell) {
     const {heat, view} = map;
@@ -93,7 +114,7 @@ function canvas(map, cell) {
         onclick: (event) => choose(at(event)),
         onpointermove: (event) => {
             const {row, column} = at(event);
-            event.currentTarget.title = `${heat.rows[row].table ?? 'small tables'} from ${heat.rows[row].start || 'the first key'}, `
+            event.currentTarget.title = `${heat.rows[row].table ?? restOf(heat)} from ${heat.rows[row].start || 'the first key'}, `
                 + `${moment(heat.columns[column].at, false)}: ${amountAt(map, row, column)}`;
         },
         onkeydown: (event) => {
@@ -116,7 +137,7 @@ function paint(target, {heat, most}, cell) {
     if (target.height !== height) target.height = height;
     const context = target.getContext('2d');
     const styles = getComputedStyle(target);
-    const ramp = RAMPS[matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light'];
+    const shades = shadesOf(RAMPS[matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light']);
     const x = (column) => Math.round(column / heat.columns.length * width);
     const y = (row) => Math.round(row / heat.rows.length * height);
     context.clearRect(0, 0, width, height);
@@ -127,7 +148,7 @@ function paint(target, {heat, most}, cell) {
         }
         heat.rows.forEach((row, line) => {
             if (!row.amounts[place]) return;
-            context.fillStyle = colour(row.amounts[place] / column.seconds / most, ramp);
+            context.fillStyle = colour(row.amounts[place] / column.seconds / most, shades);
             context.fillRect(x(place), y(line), x(place + 1) - x(place), y(line + 1) - y(line));
         });
     });
@@ -152,9 +173,10 @@ function paint(target, {heat, most}, cell) {
 
 // One place in it
 
-function amountAt({heat, measure}, row, column) {
+function amountAt(map, row, column) {
+    const {heat} = map;
     const {seconds} = heat.columns[column];
-    return seconds ? rate(measure, heat.rows[row].amounts[column] / seconds) : 'not known';
+    return seconds ? rate(map, heat.rows[row].amounts[column] / seconds) : 'not known';
 }
 
 /// Keys in their order: text has other bytes than printable ones as `\xNN`, and numbers of virtual ranges behind `hash:`.
@@ -172,7 +194,7 @@ function details(map, cell, top) {
     const shard = top?.shards?.find((one) => isWithin(row, one));
     const during = {since: column.at, until: end, span: undefined, table: row.table ?? undefined};
     return [
-        h('h2', {}, name(row.table ?? 'small tables'), ': ', name(row.start || '(first)'), ' to ', name(row.end ?? '(last)')),
+        h('h2', {}, name(row.table ?? restOf(heat)), ': ', name(row.start || '(first)'), ' to ', name(row.end ?? '(last)')),
         h('p', {}, `${moment(column.at)} to ${clock(end)}: `, h('strong', {}, amountAt(map, cell.row, cell.column))),
         shard ? h('p', {}, `Now the busiest part of it is shard ${shard.id} in group ${shard.group} with ${count(shard.reads + shard.writes)} requests/s. `, pattern(shard)) : [],
         h('p', {class: 'ways'},
@@ -215,4 +237,4 @@ const decisions = ({heat, view}) => heat.marks.length ? h('section', {class: 'ca
         h('a', {href: mark.operation ? view.address.story({op: mark.operation}) : view.address.around('story', mark.at, 60)}, 'more'), ' ',
         undoButton(view, {id: mark.operation, undo: mark.undo}))))) : [];
 
-export default {title: 'Heat', uses: () => ['table'], isHistory: true, every: 30_000, ask, view: show};
+export default {title: 'Heat', uses: () => ['table', 'node', 'client'], isHistory: true, every: 30_000, ask, view: show};

@@ -45,12 +45,13 @@ const show = (data, view) => {
                 busiest('Tables', [
                     ['table', (one) => h('a', {href: address.to('who', {table: one.name})}, name(one.name))],
                     share('time of nodes', 'nodesPercent'), share('of routers', 'routersPercent'), ...figures,
-                    ['', (one) => h('a', {href: address.to('heat', {table: one.name})}, 'which keys')],
+                    ['', (one) => h('a', {href: address.to('heat', {table: one.name, client: undefined})}, 'which keys')],
                 ], tables, (one) => one.name),
                 busiest('Clients', [
                     ['client', (one) => h('a', {href: address.to('who', {client: clientOf(one)})}, name(one.name || '(no name)'))],
                     ['user', (one) => name(one.user || '-')], ['address', (one) => name(one.address)],
                     share('time of routers', 'routersPercent'), ...figures,
+                    ['', (one) => one.tables.length ? h('a', {href: address.to('heat', {client: clientOf(one), table: undefined}), title: list(one.tables)}, 'its tables') : ''],
                 ], clients, (one) => `${one.name} ${one.user} ${one.address}`),
             ];
         }),
@@ -85,7 +86,7 @@ function slow(requests, view) {
                 h('p', {class: 'ways'},
                     h('a', {href: address.around('who', one.at, 1, {table: undefined, client: undefined})}, 'what else was slow in that second'),
                     h('a', {href: address.around('story', one.at, 60, {table: undefined})}, 'what happened then'),
-                    one.table ? h('a', {href: address.around('heat', one.at, 1_800, {table: one.table})}, 'its keys then') : [])))),
+                    one.table ? h('a', {href: address.around('heat', one.at, 1_800, {table: one.table, client: undefined, node: undefined})}, 'its keys then') : [])))),
         shown.length > SLOW ? h('p', {}, h('a', {href: address.to('who', {since, until: shown[SLOW].at + 1, span: undefined})}, 'Earlier ones')) : [],
     ];
 }

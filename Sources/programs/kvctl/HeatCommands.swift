@@ -15,14 +15,21 @@ extension Command {
             positionals: [Positional(name: "TABLE", isRequired: false, kind: .table)],
             flags: [
                 .option(
-                    "by", "WHAT", choices: ["requests", "reads", "writes", "bytes", "time"],
-                    "requests (default), reads, writes, bytes, or time: what nodes worked for it"),
+                    "by", "WHAT",
+                    choices: ["requests", "reads", "writes", "bytes", "time", "slow"],
+                    "requests (default), reads, writes, bytes, time: what nodes worked for it, or slow requests"
+                ),
+                .option("node", "NODE", "only what this node served, within the last day"),
+                .option(
+                    "client", "NAME",
+                    "only the tables that it uses now; with --by slow only its requests"),
                 sinceFlag, .option("until", "TIME", "only what was before then"),
                 .option("limit", "N", "how many rows at most; default: 30"),
             ],
             examples: [
                 "heat --dir /tmp/rk", "heat orders --since yesterday --by time --dir /tmp/rk",
                 "heat orders --since 18:00 --until 19:00 --dir /tmp/rk -o json",
+                "heat --node node-1 --dir /tmp/rk", "heat --by slow --client cart --dir /tmp/rk",
             ],
             run: heat)
     ]
@@ -31,13 +38,25 @@ extension Command {
         var arguments = try span(invocation, limitMax: 1_000)
         if let table = invocation.argument(0) { arguments["table"] = .string(table) }
         if let measure = invocation.string("by") { arguments["by"] = .string(measure) }
+        if let node = invocation.string("node") { arguments["node"] = .string(node) }
+        if let client = invocation.string("client") { arguments["name"] = .string(client) }
         if !invocation.wantsJSON {
             let columns = HeatReport.columns(namesTables: invocation.argument(0) == nil)
             arguments["columns"] = .integer(Int64(columns))
         }
-        return try show("heat", .object(arguments), invocation) {
-            HeatReport($0, table: invocation.argument(0)).lines($1)
+        let answer = try Cluster(invocation).call("heat", .object(arguments))
+        // A controller reads past arguments that it does not know.
+        for flag in ["node", "client"]
+        where invocation.string(flag) != nil && answer[flag].string == nil {
+            throw Failure(.refused, "the acting controller is of a version without --\(flag)")
         }
+        if invocation.wantsJSON {
+            Terminal.data(answer.encoded(pretty: true))
+        } else {
+            let report = HeatReport(answer, table: invocation.argument(0))
+            for line in report.lines(Palette(invocation)) { Terminal.data(line) }
+        }
+        return .ok
     }
 }
 
@@ -83,7 +102,12 @@ struct HeatReport {
     }
 
     func lines(_ palette: Palette) -> [String] {
-        guard !columns.isEmpty else { return ["nothing was counted in that time"] }
+        let notes = answer["notes"].elements.map(\.text)
+        guard !columns.isEmpty else {
+            return [
+                isOfSlow ? "nothing took long in that time" : "nothing was counted in that time"
+            ] + notes
+        }
         let labels = self.labels
         let width = TextTable.width(labels[0]) + 2
         let indent = String(repeating: " ", count: width)
@@ -93,13 +117,15 @@ struct HeatReport {
         for (place, row) in rows.enumerated() {
             lines.append("\(labels[place])  \(picture(of: row, at: place, palette))")
         }
-        if rows.isEmpty { return lines + ["nobody asked for anything"] + told(palette) }
+        if rows.isEmpty { return lines + ["nobody asked for anything"] + notes + told(palette) }
         let scale = String(Self.scale.dropFirst())
         lines.append("")
         lines.append(
             "\(scale)  up to \(amount(greatest)), each twice the one before\(unknownWords)")
-        return lines + told(palette)
+        return lines + notes + told(palette)
     }
+
+    private var isOfSlow: Bool { answer["by"].text == "slow" }
 
     // MARK: Time
 
@@ -112,9 +138,10 @@ struct HeatReport {
 
     private var title: String {
         let first = columns.first.map { time($0).day } ?? ""
+        let all = answer["client"].string == nil ? "all tables" : "a client's tables"
         let step = Quantity.duration(seconds: Double(stepMinutes * 60))
         return
-            "\(answer["by"].text) of \(table ?? "all tables"), a column is \(step); from \(first)"
+            "\(isOfSlow ? "slow requests" : answer["by"].text) of \(table ?? all), a column is \(step); from \(first)"
     }
 
     /// When some of the columns begin, above them.
@@ -134,9 +161,11 @@ struct HeatReport {
     // MARK: Rows
 
     private var labels: [String] {
-        let cells = rows.map { row in
+        let rest = isOfSlow || answer["node"].string != nil ? "(the rest)" : "(small tables)"
+        let cells = rows.map { row -> [String] in
+            if table != nil, row["table"].string == nil { return [rest, ""] }
             let start = row["start"].text
-            return (table == nil ? [row["table"].string ?? "(small tables)"] : [])
+            return (table == nil ? [row["table"].string ?? rest] : [])
                 + [start.isEmpty ? "(first)" : start, row["end"].string ?? "(last)"]
         }
         guard let count = cells.first?.count else { return [""] }
@@ -192,6 +221,7 @@ struct HeatReport {
         let count = rate < 10 ? Quantity.decimal(rate) : Quantity.count(Int(min(rate, 1e15)))
         return switch answer["by"].text {
         case "bytes": "\(Quantity.bytes(Int(min(rate, 1e15))))/s"
+        case "slow": "\(Int((min(rate, 1e6) * Double(stepMinutes) * 60).rounded())) in a column"
         // Microseconds in a second.
         case "time": "\(Quantity.decimal(min(rate, 1e12) / 10_000)) % of a node's time"
         default: "\(count) \(answer["by"].text)/s"

@@ -124,7 +124,10 @@ import Testing
             ["why", "--since", "2024-03-01T12:00:00Z", "--controllers", "127.0.0.1:1"], 3,
             "cannot connect"
         ),
-        (["heat", "--by", "colour"], 2, "--by is one of requests, reads, writes, bytes, time"),
+        (
+            ["heat", "--by", "colour"], 2,
+            "--by is one of requests, reads, writes, bytes, time, slow"
+        ),
         (["heat", "orders", "--since", "tomorrow"], 2, "a time that has been"),
         (["config", "lst"], 2, "did you mean list?"),
         (["config", "set", "repair"], 2, "VALUE is missing"),

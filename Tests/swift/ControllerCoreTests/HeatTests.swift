@@ -390,6 +390,151 @@ extension HeatHistory {
         #expect(map("never").rows.isEmpty)
     }
 
+    // MARK: Nodes
+
+    private static let orders = HeatTable(id: TableID(1), name: "orders", partitioning: .range)
+
+    private static func count(_ minute: UInt32, _ told: [(node: UInt32, cell: HeatCell)])
+        -> HeatCount
+    {
+        HeatCount(
+            minute: minute, seconds: 60, cells: told.map(\.cell),
+            nodes: told.map { NodeID($0.node) },
+            tables: [orders, HeatTable(id: TableID(2), name: "events", partitioning: .range)])
+    }
+
+    private static func frame(
+        node: UInt32? = nil, among: [String]? = nil, table: String? = nil, until: UInt32,
+        rows: Int = 9
+    ) -> HeatMap.Frame {
+        var frame = HeatMap.Frame(
+            table: table, from: 0, until: until, measure: .time, rows: rows, columns: 3_000)
+        (frame.node, frame.among) = (node.map { NodeID($0) }, among)
+        return frame
+    }
+
+    /// Within the second minute another node comes to lead the lower keys.
+    @Test func aNodeIsShownWithWhatItServedThen() {
+        var minute = HeatMinute()
+        var history = HeatHistory()
+        let (lower, upper) = (Self.shard(1, "a", "m"), Self.shard(2, "m", nil))
+        let told: [[(UInt32, Shard, UInt64)]] = [
+            [(1, lower, 10), (2, upper, 5)], [(1, lower, 3), (2, lower, 4), (2, upper, 5)],
+            [(2, lower, 9)], [],
+        ]
+        for (number, reports) in told.enumerated() {
+            let second = UInt64(number + 1) * 60
+            let count = minute.advance(to: second * 1_000, now: Instant.origin + .seconds(second)) {
+                _ in Self.orders
+            }
+            if let count { history.take(count) }
+            for (node, shard, time) in reports {
+                minute.add(Heat(time: time), to: shard, of: NodeID(node))
+            }
+        }
+        func amounts(_ node: UInt32?) -> [[UInt64]] {
+            HeatMap(history, Self.frame(node: node, until: 4)).rows.map(\.amounts)
+        }
+        #expect(amounts(nil) == [[10, 7, 9], [5, 5, 0]])
+        #expect(amounts(1) == [[10, 3, 0]])
+        #expect(amounts(2) == [[0, 4, 9], [5, 5, 0]])
+        #expect(amounts(3).isEmpty)
+    }
+
+    /// Each node keeps its sum, or is not known: never is it shown with less.
+    @Test(arguments: [3, 200, 300] as [UInt32])
+    func whatNodesServedIsBounded(nodes: UInt32) {
+        let told = (0..<UInt32(3_000)).map { number in
+            (
+                node: number % nodes + 1,
+                cell: Self.cell(
+                    "k\(10_000 + number)", "k\(10_001 + number)", table: number % 2 + 1,
+                    reads: 1 << 20, time: 1 << 20 + UInt64(number))
+            )
+        }
+        let column = NodeColumn(Self.count(1, told))
+        var writer = ByteWriter()
+        column.encode(into: &writer)
+        #expect(writer.count <= NodeColumn.bytesMax + 13)
+        var known = 0
+        for node in 1...nodes {
+            guard let cells = column.cells(of: NodeID(node))?.cells else { continue }
+            known += 1
+            #expect(cells.sum == told.filter { $0.node == node }.map(\.cell).sum)
+        }
+        #expect(known == min(Int(nodes), NodeColumn.nodesMax))
+    }
+
+    @Test func nodesAreKeptForADay() {
+        var history = HeatHistory()
+        for minute in 1...Self.day + 5 {
+            history.take(.nodes(NodeColumn(Self.count(minute, [(1, Self.cell("", nil, time: 1))]))))
+        }
+        history.take(.nodes(NodeColumn(Self.count(2, []))), now: Self.day + 5)
+        #expect(history.nodeColumns.map(\.start) == Array(6...Self.day + 5))
+    }
+
+    @Test func damagedColumnsOfNodesDoNoHarm() {
+        var world = HeatWorld(seed: 1, tables: 2)
+        for _ in 0..<10 { world.change() }
+        var writer = ByteWriter()
+        let told = world.cells().enumerated().map { (node: UInt32($0 % 2 + 1), cell: $1) }
+        HeatRecord.nodes(NodeColumn(Self.count(15, told))).encode(into: &writer)
+        var refused = 0
+        for _ in 0..<2_000 {
+            var bytes = writer.bytes
+            bytes[Int(world.random.below(UInt64(bytes.count)))] = UInt8(world.random.below(256))
+            let read = try? ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
+                try HeatRecord(from: &reader)
+            }
+            var history = HeatHistory()
+            if let read { history.take(read) } else { refused += 1 }
+            #expect(HeatMap(history, Self.frame(node: 1, until: 20, rows: 3)).rows.count <= 3)
+        }
+        #expect(refused > 0)
+    }
+
+    @Test func onlyTheTablesOfAClientAreShown() {
+        var history = HeatHistory()
+        history.take(
+            Self.count(0, [1, 2].map { (1, Self.cell("", nil, table: $0, time: UInt64($0))) }))
+        func amounts(_ among: [String], _ table: String? = nil) -> [[UInt64]] {
+            HeatMap(history, Self.frame(among: among, table: table, until: 1)).rows.map(\.amounts)
+        }
+        #expect(
+            amounts(["events", "gone"]) == [[2]] && amounts(["events", "orders"]) == [[1], [2]])
+        #expect(
+            amounts(["events", "orders"], "orders") == [[1]]
+                && amounts(["events"], "orders").isEmpty)
+    }
+
+    // MARK: Slow requests
+
+    @Test func slowRequestsStandAtTheirKeys() {
+        let told: [(UInt32, HeatTable?, String)] = [
+            (5, Self.orders, "x"), (5, Self.orders, "m"), (6, Self.orders, "z"),
+            (6, Self.orders, "b"),
+            (7, Self.orders, ""), (7, nil, "k"), (9, Self.orders, "too late"),
+        ]
+        let requests = told.map { HeatMap.SlowRequest(minute: $0, table: $1, key: Bytes($2.utf8)) }
+        let shards = [Self.shard(7, "m", nil), Self.shard(8, "", "m")]
+        let map = HeatMap(requests, shards: shards, Self.frame(until: 8))
+        #expect(map.rows.map(\.table.rawValue) == [0, 1, 1, 1])
+        #expect(map.rows.map(\.range) == [.all, .all, shards[1].range, shards[0].range])
+        #expect(map.rows.map(\.amounts) == [[0, 0, 1], [0, 0, 1], [0, 1, 0], [2, 1, 0]])
+        let few = HeatMap(requests, shards: shards, Self.frame(until: 8, rows: 2))
+        #expect(few.rows.map(\.amounts) == [[0, 1, 2], [2, 1, 0]])
+        #expect(HeatMap(requests, shards: shards, Self.frame(until: 5)).columns.isEmpty)
+    }
+
+    @Test func theBeginningOfAKeyTellsNothingOfItsHash() {
+        let table = HeatTable(id: TableID(1), name: "carts", partitioning: .hash(virtualRanges: 64))
+        let keys = [63, 64].map {
+            HeatMap.SlowRequest(minute: 0, table: table, key: Bytes(repeating: 7, count: $0)).key
+        }
+        #expect(keys.map { $0?.count } == [65, nil])
+    }
+
     // MARK: The minute that runs
 
     private static func shard(_ id: UInt32, _ from: String, _ to: String?) -> Shard {
@@ -397,6 +542,20 @@ extension HeatHistory {
             id: ShardID(id), table: TableID(1),
             range: KeyRange(start: Bytes(from.utf8), end: to.map { Bytes($0.utf8) }),
             group: GroupID(1), epoch: Epoch(1), state: .active)
+    }
+
+    @Test func shardsWithoutRoomCountForTheirNode() throws {
+        var minute = HeatMinute()
+        _ = minute.advance(to: 60_000, now: .origin) { _ in nil }
+        for id in 1...UInt32(HeatMinute.shardsMax) {
+            minute.add(Heat(time: 1), to: Self.shard(id, "a", "b"), of: NodeID(1))
+        }
+        minute.add(Heat(time: 7), to: Self.shard(1 << 20, "b", nil), of: NodeID(2))
+        let told = minute.advance(to: 75_000, now: .origin) { _ in nil }
+        let count = try #require(told)
+        #expect(
+            count.nodes.last == NodeID(2)
+                && count.cells.last == Self.cell("", nil, table: 0, time: 7))
     }
 
     @Test func aMinuteIsToldFourTimes() throws {
@@ -408,14 +567,14 @@ extension HeatHistory {
             ) { $0 == table.id ? table : nil }
         }
         #expect(told(at: 1) == nil)
-        minute.add(Heat(reads: 5), to: Self.shard(3, "a", "z"))
+        minute.add(Heat(reads: 5), to: Self.shard(3, "a", "z"), of: NodeID(1))
         #expect(told(at: 14) == nil)
         let first = try #require(told(at: 15))
         #expect(first.minute == 100 && first.seconds == 14 && first.tables == [table])
         #expect(first.cells == [Self.cell("a", "z", reads: 5, time: 0)])
         #expect(told(at: 16) == nil)
         // It was cut meanwhile.
-        minute.add(Heat(reads: 2), to: Self.shard(3, "a", "m"))
+        minute.add(Heat(reads: 2), to: Self.shard(3, "a", "m"), of: NodeID(1))
         #expect(told(at: 31)?.cells == [Self.cell("a", "m", reads: 7, time: 0)])
         #expect(told(at: 46)?.seconds == 45)
         let last = try #require(told(at: 60))

@@ -18,13 +18,14 @@ import Testing
         HeatCount(
             minute: minute, seconds: 60,
             cells: [HeatCell(table: TableID(1), range: .all, heat: Heat(reads: reads, time: 1))],
+            nodes: [NodeID(4)],
             tables: [HeatTable(id: TableID(1), name: "orders", partitioning: .range)])
     }
 
     private static let records: [HeatRecord] = {
         var history = HeatHistory()
         for minute in 100..<UInt32(110) { history.take(count(minute, reads: UInt64(minute))) }
-        return history.records().records
+        return history.records().records.filter { !$0.isOfNodes }
     }()
 
     @Test func theFileHasWhatWasWritten() throws {
@@ -34,6 +35,56 @@ import Testing
         try file.write(Self.records)
         #expect(try file.read() == Self.records && Self.records.count == 11)
         #expect(try HeatFile(path: file.path, cluster: 8).read() == [], "that of another cluster")
+    }
+
+    /// As it was written before there were records of nodes: a table, and a minute of two cells.
+    private static let former: Bytes = {
+        var writer = ByteWriter(continuing: Bytes("RKHEAT01".utf8))
+        writer.write(UInt64(7))
+        writer.writeRaw([1, 1, 0, 0, 0, 1, 0, 0, 0, 0x74, 0, 0] as Bytes)
+        writer.writeRaw([2, 100, 0, 0, 0, 1, 0, 0, 0, 60, 0, 0, 0, 20, 0, 0, 0] as Bytes)
+        writer.writeRaw(
+            [1, 0, 0, 1, 0, 1, 0x6D, 5, 0, 0, 1, 0, 1, 0, 0, 0xAC, 2, 0, 0, 1] as Bytes)
+        writer.write(writer.bytes.withUnsafeBytes { crc32c($0) })
+        return writer.bytes
+    }()
+
+    /// Both ways, and the same between controllers: one of before does not come to see a record of nodes.
+    @Test func formerVersionsShareTheFileAndTheCopies() throws {
+        let directory = TemporaryDirectory()
+        let file = HeatFile(path: directory.path + "/heat", cluster: 7)
+        try DurableFile.replace(file.path, with: Self.former)
+        let loop = try EventLoop()
+        let log = Log(program: "test", descriptor: open("/dev/null", O_WRONLY)).component("test")
+        let keeper = HeatKeeper(directory: directory.path, loop: loop, log: log)
+        keeper.advance(cluster: 7)
+        keeper.take(Self.count(101, reads: 6))
+        let frame = HeatMap.Frame(
+            table: nil, from: 0, until: 102, measure: .reads, rows: 2, columns: 9)
+        var copied: Bytes = []
+        func wait() {
+            keeper.map(frame) { result in
+                guard (try? result.get())?.rows.map(\.amounts) == [[5, 3], [300, 3]] else {
+                    loop.schedule(after: .milliseconds(5)) { wait() }
+                    return
+                }
+                keeper.copy(for: AdminRequest.Arguments()) { copy in
+                    copied =
+                        (try? copy.get()).flatMap { Base64.decode(Bytes($0.records.utf8)) } ?? []
+                    loop.stop()
+                }
+            }
+        }
+        wait()
+        loop.stopInTime()
+        loop.run()
+        keeper.close()
+        let told = try ByteReader.decode(copied) { (reader) throws(DatabaseError) in
+            try [HeatRecord](from: &reader)
+        }
+        #expect(told.count == 3 && !told.contains { $0.isOfNodes })
+        #expect(try file.read() == told)
+        #expect(try file.ofNodes.read().map(\.isOfNodes) == [true])
     }
 
     @Test func damageIsToldFromALaterVersion() throws {
@@ -57,7 +108,8 @@ import Testing
     }
 
     /// One controller acts, the next one has asked it before, and the first one starts again.
-    @Test func historyGoesFromOneControllerToTheNext() throws {
+    @Test(arguments: [nil, NodeID(4)])
+    func historyGoesFromOneControllerToTheNext(node: NodeID?) throws {
         let directories = (TemporaryDirectory(), TemporaryDirectory())
         let loop = try EventLoop()
         let log = Log(program: "test", descriptor: open("/dev/null", O_WRONLY)).component("test")
@@ -66,8 +118,9 @@ import Testing
             keeper.advance(cluster: 7)
             return keeper
         }
-        let frame = HeatMap.Frame(
+        var frame = HeatMap.Frame(
             table: "orders", from: 0, until: 200, measure: .reads, rows: 1, columns: 200)
+        frame.node = node
         /// Goes on once the first minutes in the copy of `keeper` have so many reads.
         func wait(
             for reads: [UInt64], in keeper: HeatKeeper, then next: @escaping () -> Void
@@ -84,14 +137,14 @@ import Testing
         first.take(Self.count(100, reads: 5))
         let question = try #require(second.question(to: "first"))
         #expect(question.mark == nil && second.question(to: "first") == nil, "once at a time")
-        first.copy(after: question.mark) { second.hear($0, of: "first") }
+        first.copy(for: question) { second.hear($0, of: "first") }
         wait(for: [5], in: second) {
             second.take(Self.count(101, reads: 6))
             first.close()
             let restarted = keeper(directories.0)
             again = restarted
             wait(for: [5], in: restarted) {
-                second.copy(after: nil) { restarted.hear($0, of: "second") }
+                second.copy(for: question) { restarted.hear($0, of: "second") }
                 restarted.take(Self.count(102, reads: 7))
                 wait(for: [5, 6, 7], in: restarted) {
                     isWhole = true

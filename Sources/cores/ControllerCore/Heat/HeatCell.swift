@@ -70,6 +70,23 @@ public struct HeatCell: Hashable, Sendable {
     }
 }
 
+/// Neighbours of one table that have `limit` at most together.
+private struct Run {
+    let limit: UInt64
+    private var table: TableID?
+    private var amount: UInt64 = 0
+
+    init(limit: UInt64) { self.limit = limit }
+
+    /// False when the next run begins with it.
+    mutating func takes(_ own: UInt64, of table: TableID) -> Bool {
+        let (sum, isOver) = amount.addingReportingOverflow(own)
+        let isTaken = self.table == table && !isOver && sum <= limit
+        (self.table, amount) = (table, isTaken ? sum : own)
+        return isTaken
+    }
+}
+
 extension [HeatCell] {
     /// In order and without overlaps, which come from cuts and joins within the time, and from bounds that are
     /// trimmed: what lies on another is joined with it.
@@ -86,21 +103,36 @@ extension [HeatCell] {
     }
 
     /// With as few neighbours joined as it takes to fit: what is hot stays apart. Where single cells of all tables
-    /// are still too many, the smaller tables stand together. Precondition: `settled`, and that one cell fits.
+    /// are still too many, the smaller tables stand together. Precondition: `settled`, and that all of them in one fit.
     func thinned(by measure: HeatMeasure, fits: ([HeatCell]) -> Bool) -> [HeatCell] {
         if fits(self) { return self }
-        var (low, high) = (0, Self.limits - 1)
-        while low < high {
-            let middle = (low + high) / 2
-            if fits(joined(upTo: Self.limit(middle), measure)) {
-                high = middle
-            } else {
-                low = middle + 1
-            }
-        }
-        var thinned = joined(upTo: Self.limit(high), measure)
+        let limit = Self.leastLimit { fits(joined(upTo: $0, measure)) }
+        var thinned = joined(upTo: limit, measure)
         while !fits(thinned) { thinned = thinned.withoutSmallTables(measure) }
         return thinned
+    }
+
+    /// The same for a number of them, which is found without making cells: a picture begins with a hundred thousand.
+    func thinned(by measure: HeatMeasure, countMax: Int) -> [HeatCell] {
+        if count <= countMax { return self }
+        let amounts = map { (table: $0.table, amount: $0.heat.amount(measure)) }
+        let limit = Self.leastLimit { limit in
+            var run = Run(limit: limit)
+            return amounts.count { !run.takes($0.amount, of: $0.table) } <= countMax
+        }
+        var thinned = joined(upTo: limit, measure)
+        while thinned.count > countMax { thinned = thinned.withoutSmallTables(measure) }
+        return thinned
+    }
+
+    /// That is enough, or else the greatest.
+    private static func leastLimit(_ isEnough: (UInt64) -> Bool) -> UInt64 {
+        var (low, high) = (0, limits - 1)
+        while low < high {
+            let middle = (low + high) / 2
+            if isEnough(limit(middle)) { high = middle } else { low = middle + 1 }
+        }
+        return limit(high)
     }
 
     private static var limits: Int { 61 * 8 }
@@ -111,22 +143,18 @@ extension [HeatCell] {
     /// Neighbours of one table are joined while they have `limit` at most together.
     private func joined(upTo limit: UInt64, _ measure: HeatMeasure) -> [HeatCell] {
         var joined: [HeatCell] = []
-        var amount: UInt64 = 0
+        var run = Run(limit: limit)
         for cell in self {
-            let own = cell.heat.amount(measure)
-            let (sum, isOver) = amount.addingReportingOverflow(own)
-            if joined.last?.table == cell.table, !isOver, sum <= limit {
+            if run.takes(cell.heat.amount(measure), of: cell.table) {
                 joined[joined.count - 1].join(cell)
-                amount = sum
             } else {
                 joined.append(cell)
-                amount = own
             }
         }
         return joined
     }
 
-    /// The smallest third of the tables, and at least two, stand together. Precondition: there is more than one cell.
+    /// The smallest third of the tables, and at least two, stand together.
     private func withoutSmallTables(_ measure: HeatMeasure) -> [HeatCell] {
         let bySize = indices.sorted {
             let (one, other) = (self[$0].heat.amount(measure), self[$1].heat.amount(measure))

@@ -23,6 +23,10 @@ public struct HeatTable: Hashable, Sendable {
 public enum HeatRecord: Hashable, Sendable {
     case table(HeatTable)
     case column(HeatColumn)
+    /// Not for controllers of before level 5, nor for the file that they read.
+    case nodes(NodeColumn)
+
+    public var isOfNodes: Bool { if case .nodes = self { true } else { false } }
 
     public func encode(into writer: inout ByteWriter) {
         switch self {
@@ -33,6 +37,9 @@ public enum HeatRecord: Hashable, Sendable {
             table.partitioning.encode(into: &writer)
         case .column(let column):
             writer.write(UInt8(2))
+            column.encode(into: &writer)
+        case .nodes(let column):
+            writer.write(UInt8(3))
             column.encode(into: &writer)
         }
     }
@@ -45,13 +52,14 @@ public enum HeatRecord: Hashable, Sendable {
                     id: try reader.read(), name: try reader.readString(),
                     partitioning: try Partitioning(from: &reader)))
         case 2: self = .column(try HeatColumn(from: &reader))
+        case 3: self = .nodes(try NodeColumn(from: &reader))
         case let other:
             throw DatabaseError(.malformed, "record \(other) of the history of load")
         }
     }
 }
 
-/// At most `minutesMax` columns of 4 KiB and `quartersMax` of 2 KiB, whatever the number of shards.
+/// At most `minutesMax` columns of 4 KiB and `quartersMax` of 2 KiB, and `minutesMax` of nodes of 8 KiB, whatever the number of shards.
 public struct HeatHistory: Sendable {
     static let minutesMax = 24 * 60
     /// A month of 31 days, with the day that is kept in minutes.
@@ -71,6 +79,8 @@ public struct HeatHistory: Sendable {
 
     /// In the order of time; none overlaps another.
     private var entries: [Entry] = []
+    /// In the order of time.
+    private var nodeEntries: [(column: NodeColumn, change: UInt64)] = []
     private var tables = SortedRecords<TableID, KnownTable>()
     /// Rises with each change of this copy.
     public private(set) var newestChange: UInt64 = 0
@@ -78,6 +88,7 @@ public struct HeatHistory: Sendable {
     public init() {}
 
     public var columns: [HeatColumn] { entries.map(\.column) }
+    var nodeColumns: [NodeColumn] { nodeEntries.map(\.column) }
     public func table(_ id: TableID) -> HeatTable? { tables[id]?.table }
 
     /// The newest table of that name, for names are given again.
@@ -90,6 +101,7 @@ public struct HeatHistory: Sendable {
     public mutating func take(_ count: HeatCount) {
         for table in count.tables { take(.table(table), now: count.minute) }
         take(.column(HeatColumn(count)), now: count.minute)
+        take(.nodes(NodeColumn(count)), now: count.minute)
     }
 
     /// `now`: in minutes since 1970.
@@ -102,7 +114,21 @@ public struct HeatHistory: Sendable {
             tables.set(
                 KnownTable(table: table, change: newestChange, lastSeen: lastSeen), for: table.id)
         case .column(let column): take(column, now: now)
+        case .nodes(let column): take(column, now: now)
         }
+    }
+
+    private mutating func take(_ column: NodeColumn, now: UInt32) {
+        let place = nodeEntries.partitioningPlace { $0.column.start >= column.start }
+        let known = nodeEntries[place...].prefix { $0.column.start == column.start }
+        guard known.allSatisfy({ column.isFuller(than: $0.column) }) else { return }
+        let places = known.indices
+        newestChange += 1
+        nodeEntries.replaceSubrange(places, with: [(column, newestChange)])
+        guard nodeEntries.count > Self.minutesMax else { return }
+        let (first, last) = (nodeEntries[0].column, nodeEntries[Self.minutesMax].column)
+        let isLast = Self.isFurther(last.start, than: first.start, from: max(column.start, now))
+        nodeEntries.remove(at: isLast ? Self.minutesMax : 0)
     }
 
     private mutating func take(_ column: HeatColumn, now: UInt32) {
@@ -158,21 +184,21 @@ public struct HeatHistory: Sendable {
     }
 
     private func isFurther(_ place: Int, than other: Int, from time: UInt32) -> Bool {
-        func distance(_ place: Int) -> UInt32 {
-            let start = entries[place].column.start
-            return max(start, time) - min(start, time)
-        }
-        return distance(place) > distance(other)
+        Self.isFurther(entries[place].column.start, than: entries[other].column.start, from: time)
+    }
+
+    private static func isFurther(_ start: UInt32, than other: UInt32, from time: UInt32) -> Bool {
+        max(start, time) - min(start, time) > max(other, time) - min(other, time)
     }
 
     /// Makes one column of the minutes of a quarter of an hour, the first of which stands at `place`.
     private mutating func unite(quarterFrom place: Int) {
         let start = entries[place].column.start / HeatColumn.quarter * HeatColumn.quarter
         let minutes = entries[place...].prefix { $0.column.start < start + HeatColumn.quarter }
-        let sheet = HeatSheet(minutes.lazy.map { (0, $0.column.cells) })
         let column = HeatColumn(
             start: start, minutes: HeatColumn.quarter,
-            seconds: minutes.reduce(0) { $0 + $1.column.seconds }, sheet.parts)
+            seconds: minutes.reduce(0) { $0 + $1.column.seconds },
+            HeatSheet.parts(of: minutes.map(\.column.body)))
         newestChange += 1
         entries.replaceSubrange(
             minutes.indices, with: [Entry(column: column, change: newestChange)])
@@ -198,6 +224,9 @@ public struct HeatHistory: Sendable {
         for entry in entries where entry.change > change {
             changed.append((entry.change, .column(entry.column)))
         }
+        for entry in nodeEntries where entry.change > change {
+            changed.append((entry.change, .nodes(entry.column)))
+        }
         changed.sort { $0.change < $1.change }
         var records: [HeatRecord] = []
         var byteCount = 0
@@ -220,7 +249,7 @@ extension HeatRecord {
 
 extension Array {
     /// The first place from which on all elements are `second`. Precondition: the others stand before them.
-    fileprivate func partitioningPlace(_ isSecond: (Element) -> Bool) -> Int {
+    func partitioningPlace(_ isSecond: (Element) -> Bool) -> Int {
         var (low, high) = (0, count)
         while low < high {
             let middle = (low + high) / 2

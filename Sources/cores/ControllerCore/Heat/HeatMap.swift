@@ -15,6 +15,10 @@ public struct HeatMap: Sendable {
         /// At most so many, and at least one.
         public var rows: Int
         public var columns: Int
+        /// Only what this one served.
+        public var node: NodeID?
+        /// Only tables of these names.
+        public var among: [String]?
 
         public init(
             table: String?, from: UInt32, until: UInt32, measure: HeatMeasure, rows: Int,
@@ -50,60 +54,69 @@ public struct HeatMap: Sendable {
     /// In order of tables and keys. Keys that nobody asked for are left out, or part of a neighbour.
     public var rows: [Row]
     /// Of the rows.
-    public private(set) var tables = SortedRecords<TableID, HeatTable>()
+    public internal(set) var tables = SortedRecords<TableID, HeatTable>()
     /// False when the history has nothing of the table that is asked for, at any time.
     public let knowsTable: Bool
 
     /// Steps that people count in.
     private static let steps: [UInt32] = [1, 2, 5, 10, 15, 30, 60, 120, 240, 480, 1_440]
 
+    /// A column of the history, with the cells that are asked for.
+    private typealias Source = (start: UInt32, minutes: UInt32, seconds: UInt32, cells: HeatCells)
+
     public init(_ history: HeatHistory, _ frame: Frame) {
-        let known = history.columns.filter { $0.start >= frame.from && $0.start < frame.until }
         (step, columns, rows) = (1, [], [])
-        let table = frame.table.flatMap { history.table(named: $0)?.id }
-        knowsTable = frame.table == nil || table != nil
+        knowsTable = frame.table.map { history.table(named: $0) != nil } ?? true
+        let known = Self.sources(history, frame)
         guard let first = known.first?.start else { return }
-        let step = Self.step(of: known, from: first, frame)
-        self.step = step
-        columns = (first / step...(frame.until - 1) / step).map {
-            Column(start: $0 * step, seconds: 0)
+        lay(from: first, least: known.contains { $0.minutes > 1 } ? HeatColumn.quarter : 1, frame)
+        for one in known {
+            let place = place(of: one.start)
+            columns[place].seconds += one.seconds
         }
-        func place(_ column: HeatColumn) -> Int { Int(column.start / step - first / step) }
-        for column in known { columns[place(column)].seconds += column.seconds }
+        let names =
+            frame.table.map { name in frame.among?.filter { $0 == name } ?? [name] } ?? frame.among
+        var asked = names?.compactMap { history.table(named: $0)?.id }
+        // Where nodes are many, most of what one served stands together: it may be of any table.
+        if frame.node != nil { asked?.append(.none) }
         let sheet = HeatSheet(
-            known.lazy.map { column in
-                let cells = column.cells
-                let asked = frame.table == nil ? cells : cells.filter { $0.table == table }
-                return (place(column), asked)
-            })
+            known.map { (place(of: $0.start), $0.cells) }, by: frame.measure, tables: asked)
         fill(from: sheet, frame)
         for row in rows where tables[row.table] == nil {
             if let table = history.table(row.table) { tables.set(table, for: table.id) }
         }
     }
 
-    /// The shortest that `known` tells of and that keeps to the number of columns.
-    private static func step(
-        of known: [HeatColumn], from first: UInt32, _ frame: Frame
-    ) -> UInt32 {
-        let least = known.contains { $0.minutes > 1 } ? HeatColumn.quarter : 1
+    private static func sources(_ history: HeatHistory, _ frame: Frame) -> [Source] {
+        func isAsked(_ start: UInt32) -> Bool { start >= frame.from && start < frame.until }
+        guard let node = frame.node else {
+            return history.columns.filter { isAsked($0.start) }
+                .map { ($0.start, $0.minutes, $0.seconds, $0.body) }
+        }
+        return history.nodeColumns.filter { isAsked($0.start) }.compactMap { column -> Source? in
+            column.cells(of: node).map { (column.start, 1, column.seconds, $0) }
+        }
+    }
+
+    /// Makes the columns, with the shortest step from `least` on that keeps to their number.
+    mutating func lay(from first: UInt32, least: UInt32, _ frame: Frame) {
         func isRight(_ step: UInt32) -> Bool {
             step >= least && (frame.until - 1) / step - first / step < frame.columns
         }
-        var step = steps.first(where: isRight) ?? 2 * 1_440
+        var step = Self.steps.first(where: isRight) ?? 2 * 1_440
         while !isRight(step) { step += 1_440 }
-        return step
+        self.step = step
+        columns = (first / step...(frame.until - 1) / step).map {
+            Column(start: $0 * step, seconds: 0)
+        }
     }
 
+    /// Of the column that has this minute.
+    func place(of minute: UInt32) -> Int { Int((minute - columns[0].start) / step) }
+
     private mutating func fill(from sheet: HeatSheet, _ frame: Frame) {
-        let cells = sheet.parts.filter { $0.heat.amount(frame.measure) > 0 }
-            .thinned(by: frame.measure) { $0.count <= frame.rows }
-        rows = cells.map {
-            Row(
-                table: $0.table, range: $0.range,
-                amounts: [UInt64](repeating: 0, count: columns.count))
-        }
-        guard !rows.isEmpty else { return }
+        let cells = sheet.parts.thinned(by: .time, countMax: frame.rows)
+        guard !cells.isEmpty else { return }
         // Small tables that stand together have no place on the axis.
         let spans = cells.map { sheet.places(of: $0) ?? 0..<0 }
         // For each place the first row that goes beyond it.
@@ -113,23 +126,28 @@ public struct HeatMap: Sendable {
             while next < spans.count, spans[next].upperBound <= place { next += 1 }
             rowAt.append(next)
         }
-        for piece in sheet.pieces {
-            let amount = piece.heat.amount(frame.measure)
-            guard amount > 0 else { continue }
-            var row = rowAt[piece.from]
-            guard row < spans.count, spans[row].lowerBound < piece.to else {
+        let width = columns.count
+        var amounts = [UInt64](repeating: 0, count: cells.count * width)
+        for piece in sheet.pieces where piece.amount > 0 {
+            let (places, column) = (Int(piece.from)..<Int(piece.to), Int(piece.column))
+            var row = rowAt[places.lowerBound]
+            guard row < spans.count, spans[row].lowerBound < places.upperBound else {
                 // They are the first row.
-                rows[0].amounts[piece.column] &+= amount
+                amounts[column] &+= piece.amount
                 continue
             }
-            let (part, rest) = piece.heat.shared(by: UInt64(piece.to - piece.from))
-            rows[row].amounts[piece.column] &+= rest.amount(frame.measure)
-            while row < spans.count, spans[row].lowerBound < piece.to {
-                let shared = spans[row].clamped(to: piece.from..<piece.to).count
-                rows[row].amounts[piece.column] &+=
-                    part.amount(frame.measure) &* UInt64(shared)
+            let (part, rest) = piece.shares
+            amounts[row * width + column] &+= rest
+            while row < spans.count, spans[row].lowerBound < places.upperBound {
+                amounts[row * width + column] &+=
+                    part &* UInt64(spans[row].clamped(to: places).count)
                 row += 1
             }
+        }
+        rows = cells.enumerated().map { row, cell in
+            Row(
+                table: cell.table, range: cell.range,
+                amounts: Array(amounts[row * width..<(row + 1) * width]))
         }
     }
 }

@@ -4,8 +4,122 @@ import KVBase
 import ShardCore
 
 struct HeatSheet {
-    /// Where a cell begins or ends.
-    private struct Mark: Hashable {
+    /// A cell of a column. Small, for a month has half a million.
+    struct Piece {
+        var amount: UInt64
+        var column: Int32
+        /// Places on the axis, once it is in order; numbers of marks before.
+        var from: Int32
+        var to: Int32
+
+        /// Of each place that it covers, and what the first one has besides.
+        var shares: (part: UInt64, rest: UInt64) {
+            let (part, rest) = amount.quotientAndRemainder(dividingBy: UInt64(to - from))
+            return (part, rest)
+        }
+    }
+
+    private(set) var pieces: [Piece] = []
+    private var marks = HeatMarks()
+    /// For each place on the axis the number of its mark, and the other way round.
+    private var order: [Int] = []
+    private var ranks: [Int32] = []
+
+    /// `tables`: nil for all.
+    init(
+        _ columns: [(column: Int, cells: HeatCells)], by measure: HeatMeasure,
+        tables: [TableID]? = nil
+    ) {
+        pieces.reserveCapacity(
+            columns.reduce(0) { $0 + $1.cells.bytes.count } / HeatCells.cellBytesMin)
+        for (column, cells) in columns {
+            var cursor = HeatCells.Cursor(cells)
+            var to: Int32 = 0
+            while cursor.next() {
+                let table = cursor.table
+                guard tables?.contains(table) ?? true else { continue }
+                let from = cursor.follows ? to : marks.number(table, cursor.start)
+                to = marks.number(table, cursor.hasEnd ? cursor.end : nil)
+                pieces.append(
+                    Piece(
+                        amount: cursor.heat.amount(measure), column: Int32(column), from: from,
+                        to: to))
+            }
+        }
+        order = marks.order
+        ranks = [Int32](repeating: 0, count: order.count)
+        for (place, number) in order.enumerated() { ranks[number] = Int32(place) }
+        for index in pieces.indices {
+            pieces[index].from = ranks[Int(pieces[index].from)]
+            pieces[index].to = ranks[Int(pieces[index].to)]
+        }
+    }
+
+    /// For each place what lies between it and the next one, over all columns. Nothing tells where in a cell its
+    /// requests fell: each part has the same.
+    private var amounts: [UInt64] {
+        // What comes to the sum at a place, and what goes.
+        var amounts = [UInt64](repeating: 0, count: order.count)
+        for piece in pieces {
+            let (part, rest) = piece.shares
+            amounts[Int(piece.from)] &+= part &+ rest
+            amounts[Int(piece.from) + 1] &-= rest
+            amounts[Int(piece.to)] &-= part
+        }
+        for place in amounts.indices.dropFirst() { amounts[place] &+= amounts[place - 1] }
+        return amounts
+    }
+
+    /// Those that somebody asked for, with their amounts as `time`.
+    var parts: [HeatCell] {
+        let amounts = amounts
+        return parts { Heat(time: amounts[$0]) }
+    }
+
+    /// The same with all measures, of a few columns as one.
+    static func parts(of columns: [HeatCells]) -> [HeatCell] {
+        let sheet = HeatSheet(columns.map { (0, $0) }, by: .time)
+        var sums = [Heat](repeating: Heat(), count: sheet.placeCount)
+        for (piece, cell) in zip(sheet.pieces, columns.flatMap(\.cells)) {
+            let (from, to) = (Int(piece.from), Int(piece.to))
+            let (part, rest) = cell.heat.shared(by: UInt64(to - from))
+            sums[from] += part
+            sums[to] -= part
+            sums[from] += rest
+            sums[from + 1] -= rest
+        }
+        for (place, next) in zip(sums.indices, sums.indices.dropFirst()) {
+            let before = sums[place]
+            sums[next] += before
+        }
+        return sheet.parts { sums[$0] }
+    }
+
+    private func parts(_ heat: (Int) -> Heat) -> [HeatCell] {
+        order.indices.dropLast().compactMap { place in
+            let (heat, mark) = (heat(place), marks[order[place]])
+            guard !heat.isNothing, let key = mark.key else { return nil }
+            return HeatCell(
+                table: mark.table, range: KeyRange(start: key, end: marks[order[place + 1]].key),
+                heat: heat)
+        }
+    }
+
+    /// Where the bounds of parts, or of joined ones, are on the axis.
+    func places(of cell: HeatCell) -> Range<Int>? {
+        guard let from = marks.known(cell.table, cell.range.start),
+            let to = marks.known(cell.table, cell.range.end), ranks[from] < ranks[to]
+        else { return nil }
+        return Int(ranks[from])..<Int(ranks[to])
+    }
+
+    var placeCount: Int { order.count }
+}
+
+/// Where cells begin and end, numbered in the order in which they came. Looking up is most of what a picture costs, and
+/// a `Dictionary` takes several times as long.
+private struct HeatMarks {
+    struct Mark {
         var table: TableID
         /// Nil: behind all keys.
         var key: Bytes?
@@ -17,90 +131,90 @@ struct HeatSheet {
         }
     }
 
-    /// A cell of a column.
-    struct Piece {
-        var column: Int
-        /// Places on the axis, once it is in order; numbers of marks before.
-        var from: Int
-        var to: Int
-        var heat: Heat
-    }
+    /// Enough of a mark to tell most from each other, without a look at their keys.
+    private struct Slot {
+        /// The first 8 bytes of the key, in their order.
+        var head: UInt64 = 0
+        var table = TableID.none
+        /// Of the key's bytes; -1 for none.
+        var count: Int32 = -1
+        var hash: UInt32 = 0
+        /// -1: the slot is free.
+        var number: Int32 = -1
 
-    private(set) var pieces: [Piece] = []
-    private var marks: [Mark] = []
-    /// In the order in which they came. For look-up only.
-    private var numbers: [Mark: Int] = [:]
-    /// For each number the place on the axis.
-    private var ranks: [Int] = []
+        init() {}
 
-    /// `cells`: for each column, in order and without overlaps.
-    init(_ columns: some Sequence<(column: Int, cells: [HeatCell])>) {
-        for (column, cells) in columns {
-            for cell in cells {
-                // Most begin where the one before ends, and looking up is most of what a picture costs.
-                let start = Mark(table: cell.table, key: cell.range.start)
-                let from =
-                    pieces.last.flatMap { marks[$0.to] == start ? $0.to : nil } ?? number(start)
-                let to = number(Mark(table: cell.table, key: cell.range.end))
-                pieces.append(Piece(column: column, from: from, to: to, heat: cell.heat))
+        init(_ table: TableID, _ key: Bytes?) {
+            self.table = table
+            var whole = UInt64(table.rawValue)
+            if let key {
+                count = Int32(key.count)
+                for place in 0..<min(key.count, 8) {
+                    head |= UInt64(key[place]) &<< UInt64(56 - 8 * place)
+                }
+                whole ^= key.withUnsafeBytes { stableHash($0) }
+            } else {
+                head = .max
             }
-        }
-        order()
-    }
-
-    private mutating func number(_ mark: Mark) -> Int {
-        if let number = numbers[mark] { return number }
-        numbers[mark] = marks.count
-        marks.append(mark)
-        return marks.count - 1
-    }
-
-    private mutating func order() {
-        let unordered = marks
-        let order = unordered.indices.sorted { unordered[$0].precedes(unordered[$1]) }
-        ranks = [Int](repeating: 0, count: order.count)
-        for (place, number) in order.enumerated() {
-            ranks[number] = place
-            marks[place] = unordered[number]
-        }
-        for index in pieces.indices {
-            pieces[index].from = ranks[pieces[index].from]
-            pieces[index].to = ranks[pieces[index].to]
+            hash = UInt32((whole &* 0x9E37_79B9_7F4A_7C15) >> 32)
         }
     }
 
-    /// What lies between two neighbouring marks, over all columns. Nothing tells where in a cell its requests fell: each
-    /// part has the same. Parts that nobody asked for are left out.
-    var parts: [HeatCell] {
-        // What comes to the sum at a place, and what goes.
-        var changes = [Heat](repeating: Heat(), count: marks.count + 1)
-        for piece in pieces {
-            let (part, rest) = piece.heat.shared(by: UInt64(piece.to - piece.from))
-            changes[piece.from] += part
-            changes[piece.to] -= part
-            changes[piece.from] += rest
-            changes[piece.from + 1] -= rest
+    private var marks: [Mark] = []
+    /// By hash, at the next free place. A power of two, and at most half full.
+    private var slots = [Slot](repeating: Slot(), count: 256)
+
+    subscript(number: Int) -> Mark { marks[number] }
+
+    /// The numbers in the order of tables and keys.
+    var order: [Int] {
+        var taken = slots.filter { $0.number >= 0 }
+        taken.sort { one, other in
+            guard one.table == other.table else { return one.table < other.table }
+            guard one.head == other.head else { return one.head < other.head }
+            return marks[Int(one.number)].precedes(marks[Int(other.number)])
         }
-        var parts: [HeatCell] = []
-        var sum = Heat()
-        for (place, mark) in marks.enumerated() {
-            sum += changes[place]
-            guard !sum.isNothing, place + 1 < marks.count, let key = mark.key else { continue }
-            parts.append(
-                HeatCell(
-                    table: mark.table, range: KeyRange(start: key, end: marks[place + 1].key),
-                    heat: sum))
-        }
-        return parts
+        return taken.map { Int($0.number) }
     }
 
-    /// Where the bounds of parts, or of joined ones, are on the axis.
-    func places(of cell: HeatCell) -> Range<Int>? {
-        guard let from = numbers[Mark(table: cell.table, key: cell.range.start)],
-            let to = numbers[Mark(table: cell.table, key: cell.range.end)], ranks[from] < ranks[to]
-        else { return nil }
-        return ranks[from]..<ranks[to]
+    func known(_ table: TableID, _ key: Bytes?) -> Int? {
+        let number = slots[place(of: Slot(table, key), key)].number
+        return number < 0 ? nil : Int(number)
     }
 
-    var placeCount: Int { marks.count }
+    mutating func number(_ table: TableID, _ key: Bytes?) -> Int32 {
+        var wanted = Slot(table, key)
+        let place = place(of: wanted, key)
+        guard slots[place].number < 0 else { return slots[place].number }
+        wanted.number = Int32(marks.count)
+        slots[place] = wanted
+        // A copy: whoever reads cells goes on with the same memory.
+        marks.append(Mark(table: table, key: key?.withUnsafeBytes { Bytes($0) }))
+        if marks.count * 2 > slots.count { grow() }
+        return wanted.number
+    }
+
+    private mutating func grow() {
+        let former = slots
+        slots = [Slot](repeating: Slot(), count: former.count * 4)
+        for slot in former where slot.number >= 0 {
+            let place = place(of: slot, marks[Int(slot.number)].key)
+            slots[place] = slot
+        }
+    }
+
+    /// Where it is, or would be.
+    private func place(of wanted: Slot, _ key: Bytes?) -> Int {
+        var place = Int(wanted.hash) & (slots.count - 1)
+        while slots[place].number >= 0 {
+            let slot = slots[place]
+            if slot.hash == wanted.hash, slot.head == wanted.head, slot.table == wanted.table,
+                slot.count == wanted.count, slot.count <= 8 || marks[Int(slot.number)].key == key
+            {
+                break
+            }
+            place = (place + 1) & (slots.count - 1)
+        }
+        return place
+    }
 }

@@ -26,7 +26,7 @@ extension Controller {
             loads.share(group, named, of: node, now: now)
         }
         noteHotGroups(own, now: now)
-        observe(load.heat)
+        observe(load.heat, of: node)
     }
 
     /// Keeps what is told of copies and digests; the operations that wait for it go on at once.

@@ -95,7 +95,7 @@ extension ControllerServer {
     }
 
     /// Of those that answer, and who does not. Off the loop.
-    private static func read(
+    static func read(
         _ path: String, of daemons: [(name: String, admin: String)], _ identity: ClientIdentity?
     ) throws(DatabaseError) -> (pages: [DaemonPage], silent: [(name: String, reason: String)]) {
         let (pages, silent) = DaemonPage.read(
@@ -133,12 +133,12 @@ extension ControllerServer {
         }
     }
 
-    private var routerPlaces: [(name: String, admin: String)] {
+    var routerPlaces: [(name: String, admin: String)] {
         routers.compactMap { $0.addresses.count > 1 ? ($0.name, $0.addresses[1]) : nil }
     }
 
     /// Nil as long as there is no certificate: then nobody asks for one.
-    private var identityForPages: ClientIdentity? {
+    var identityForPages: ClientIdentity? {
         try? ClientIdentity(keyring.credentials.content, from: "this controller")
     }
 }

@@ -1,4 +1,4 @@
-// The file `heat` in a controller's data directory: its copy of the history of load.
+// The files `heat` and `heat-nodes` in a controller's data directory: its copy of the history of load.
 
 import Checksum
 import ControllerCore
@@ -14,6 +14,9 @@ struct HeatFile: Sendable {
 
     let path: String
     let cluster: UInt64
+
+    /// For what nodes served: controllers of before level 5 would take such records for damage.
+    var ofNodes: HeatFile { HeatFile(path: path + "-nodes", cluster: cluster) }
 
     /// None when there is no file yet, or that of another cluster. Throws `.newer` when a later version wrote it, and
     /// `.damaged` when it is that.

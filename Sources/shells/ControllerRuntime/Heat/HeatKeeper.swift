@@ -28,6 +28,9 @@ final class HeatKeeper {
     /// Questions that wait; beyond it they are refused.
     private static let waitingMax = 16
 
+    /// Said by a controller that can read what nodes served.
+    private static let byNode = "node"
+
     /// Another controller, as far as its copy goes.
     private struct Peer {
         var mark: String?
@@ -76,6 +79,7 @@ final class HeatKeeper {
         func read(_ file: HeatFile) throws(DatabaseError) {
             do throws(DatabaseError) {
                 take(try file.read())
+                take(try file.ofNodes.read())
             } catch {
                 if error.fault == .damaged { state.withLock { $0.file = file } }
                 throw error
@@ -92,10 +96,12 @@ final class HeatKeeper {
                 state.savedChange = state.history.newestChange
                 return (file, state.history.records().records)
             }
-            if let due { try due.file.write(due.records) }
+            guard let due else { return }
+            try due.file.write(due.records.filter { !$0.isOfNodes })
+            try due.file.ofNodes.write(due.records.filter(\.isOfNodes))
         }
 
-        func copy(after mark: String?, bytesMax: Int) -> HeatCopy {
+        func copy(after mark: String?, withNodes: Bool, bytesMax: Int) -> HeatCopy {
             let parts = (mark ?? "").split(separator: ".")
             let isOwn = parts.count == 2 && UInt64(hex: parts[0]) == name
             let after = isOwn ? UInt64(parts[1]) ?? 0 : 0
@@ -104,7 +110,7 @@ final class HeatKeeper {
                 return (records, through, state.history.newestChange)
             }
             var writer = ByteWriter()
-            records.encode(into: &writer)
+            records.filter { withNodes || !$0.isOfNodes }.encode(into: &writer)
             var text: Bytes = []
             Base64.append(writer.bytes, to: &text)
             return HeatCopy(
@@ -178,11 +184,13 @@ final class HeatKeeper {
         ask({ history in HeatMap(history.value, frame) }, completion)
     }
 
-    /// For another controller, which has everything up to `mark`.
+    /// For another controller, which has everything up to the mark of its question.
     func copy(
-        after mark: String?, _ completion: @escaping (Result<HeatCopy, DatabaseError>) -> Void
+        for question: AdminRequest.Arguments,
+        _ completion: @escaping (Result<HeatCopy, DatabaseError>) -> Void
     ) {
-        ask({ $0.copy(after: mark, bytesMax: Self.copyBytesMax) }, completion)
+        let (mark, withNodes) = (question.mark, question.by == Self.byNode)
+        ask({ $0.copy(after: mark, withNodes: withNodes, bytesMax: Self.copyBytesMax) }, completion)
     }
 
     private func ask<Value: Sendable>(
@@ -212,6 +220,7 @@ final class HeatKeeper {
         peers[name] = Peer(mark: peer?.mark, askedAt: loop.now, isAsked: true)
         var arguments = AdminRequest.Arguments()
         arguments.mark = peer?.mark
+        arguments.by = Self.byNode
         return arguments
     }
 

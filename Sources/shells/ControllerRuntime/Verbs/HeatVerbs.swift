@@ -2,41 +2,166 @@
 
 import ControllerCore
 import KVBase
+import OperatorClient
+import ShardCore
+
+/// What a picture is to show.
+struct HeatQuestion {
+    /// Beside the measures of the history.
+    static let slow = "slow"
+
+    var by: String
+    var frame: HeatMap.Frame
+    var node: String?
+    var client: String?
+    /// What one has to know to read it right.
+    var notes: [String] = []
+}
 
 extension ControllerServer {
+    /// `name`: of a client, or else its user, or else its address.
     func showHeat(_ call: AdminCall) throws(DatabaseError) {
+        var question = try heatQuestion(call)
+        if question.by == HeatQuestion.slow {
+            return try askRouters("/debug/slow", question, call) {
+                [unowned self] pages, question throws(DatabaseError) in
+                try showSlowHeat(pages, question, call)
+            }
+        }
+        if let node = question.node {
+            question.notes.append("Only what \(node) served. That is known of the last day.")
+        }
+        guard let client = question.client else { return showLoad(question, call) }
+        try askRouters("/debug/who", question, call) {
+            [unowned self] pages, question throws(DatabaseError) in
+            let report = WhoReport(routers: pages, nodes: [], tableNames: [:], limit: 0)
+            let tables = report.tables(ofClient: client)
+            guard !tables.isEmpty else {
+                throw DatabaseError(
+                    .refused,
+                    "no router knows tables of a client \(client): they tell of their busiest clients "
+                        + "of the last minute or two"
+                )
+            }
+            var question = question
+            question.frame.among = tables
+            let more = tables.count > 5 ? " and \(tables.count - 5) more" : ""
+            let names = tables.prefix(5).joined(separator: ", ") + more
+            question.notes.append(
+                "The history does not know clients. These are the tables that \(client) used most "
+                    + "in the last minute or two (\(names)), with the load of all their clients.")
+            showLoad(question, call)
+        }
+    }
+
+    private func heatQuestion(_ call: AdminCall) throws(DatabaseError) -> HeatQuestion {
         let arguments = call.arguments
-        let now = try views().wallClock
+        let views = try views()
         let word = arguments.by ?? HeatMeasure.requests.rawValue
-        guard let measure = HeatMeasure(rawValue: word) else {
-            let known = HeatMeasure.allCases.map(\.rawValue).joined(separator: ", ")
+        guard let measure = word == HeatQuestion.slow ? .requests : HeatMeasure(rawValue: word)
+        else {
+            let known = (HeatMeasure.allCases.map(\.rawValue) + [HeatQuestion.slow]).joined(
+                separator: ", ")
             throw DatabaseError(.invalidRequest, "by is one of \(known), not '\(word)'")
         }
         let hour: UInt64 = 3_600_000
-        let until = min(arguments.until ?? now, now)
-        let frame = HeatMap.Frame(
+        let until = min(arguments.until ?? views.wallClock, views.wallClock)
+        var frame = HeatMap.Frame(
             table: arguments.table,
             from: UInt32(clamping: (arguments.since ?? until - min(until, hour)) / 60_000),
             until: UInt32(clamping: until / 60_000 + 1), measure: measure,
             rows: call.limit(unlessTold: 30, max: 1_000),
             columns: max(1, min(arguments.columns ?? 60, 3_000)))
-        heat.map(frame) { [weak self] result in
-            guard let self else { return }
-            guard let controller else { return call.fail(notActing) }
-            let views = views(of: controller)
+        if let name = arguments.node {
+            guard
+                let node = views.controller.nodes.elements.first(where: { $0.record.name == name })
+            else { throw DatabaseError(.refused, "there is no node named \(name)") }
+            frame.node = node.record.id
+        }
+        return HeatQuestion(by: word, frame: frame, node: arguments.node, client: arguments.name)
+    }
+
+    /// Goes on with that page of each router, and with a note about those that do not answer.
+    private func askRouters(
+        _ path: String, _ question: HeatQuestion, _ call: AdminCall,
+        then next: @escaping ([DaemonPage], HeatQuestion) throws(DatabaseError) -> Void
+    ) throws(DatabaseError) {
+        let (routers, identity) = (routerPlaces, identityForPages)
+        try desk.inquiries.run("heat-routers") { () throws(DatabaseError) in
+            try Self.read(path, of: routers, identity)
+        } _: { result in
             do throws(DatabaseError) {
-                let map = try result.get()
-                if !map.knowsTable, let name = frame.table { _ = try find(name, controller) }
-                call.succeed(views.heat(map, frame))
+                let (pages, silent) = try result.get()
+                var question = question
+                if let first = silent.first {
+                    let more = silent.count > 1 ? " and \(silent.count - 1) more" : ""
+                    question.notes.append("Without \(first.name)\(more): \(first.reason).")
+                }
+                try next(pages, question)
             } catch {
                 call.fail(error)
             }
         }
     }
 
+    private func showLoad(_ question: HeatQuestion, _ call: AdminCall) {
+        heat.map(question.frame) { [weak self] result in
+            guard let self else { return }
+            do throws(DatabaseError) {
+                try show(try result.get(), question, call)
+            } catch {
+                call.fail(error)
+            }
+        }
+    }
+
+    private func showSlowHeat(
+        _ routers: [DaemonPage], _ question: HeatQuestion, _ call: AdminCall
+    ) throws(DatabaseError) {
+        guard let controller else { throw notActing }
+        var tables: [String: HeatTable] = [:]
+        for table in controller.tables.elements where table.state != .dropping {
+            tables[table.name] = HeatTable(
+                id: table.id, name: table.name, partitioning: table.partitioning)
+        }
+        var requests: [HeatMap.SlowRequest] = []
+        for request in routers.flatMap({ $0.page["requests"].elements }) {
+            let key = KeyText.key(request["key"].text) ?? []
+            let name =
+                request["table"].text.isEmpty && !key.isEmpty
+                ? Table.ofNames : request["table"].text
+            guard question.frame.table == nil || question.frame.table == name,
+                question.node == nil || question.node == SlowRequests.holder(of: request),
+                question.client == nil || question.client == SlowRequests.client(of: request)
+            else { continue }
+            let minute = UInt32(clamping: (request["at"].int ?? 0) / 60_000)
+            requests.append(HeatMap.SlowRequest(minute: minute, table: tables[name], key: key))
+        }
+        var question = question
+        if let node = question.node {
+            question.notes.append("Only those that \(node) had longest.")
+        }
+        if let client = question.client { question.notes.append("Only those of \(client).") }
+        let isLacking =
+            SlowRequests.keptSince(routers).map { $0 / 60_000 >= question.frame.from } ?? false
+        question.notes.append(
+            "Each router keeps its last \(SlowRequests.keptMax) slow requests while it runs"
+                + (isLacking ? ": earlier ones of this time are missing." : "."))
+        try show(
+            HeatMap(requests, shards: controller.shards.elements, question.frame), question, call)
+    }
+
+    private func show(_ map: HeatMap, _ question: HeatQuestion, _ call: AdminCall)
+        throws(DatabaseError)
+    {
+        guard let controller else { throw notActing }
+        if !map.knowsTable, let name = question.frame.table { _ = try find(name, controller) }
+        call.succeed(views(of: controller).heat(map, question))
+    }
+
     /// Of controllers among themselves.
     func copyHeat(_ call: AdminCall) throws(DatabaseError) {
-        heat.copy(after: call.arguments.mark) { result in
+        heat.copy(for: call.arguments) { result in
             switch result {
             case .success(let copy): call.succeed(copy)
             case .failure(let error): call.fail(error)

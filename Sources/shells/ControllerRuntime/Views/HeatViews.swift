@@ -18,7 +18,7 @@ struct HeatView: Encodable {
         var start: String
         /// Written as null when there is no end.
         var end: Nullable<String>
-        /// For each column the sum: requests, bytes, or microseconds.
+        /// For each column the sum: requests, bytes, microseconds, or slow requests.
         var amounts: [UInt64]
     }
 
@@ -38,6 +38,11 @@ struct HeatView: Encodable {
     }
 
     var by: String
+    /// That it is confined to.
+    var node: String?
+    var client: String?
+    /// What one has to know to read it right.
+    var notes: [String]
     /// Of a column.
     var stepSeconds: UInt64
     var columns: [Column]
@@ -51,10 +56,13 @@ struct HeatView: Encodable {
 extension ClusterViews {
     private static let marksMax = 200
 
-    func heat(_ map: HeatMap, _ frame: HeatMap.Frame) -> HeatView {
-        let (marks, omitted) = marks(in: map, of: frame.table)
+    func heat(_ map: HeatMap, _ question: HeatQuestion) -> HeatView {
+        let node = question.frame.node.map { StorySubject.node($0, nodeName($0)) }
+        let (marks, omitted) = marks(
+            in: map, about: question.frame.table.map { .table($0) } ?? node)
         return HeatView(
-            by: frame.measure.rawValue, stepSeconds: UInt64(map.step) * 60,
+            by: question.by, node: question.node, client: question.client, notes: question.notes,
+            stepSeconds: UInt64(map.step) * 60,
             columns: map.columns.map {
                 HeatView.Column(at: UInt64($0.start) * 60_000, seconds: $0.seconds)
             },
@@ -72,7 +80,7 @@ extension ClusterViews {
 
     /// The newest decisions that have to do with keys, and who came to lead them; and how many earlier ones there are.
     private func marks(
-        in map: HeatMap, of table: String?
+        in map: HeatMap, about subject: StorySubject?
     ) -> (marks: [HeatView.Mark], omitted: Int) {
         guard let first = map.columns.first?.start, let last = map.columns.last?.start else {
             return ([], 0)
@@ -80,7 +88,7 @@ extension ClusterViews {
         let (from, step) = (UInt64(first) * 60_000, UInt64(map.step) * 60_000)
         let time = from..<UInt64(last) * 60_000 + step
         // An operation may have begun at another time.
-        let told = entries([], about: table.map { .table($0) }, steps: false, where: time.contains)
+        let told = entries([], about: subject, steps: false, where: time.contains)
             .compactMap { entry in
                 time.contains(entry.at) ? wayToMore(of: entry).map { (entry, $0) } : nil
             }

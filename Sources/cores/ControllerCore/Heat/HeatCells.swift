@@ -1,0 +1,165 @@
+// Cells in the form in which they are kept, stored and passed on.
+
+import KVBase
+import ShardCore
+
+/// In order and without overlaps. Each key only has what differs from the one before it, and numbers take as few
+/// bytes as they need.
+struct HeatCells: Hashable, Sendable {
+    /// That a cell takes at least.
+    static let cellBytesMin = 8
+
+    let bytes: Bytes
+
+    /// Takes `cells` in any order, and joins as many as it takes to keep to the bound. The last resort, all of them in
+    /// one, may be above it.
+    init(_ cells: [HeatCell], bytesMax: Int) {
+        bytes = Self.encode(
+            cells.settled().thinned(by: .time) {
+                $0.count == 1 && $0[0].table == .none && $0[0].range == .all
+                    || $0.count * Self.cellBytesMin <= bytesMax && Self.encode($0).count <= bytesMax
+            })
+    }
+
+    /// Of a disk, or of another controller.
+    init(checking bytes: Bytes) throws(DatabaseError) {
+        self.bytes = bytes
+        var cursor = Cursor(self)
+        var last: HeatCell?
+        while try cursor.read() {
+            let cell = cursor.cell
+            let isBehind = last.map { $0.precedes(cell) && !$0.reaches(into: cell) }
+            guard !cell.range.isEmpty, isBehind ?? true else {
+                throw DatabaseError(.malformed, "keys of a column without their order")
+            }
+            last = cell
+        }
+    }
+
+    /// Precondition: `bytes` are those of cells that were made or checked before.
+    init(known bytes: Bytes) { self.bytes = bytes }
+
+    var cells: [HeatCell] {
+        var cells: [HeatCell] = []
+        var cursor = Cursor(self)
+        while cursor.next() { cells.append(cursor.cell) }
+        return cells
+    }
+
+    private static func encode(_ cells: [HeatCell]) -> Bytes {
+        var writer = ByteWriter()
+        var table = TableID.none
+        var key: Bytes = []
+        for cell in cells {
+            writer.write(short: UInt64(cell.table.rawValue - table.rawValue))
+            if cell.table != table { (table, key) = (cell.table, []) }
+            writer.write(cell.range.start, behind: key)
+            writer.write(short: cell.range.end == nil ? 0 : 1)
+            if let end = cell.range.end { writer.write(end, behind: cell.range.start) }
+            key = cell.range.end ?? []
+            for number in [cell.heat.reads, cell.heat.writes, cell.heat.bytes, cell.heat.time] {
+                writer.write(short: number)
+            }
+        }
+        return writer.bytes
+    }
+
+    /// One cell after the other. A picture reads half a million, so none of them allocates.
+    struct Cursor {
+        private let bytes: Bytes
+        private var place = 0
+        private(set) var table = TableID.none
+        private(set) var start: Bytes = []
+        /// Empty when there is none.
+        private(set) var end: Bytes = []
+        private(set) var hasEnd = false
+        /// It begins where the one before ends.
+        private(set) var follows = false
+        private(set) var heat = Heat()
+
+        init(_ cells: HeatCells) { bytes = cells.bytes }
+
+        var cell: HeatCell {
+            HeatCell(
+                table: table, range: KeyRange(start: start, end: hasEnd ? end : nil), heat: heat)
+        }
+
+        /// False behind the last one.
+        mutating func next() -> Bool {
+            guard let isThere = try? read() else {
+                preconditionFailure("cells are checked when they come")
+            }
+            return isThere
+        }
+
+        fileprivate mutating func read() throws(DatabaseError) -> Bool {
+            guard place < bytes.count else { return false }
+            let step = try readShort()
+            guard step <= UInt32.max - table.rawValue else {
+                throw DatabaseError(.malformed, "a table behind the last one")
+            }
+            table = TableID(table.rawValue + UInt32(step))
+            swap(&start, &end)
+            let (shared, rest) = try readKey(behind: step == 0 ? start.count : 0)
+            follows = step == 0 && hasEnd && shared == start.count && rest.isEmpty
+            if !follows {
+                start.removeLast(start.count - shared)
+                for place in rest { start.append(bytes[place]) }
+            }
+            end.removeAll(keepingCapacity: true)
+            hasEnd = try readShort() != 0
+            if hasEnd {
+                let (shared, rest) = try readKey(behind: start.count)
+                for place in 0..<shared { end.append(start[place]) }
+                for place in rest { end.append(bytes[place]) }
+            }
+            heat = Heat(
+                reads: try readShort(), writes: try readShort(), bytes: try readShort(),
+                time: try readShort())
+            return true
+        }
+
+        private mutating func readShort() throws(DatabaseError) -> UInt64 {
+            var (number, shift): (UInt64, UInt64) = (0, 0)
+            while place < bytes.count, shift < 64 {
+                let byte = bytes[place]
+                place += 1
+                number |= UInt64(byte & 0x7F) &<< shift
+                if byte < 0x80 { return number }
+                shift += 7
+            }
+            throw DatabaseError(.malformed, "a number without an end")
+        }
+
+        /// How much it has of a former key of `count` bytes, and where the rest stands.
+        private mutating func readKey(
+            behind count: Int
+        ) throws(DatabaseError) -> (shared: Int, rest: Range<Int>) {
+            let (shared, rest) = (try readShort(), try readShort())
+            guard shared <= count, rest <= bytes.count - place,
+                shared + rest <= HeatCell.keyBytesMax
+            else { throw DatabaseError(.malformed, "a key of \(shared) and \(rest) bytes") }
+            place += Int(rest)
+            return (Int(shared), place - Int(rest)..<place)
+        }
+    }
+}
+
+extension ByteWriter {
+    /// Seven bits a byte, the lowest first; all but the last have the eighth.
+    fileprivate mutating func write(short number: UInt64) {
+        var rest = number
+        while rest >= 0x80 {
+            write(UInt8(truncatingIfNeeded: rest) | 0x80)
+            rest >>= 7
+        }
+        write(UInt8(rest))
+    }
+
+    fileprivate mutating func write(_ key: Bytes, behind former: Bytes) {
+        let shared = commonByteCount(key[...], former[...])
+        write(short: UInt64(shared))
+        write(short: UInt64(key.count - shared))
+        writeRaw(Bytes(key[shared...]))
+    }
+}

@@ -1,0 +1,95 @@
+// Slow requests as a picture like that of the load.
+
+import KVBase
+import ShardCore
+
+extension HeatMap {
+    public struct SlowRequest: Sendable {
+        /// Since 1970.
+        var minute: UInt32
+        var table: HeatTable?
+        /// Routed; nil when it is not known where in its table it was.
+        var key: Bytes?
+
+        /// `table`: nil for none, or one that is gone. `key`: as routers keep it: empty for lists, and no more than
+        /// `keyBytesMax`.
+        public init(minute: UInt32, table: HeatTable?, key: Bytes) {
+            self.minute = minute
+            self.table = table
+            guard let table, !key.isEmpty,
+                table.partitioning == .range || key.count < Self.keyBytesMax
+            else { return }
+            self.key = key.withUnsafeBytes { table.partitioning.routedKey($0) }
+        }
+
+        fileprivate var tableID: TableID { table?.id ?? .none }
+
+        /// The order of tables and keys; those without a key come first.
+        fileprivate func precedes(_ other: SlowRequest) -> Bool {
+            guard tableID == other.tableID else { return tableID < other.tableID }
+            let (own, others): (Bytes, Bytes) = (key ?? [], other.key ?? [])
+            return compareBytes(own, others) < 0
+        }
+
+        /// That routers keep of the key of a slow request: the beginning tells nothing of a hash.
+        static let keyBytesMax = 64
+    }
+
+    /// A row is one of `shards`, or a whole table for requests without a key. Amounts are numbers of requests.
+    public init(_ requests: [SlowRequest], shards: some Sequence<Shard>, _ frame: Frame) {
+        (step, columns, rows, knowsTable) = (1, [], [], false)
+        let asked = requests.filter { $0.minute >= frame.from && $0.minute < frame.until }
+        guard let first = asked.map(\.minute).min() else { return }
+        lay(from: first, least: 1, frame)
+        for place in columns.indices { columns[place].seconds = step * 60 }
+        var found: [(cell: HeatCell, minutes: [UInt32])] = []
+        for (cell, minute) in Self.cells(of: asked, shards) {
+            if found.last?.cell != cell { found.append((cell, [])) }
+            found[found.count - 1].minutes.append(minute)
+        }
+        // Those with the fewest stand together, with those of no table.
+        let hasRest = found.count > frame.rows || found[0].cell.table == .none
+        let counts: [Int] = found.map(\.minutes.count)
+        var kept: [Int] = found.indices.filter { found[$0].cell.table != TableID.none }
+        kept.sort { counts[$0] == counts[$1] ? $0 < $1 : counts[$0] > counts[$1] }
+        kept = kept.prefix(hasRest ? frame.rows - 1 : frame.rows).sorted()
+        if hasRest {
+            let rest = found.indices.filter { !kept.contains($0) }.flatMap { found[$0].minutes }
+            rows.append(row(.none, .all, rest))
+        }
+        for one in kept.map({ found[$0] }) {
+            rows.append(row(one.cell.table, one.cell.range, one.minutes))
+        }
+        for table in asked.compactMap(\.table) { tables.set(table, for: table.id) }
+    }
+
+    private func row(_ table: TableID, _ range: KeyRange, _ minutes: [UInt32]) -> Row {
+        var amounts = [UInt64](repeating: 0, count: columns.count)
+        for minute in minutes { amounts[place(of: minute)] += 1 }
+        return Row(table: table, range: range, amounts: amounts)
+    }
+
+    /// For each request the keys of its row, in their order. One walk over the shards, however many requests there are.
+    private static func cells(
+        of requests: [SlowRequest], _ shards: some Sequence<Shard>
+    ) -> [(cell: HeatCell, minute: UInt32)] {
+        let sorted = requests.sorted { $0.precedes($1) }
+        var cells: [(cell: HeatCell, minute: UInt32)] = []
+        for one in sorted {
+            cells.append((HeatCell(table: one.tableID, range: .all, heat: Heat()), one.minute))
+        }
+        for shard in shards {
+            var place = sorted.partitioningPlace { one in
+                guard one.tableID == shard.table else { return one.tableID > shard.table }
+                return one.key.map { compareBytes($0, shard.range.start) >= 0 } ?? false
+            }
+            while place < sorted.count, sorted[place].tableID == shard.table,
+                let key = sorted[place].key, shard.range.contains(key)
+            {
+                cells[place].cell.range = shard.range
+                place += 1
+            }
+        }
+        return cells
+    }
+}
