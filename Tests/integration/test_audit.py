@@ -2,6 +2,7 @@
 story, which tells of commands, of what they changed, and of what else happened."""
 
 import json
+import time
 import urllib.request
 
 import pytest
@@ -63,6 +64,12 @@ def story(cluster, *words):
     return cluster.json("story", *words)["entries"]
 
 
+def change(cluster, *lines):
+    for line in lines:
+        done = cluster.kvctl(*line.split())
+        assert done.returncode == 0, (line, done.stderr)
+
+
 def test_the_story_tells_who_changed_what_to_what(cluster):
     assert cluster.kvctl("config", "set", "split.rate", "1234").returncode == 0
     entry = [one for one in story(cluster) if one["kind"] == "command"][-1]
@@ -118,6 +125,10 @@ def test_the_story_of_a_table_has_its_commands_and_operations(cluster, tmp_path)
     wait_for(lambda: "told" not in [one["name"] for one in cluster.json("table", "list")["tables"]],
              what="the drop")
     assert commands_told()[-1]["command"]["verb"] == "table.drop"
+    # Also one that no decision names, in a time in which nothing happened to it.
+    change(cluster, "table create quiet", "table drop quiet --yes")
+    wait_for(lambda: "quiet" not in [one["name"] for one in cluster.json("table", "list")["tables"]], what="the drop")
+    assert story(cluster, "table", "quiet", "--until", "1h") == []
     nothing = cluster.kvctl("story", "table", "never")
     assert nothing.returncode != 0 and "there is no table named never" in nothing.stderr
 
@@ -128,13 +139,13 @@ def test_the_story_tells_who_came_to_lead(cluster):
     moved = cluster.kvctl("transfer", group["id"], target, "--wait")
     assert moved.returncode == 0, moved.stderr
 
-    def change():
+    def told():
         return [one["text"] for one in story(cluster, "group", group["id"])
                 if one["kind"] == "leaders" and one["text"].startswith(f"{target} leads group")
                 and f"instead of {group['leader']}" in one["text"]]
 
-    wait_for(change, what="the change of leaders in the story")
-    assert change()[-1] in cluster.kvctl("why", "node", target).stdout
+    wait_for(told, what="the change of leaders in the story")
+    assert told()[-1] in cluster.kvctl("why", "node", target).stdout
 
 
 def test_alerts_are_in_the_story(cluster):
@@ -159,6 +170,77 @@ def test_alerts_are_in_the_story(cluster):
     alert["status"] = "resolved"
     send()
     wait_for(lambda: told("relief"), what="its end in the story")
+
+
+def test_words_are_looked_for_in_all_of_the_story(cluster):
+    change(cluster, "table create Needle", "table create hay")
+    found = cluster.json("story", "--words", "NEEDLE create", "--limit", "1")
+    assert [json.loads(one["command"]["arguments"])["name"] for one in found["entries"]] == ["Needle"] and found["omitted"] == 0
+    assert story(cluster, "--words", "name=needle hay") == []
+    assert "at most 8 words" in cluster.kvctl("story", "--words", "a " * 9).stderr
+
+
+def test_now_is_compared_with_a_moment(cluster):
+    """The differences are read from the words of decisions: each kind is made to happen."""
+    change(cluster, "config set rebalance off", "config set repair off", "table create shape --split m", "table create gone",
+           "table create again", "config set moves.max 3")
+    change(cluster, *(f"drain {one['name']} --end" for one in cluster.json("nodes")["nodes"] if one["state"] == "draining"))
+    cluster.wait_until_healthy()
+    # kvctl takes whole seconds.
+    moment = int(time.time()) + 1
+    wait_for(lambda: time.time() > moment, what="the next second")
+    then = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(moment))
+    lower, upper = cluster.json("shards", "shape")["shards"]
+    group = next(one for one in cluster.groups() if one["id"] == lower["group"])
+    other = next(one["id"] for one in cluster.groups() if one["id"] != group["id"])
+    held = [one["node"] for one in group["replicas"]]
+    old = next(node for node in held if node != group["leader"])
+    new = next(one["name"] for one in cluster.json("nodes")["nodes"] if one["name"] not in held)
+    change(cluster, "config set moves.max 4", "config set moves.max 5", "config set split.rate 77", "config set split.rate default",
+           "table drop gone --yes", "table drop again --yes", "table create again", 'table create "new', "table create brief",
+           "table drop brief --yes", "table create shape --if-missing", f"merge {lower['id']} --wait",
+           "split shape --at f --to none --wait", f"move {lower['id']} --to {other} --wait",
+           f"replace --group {group['id']} --replica {old} --with {new} --wait")
+    cluster.wait_until_healthy()
+    change(cluster, f"node weight {old} 5", f"node maintenance {old} --for 1h")
+
+    def differences(*subject):
+        found = cluster.json("story", *subject, "--compare", then)
+        assert "limit" not in found and found["since"] == moment * 1000
+        # A busy machine may have a node found down for a moment.
+        return {one["what"]: (one["then"], one["now"]) for one in found["differences"] if one["what"] not in cluster.daemons}
+
+    cut = cluster.json("shards", "shape")["shards"][1]["id"]
+    of_shape = {"shape at m": (f"shard {upper['id']} began there", "merged"), "shape at f": ("one shard", f"split: shard {cut} begins there"),
+                f"shard {lower['id']} of shape": (f"in group {group['id']}", f"in group {other}")}
+    assert differences("table", "shape") == of_shape
+    assert differences() == of_shape | {
+        "setting moves.max": ("3", "5"), "table gone": ("there", ""), 'table "new': ("", "there"), "table again": ("there", "dropped and made anew"),
+        f"replica of group {group['id']}": (f"on {old}", f"on {new}"), f"weight of {old}": ("10", "5"), f"maintenance of {old}": ("no", "yes")}
+    assert "setting moves.max" in cluster.kvctl("story", "--compare", then).stdout
+    change(cluster, f"node maintenance {old} --end", f"node weight {old} 10")
+    assert list(differences("node", old)) == [f"replica of group {group['id']}"]
+    assert {"what": new, "then": "", "now": "up"}.items() <= cluster.json("story", "node", new, "--compare", "7d")["differences"][0].items()
+    assert cluster.kvctl("story", "--compare", then, "--since", "1h").returncode == 2
+    assert cluster.kvctl("story", "table", "never", "--compare", then).returncode == 7
+
+
+def test_a_runbook_has_the_answers_of_what_only_looks(cluster):
+    change(cluster, "config set repair off")
+    noted = commands(cluster)
+    shown = cluster.kvctl("runbook", "KVNodeDown", "node", "node-2")
+    assert shown.returncode == 0 and shown.stdout.startswith("Must you do something now? "), shown
+    assert "$ kvctl why node node-2\n" in shown.stdout and "admitted new node" in shown.stdout
+    assert "(not run) kvctl replace NODE --wait" in shown.stdout
+    # Its diagnosis has a verification, which is an operation.
+    assert "(not run) kvctl backup verify" in cluster.kvctl("runbook", "KVBackupDamaged").stdout
+    assert commands(cluster) == noted
+    assert [one["text"] for one in cluster.json("runbook", "RK031")["cases"]] == ["automatic repair is off"]
+    change(cluster, "config set repair default")
+    assert cluster.json("runbook", "RK031")["cases"] == []
+    for code in ("RK999", "README", "../README", "RK/../README"):
+        refused = cluster.kvctl("runbook", code)
+        assert refused.returncode == 7 and "no such runbook" in refused.stderr
 
 
 def test_the_log_outlives_its_controller_and_can_be_checked_against_a_noted_head(cluster):

@@ -85,7 +85,7 @@ def wait_until_known(page):
 
 
 def test_each_page_fits_each_screen(page):
-    for place in PAGES:
+    for place in (*PAGES, "runbook?code=KVNodeDown&node=node-1", "story?compare=1000"):
         go(page, place)
         wait_until_known(page)
         for width, height in SIZES:
@@ -170,6 +170,7 @@ def test_the_loss_of_a_node_is_foretold(page):
 def test_what_one_fills_in_stays(page):
     go(page, "story")
     page.get_by_role("searchbox").fill("orders")
+    expect(page).to_have_url(re.compile("words=orders"))
     expect(page.locator(".story details").first).to_contain_text("orders")
     page.locator(".menu summary").click()
     page.get_by_label("From", exact=True).fill("2026-03-01T18:30")
@@ -303,3 +304,39 @@ def test_slow_requests_are_chosen_by_the_controller(page):
     expect(page.locator(".request").first).to_be_visible()
     go(page, "who?since=1000&until=2000")
     expect(page.locator("main")).to_contain_text("None in this time")
+
+
+def test_now_is_compared_with_yesterday(page, cluster):
+    assert cluster.kvctl("config", "set", "split.rate", "901").returncode == 0
+    go(page, "story")
+    page.get_by_role("link", name="compare with yesterday 18:00").click()
+    expect(page.locator("main code.line")).to_contain_text(re.compile(r"kvctl story --compare '[\d-]+ 18:00:00'"))
+    expect(page.locator(".differences[data-key=table]")).to_contain_text("table orders")
+    row = page.locator(".differences tr").filter(has_text="split.rate")
+    expect(row).to_contain_text("901")
+    row.get_by_role("button", name="Change it back").click()
+    page.get_by_role("button", name="Do it").click()
+    expect(row).to_have_count(0)
+
+
+def test_a_finding_leads_to_its_runbook_with_answers(page, cluster):
+    assert cluster.kvctl("config", "set", "repair", "off").returncode == 0
+    page.reload()
+    link = page.locator(".verdict a").filter(has_text="RK031")
+    # Several notices are folded.
+    link.dispatch_event("click")
+    expect(page.locator(".runbook .verdict")).to_contain_text(re.compile(r"Must you do something now\?.*automatic repair is off"))
+    expect(page.locator(".step").filter(has_text="kvctl config get repair").locator("td").nth(1)).to_have_text("off")
+    assert cluster.kvctl("config", "set", "repair", "default").returncode == 0
+
+
+def test_the_runbooks_of_alerts_only_look(page):
+    verbs = set()
+    page.on("request", lambda request: request.url.endswith("/call") and verbs.add(request.post_data_json["verb"]))
+    # As Prometheus makes the link.
+    page.evaluate("location.hash = 'runbook/KVBackupDamaged.md'")
+    expect(page.locator(".step").filter(has_text="kvctl backup verify").first).to_contain_text("not run here")
+    go(page, f"runbook?code=KVNodeDown&node={MARKUP}")
+    expect(page.locator(".step .warning")).to_contain_text(f"there is no node named {MARKUP}")
+    expect(page.locator(".step td").filter(has_text="node-1").first).to_be_visible()
+    assert page.locator("img").count() == 0 and not verbs & {"backup.verify", "replace", "node.remove"}

@@ -124,6 +124,8 @@ def before(cluster):
 
 def test_an_older_backup_and_the_groups_give_the_metadata_back(restored):
     cluster = restored
+    cluster.work("config", "set", "moves.max", "3")
+    told = cluster.json("story", "--steps", "--since", "1h")["entries"]
     before(cluster)
     old = cluster.place.with_name("old")
     shutil.copytree(cluster.place, old)
@@ -165,6 +167,14 @@ def test_an_older_backup_and_the_groups_give_the_metadata_back(restored):
             for s in cluster.json("shards")["shards"]} == shards
     assert {g["id"]: sorted(r["replica"] for r in g["replicas"])
             for g in cluster.groups()} == groups
+
+    # The story comes back, decisions and commands, up to the backup; a comparison does not pass over what is missing.
+    story = cluster.json("story", "--steps", "--since", "1h")["entries"]
+    kept = {(one["at"], one["kind"], one.get("command", {}).get("verb")) for one in story}
+    assert {(one["at"], one["kind"], one.get("command", {}).get("verb")) for one in told} <= kept
+    assert any(one["text"].startswith("moves.max is 3 now") for one in story)
+    assert [one["command"]["verb"] for one in cluster.json("story", "table", "doomed")["entries"] if "command" in one][-1] != "table.drop"
+    assert "restored" in cluster.json("story", "--compare", "1h")["limit"]
 
     # And it goes on: new tables, splits, moves, under ids that were never there.
     create(cluster, "after")

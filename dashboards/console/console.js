@@ -6,19 +6,21 @@ import cluster from './cluster.js';
 import {drawCanvases, h, name, patchChildren} from './dom.js';
 import heat from './heat.js';
 import now from './now.js';
+import runbook, {fromAlert} from './runbook.js';
 import story from './story.js';
 import whatif from './whatif.js';
 import who from './who.js';
-import {clock, day, moment, present, timeZone} from './words.js';
+import {clock, field, moment, present, timeZone} from './words.js';
 import work from './work.js';
 
 /// When this page was last asked for anew because another controller acts.
 const RELOADED = 'rangekeeper-reloaded';
-const PAGES = {__proto__: null, now, story, heat, who, cluster, work, whatif};
+const MENU = {now, story, heat, who, cluster, work, whatif};
+const PAGES = {__proto__: null, ...MENU, runbook};
 /// After so many milliseconds without an answer the page says that it is old.
 const PATIENCE = 8_000;
 
-let address = new Address(location.hash);
+let address = new Address(fromAlert(location.hash));
 let page = PAGES[address.page] ?? now;
 /// What the page has been told, by the names that it gave its questions.
 let data = {};
@@ -60,6 +62,9 @@ const view = {
     },
 };
 
+/// The time on top means nothing to the page, or to what it shows.
+const isAlwaysNow = () => page.isAlwaysNow || page.isNow?.(address);
+
 // Asking
 
 async function load() {
@@ -88,7 +93,7 @@ async function load() {
     }
     view.redraw();
     // What lies in the past does not change.
-    const isOver = page.isHistory && address.time.until < present() - 60_000;
+    const isOver = page.isHistory && !isAlwaysNow() && address.time.until < present() - 60_000;
     schedule(failure || !me ? 2_000 : isOver || !me.role ? 0 : page.every);
 }
 
@@ -142,14 +147,14 @@ function draw() {
 }
 
 function frame() {
-    const pages = Object.entries(PAGES).map(([word, one], place) => h('a', {
+    const pages = Object.entries(MENU).map(([word, one], place) => h('a', {
         href: address.to(word), 'aria-current': one === page ? 'page' : undefined, title: `${place + 1}`,
     }, one.title));
     const person = me?.user ? [name(me.user), h('button', {class: 'plain', onclick: logOut}, 'Log out')]
         : me?.role && me.hasUsers ? h('button', {class: 'plain', onclick: () => { me = {...me, role: null}; view.redraw(); }}, 'Log in') : [];
     return [
         h('nav', {'aria-label': 'Pages'}, h('strong', {class: 'brand', title: me && `${me.controller}, ${me.version}`}, 'Rangekeeper'), pages, h('span', {class: 'person'}, person)),
-        h('div', {class: 'scope'}, me?.role ? [page.isAlwaysNow ? [] : times(), selection()] : [],
+        h('div', {class: 'scope'}, me?.role ? [isAlwaysNow() ? [] : times(), selection()] : [],
             failure ? silence() : []),
     ];
 }
@@ -171,7 +176,6 @@ function times() {
         event.target.closest('details').open = false;
         location.hash = address.to(address.page, {since: from, until: to, span: undefined});
     };
-    const field = (at) => `${day(at)}T${clock(at, false)}`;
     return h('div', {class: 'times', role: 'group', 'aria-label': 'Time'},
         SPANS.map(([word, text]) => h('a', {
             href: address.to(address.page, {span: word, since: undefined, until: undefined}),
@@ -237,10 +241,10 @@ async function logOut() {
 // Where one goes
 
 function go() {
-    const next = new Address(location.hash);
-    const isOther = next.page !== address.page;
+    const next = new Address(fromAlert(location.hash));
+    const isOther = next.page !== address.page || next.get('code') !== address.get('code');
     // No answer stands under another question.
-    if (!next.isLike(address, page.chooses)) [data, own] = [{}, {text: own.text}];
+    if (!next.isLike(address, page.chooses)) [data, own] = [{}, {}];
     document.querySelector('dialog')?.close();
     address = next;
     page = PAGES[address.page] ?? now;
@@ -260,7 +264,7 @@ addEventListener('resize', view.redraw);
 matchMedia('(prefers-color-scheme: dark)').addEventListener('change', view.redraw);
 addEventListener('keydown', (event) => {
     if (event.ctrlKey || event.altKey || event.metaKey || event.target.closest('input, select, textarea, dialog')) return;
-    const word = Object.keys(PAGES)[Number(event.key) - 1];
+    const word = Object.keys(MENU)[Number(event.key) - 1];
     if (word) location.hash = address.to(word);
 });
 // Menus close like those of programs.

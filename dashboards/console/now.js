@@ -2,6 +2,7 @@
 
 import {askOnce, call, Failure} from './api.js';
 import {bar, h, name, shape} from './dom.js';
+import {runbook} from './runbook.js';
 import {command, setBack} from './story.js';
 import {clientOf, heldBy, without} from './who.js';
 import {ofOperation} from './work.js';
@@ -117,8 +118,6 @@ function linked(text, data, address) {
         return href ? [h('a', {href}, name(bare)), end] : word;
     });
 }
-
-export const runbook = ({code}) => h('a', {href: `../runbooks/${code}.md`, target: '_blank'}, code);
 
 /// Findings about loads that no split relieves.
 const PATTERNS = ['RK050', 'RK051', 'RK052'];

@@ -23,6 +23,9 @@ export const clock = (at, seconds = true) => {
     return `${two(time.getHours())}:${two(time.getMinutes())}` + (seconds ? `:${two(time.getSeconds())}` : '');
 };
 
+/// As a field for day and time takes it.
+export const field = (at) => `${day(at)}T${clock(at, false)}`;
+
 /// With the day, unless that is today.
 export const moment = (at, seconds = true) =>
     (day(at) === day(present()) ? '' : `${day(at)} `) + clock(at, seconds);

@@ -41,6 +41,12 @@ static const unsigned char heat_js[] = {
 static const unsigned char now_js[] = {
 #embed "../../../dashboards/console/now.js"
 };
+static const unsigned char runbook_js[] = {
+#embed "../../../dashboards/console/runbook.js"
+};
+static const unsigned char answers_js[] = {
+#embed "../../../dashboards/console/answers.js"
+};
 static const unsigned char story_js[] = {
 #embed "../../../dashboards/console/story.js"
 };
@@ -71,6 +77,8 @@ static const struct rangekeeper_console_file files[] = {
     FILE("dom.js", SCRIPT, dom_js),
     FILE("heat.js", SCRIPT, heat_js),
     FILE("now.js", SCRIPT, now_js),
+    FILE("runbook.js", SCRIPT, runbook_js),
+    FILE("answers.js", SCRIPT, answers_js),
     FILE("story.js", SCRIPT, story_js),
     FILE("whatif.js", SCRIPT, whatif_js),
     FILE("who.js", SCRIPT, who_js),

@@ -6,7 +6,7 @@ extension Command {
     static let sinceFlag = Flag.option(
         "since", "TIME", "from then on: yesterday, 18:30, 2026-03-01, '2026-03-01 18:30', 2h (ago)")
 
-    private static let subjects = [
+    static let subjects = [
         Positional(name: "table|node|group|shard|op", isRequired: false),
         Positional(name: "NAME|ID", isRequired: false),
     ]
@@ -19,6 +19,7 @@ extension Command {
                 One list of decisions, of what people asked for and what that changed, of new leaders and
                 the time without one, of daemons that came and went, and of findings. Times are those of
                 this machine. An operation is one entry; --steps shows each of its steps.
+                --compare shows what has come of it all: what was changed and changed back is left out.
                 """,
             positionals: subjects,
             flags: [
@@ -29,12 +30,17 @@ extension Command {
                     "change (by people), command, operation, decision, leaders, daemon, finding, relief, alert"
                 ),
                 .toggle("steps", "also the steps of operations"),
+                .option("words", "WORDS", "only entries that have all these words"),
+                .option(
+                    "compare", "TIME", "instead of the list: what differs between then and now"),
             ],
             examples: [
                 "story --since yesterday --dir /tmp/rk", "story table orders --dir /tmp/rk",
                 "story node node-2 --since 03:00 --until 04:00 --dir /tmp/rk",
                 "story group 1 --since 7d --dir /tmp/rk -o json",
                 "story --kind change --since yesterday --dir /tmp/rk",
+                "story --words 'anna split.rate' --dir /tmp/rk",
+                "story --compare 'yesterday 18:00' --dir /tmp/rk",
             ],
             run: story),
         Command(
@@ -50,18 +56,43 @@ extension Command {
                 "why op 7 --dir /tmp/rk -o json",
             ],
             run: why),
+        runbook,
     ]
 
     private static func story(_ invocation: Invocation) throws(Failure) -> ExitCode {
         var arguments = try span(invocation, limitMax: 5_000)
         try name(subjectOf: invocation, in: &arguments)
-        if let kind = invocation.string("kind") { arguments["kind"] = .string(kind) }
+        if let moment = try invocation.pastTime("compare") {
+            return try compare(with: moment, arguments, invocation)
+        }
+        for flag in ["kind", "words"] {
+            if let value = invocation.string(flag) { arguments[flag] = .string(value) }
+        }
         if invocation.has("steps") { arguments["steps"] = true }
         return try show("story", .object(arguments), invocation) { story, palette in
+            if invocation.has("words"), story["words"].string == nil {
+                Terminal.say("the controller is too old to look for words: these are all entries")
+            }
             if let omitted = story["omitted"].int, omitted > 0 {
                 Terminal.say("\(Quantity.grouped(omitted)) more before these: see --limit")
             }
             return StoryReport.lines(story["entries"].elements, palette)
+        }
+    }
+
+    private static func compare(
+        with moment: UInt64, _ arguments: [String: JSONValue], _ invocation: Invocation
+    ) throws(Failure) -> ExitCode {
+        if let other = ["since", "until", "kind", "steps", "words"].first(where: invocation.has) {
+            throw invocation.usage("--\(other) is for the list, and does not go with --compare")
+        }
+        var arguments = arguments
+        arguments["since"] = .integer(Int64(moment))
+        return try show("story.compare", .object(arguments), invocation) { comparison, palette in
+            if let omitted = comparison["omitted"].int, omitted > 0 {
+                Terminal.say("\(Quantity.grouped(omitted)) more behind these: see --limit")
+            }
+            return StoryReport.differences(comparison, palette)
         }
     }
 
@@ -92,11 +123,13 @@ extension Command {
         return arguments
     }
 
-    private static func name(
-        subjectOf invocation: Invocation, in arguments: inout [String: JSONValue]
+    static func name(
+        subjectOf invocation: Invocation, from place: Int = 0,
+        in arguments: inout [String: JSONValue]
     ) throws(Failure) {
-        let command = invocation.command.name
-        switch (invocation.argument(0), invocation.argument(1)) {
+        let command = (invocation.command.path + invocation.positionals.prefix(place))
+            .joined(separator: " ")
+        switch (invocation.argument(place), invocation.argument(place + 1)) {
         case (nil, _): break
         case ("table", let name?): arguments["table"] = .string(name)
         case ("node", let name?): arguments["node"] = .string(name)
@@ -126,6 +159,25 @@ enum StoryReport {
             lines.append("\(time.clock)  \(words(entry, palette))")
         }
         return lines
+    }
+
+    static func differences(_ comparison: JSONValue, _ palette: Palette) -> [String] {
+        var lines: [String] = []
+        if let limit = comparison["limit"].string {
+            lines.append(palette.warning("the story does not reach back so far: \(limit)"))
+        }
+        let time = LocalTime(milliseconds: comparison["since"].int ?? 0)
+        let differences = comparison["differences"].elements
+        lines.append(
+            "compared with \(time.clock) on \(time.day)"
+                + (differences.isEmpty ? ": nothing differs" : ""))
+        guard !differences.isEmpty else { return lines }
+        var table = TextTable([.text("WHAT"), .text("THEN"), .text("NOW"), .text("CHANGED")])
+        for one in differences {
+            let cells = ["what", "then", "now"].map { TextTable.plain(one[$0].text) }
+            table.add(cells.map { $0.isEmpty ? "-" : $0 } + [OperationReport.time(one["at"].int)])
+        }
+        return lines + table.lines(palette)
     }
 
     private static func words(_ entry: JSONValue, _ palette: Palette) -> String {

@@ -51,6 +51,8 @@ struct AdminRequest: Decodable {
         var mark: String?
         /// Of the story: each thing by itself, also those that belong together.
         var steps: Bool?
+        /// Of the story: what each entry has to have. Of a runbook: the finding or alert that it is opened for.
+        var words: String?
         var address: String?
         /// Of work on a backup.
         var job: UInt64?

@@ -68,6 +68,8 @@ struct AdminVerb {
             AdminVerb("ops.apply", .operator, .plans, ControllerServer.applyProposal),
             AdminVerb("why", .viewer, .reads, ControllerServer.listDecisions),
             AdminVerb("story", .viewer, .reads, ControllerServer.tellStory),
+            AdminVerb("story.compare", .viewer, .reads, ControllerServer.compareWithThen),
+            AdminVerb("runbook", .viewer, .reads, ControllerServer.openRunbook),
             AdminVerb("doctor", .viewer, .reads, ControllerServer.examine),
             AdminVerb("top", .viewer, .reads, ControllerServer.showLoad),
             AdminVerb("whatif", .viewer, .reads, ControllerServer.copyCluster),

@@ -10,7 +10,7 @@ import SecurityCore
 import ShardCore
 import WireProtocol
 
-/// Requests in the audit log whose answers are still to come.
+/// Requests in the audit log whose answers are still to come, and what was read of it.
 struct AuditBook {
     /// A connection may use one token for one request at a time.
     struct Key: Hashable {
@@ -30,6 +30,8 @@ struct AuditBook {
     var open: [Key: Request] = [:]
     /// Answered in this turn of the loop, not stored yet.
     var answered: [(request: Request, isDone: Bool, text: String)] = []
+    /// What was read of the log for the story, which open pages of the console ask for every few seconds.
+    var read = AuditedCommands()
 }
 
 extension ControllerServer {

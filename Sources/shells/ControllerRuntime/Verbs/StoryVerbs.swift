@@ -1,4 +1,4 @@
-// The verb that tells what happened, and what the shell adds to it.
+// The verbs that tell what happened and what to do about it, and what the shell adds to it.
 
 import ControllerCore
 import KVBase
@@ -17,19 +17,70 @@ extension ControllerServer {
             throw DatabaseError(
                 .invalidRequest, "kind is one of \(Self.storyKinds.joined(separator: ", "))")
         }
-        readAudit(call) { [unowned self] records, head in
-            guard let controller else { return call.fail(notActing) }
-            let views = views(of: controller)
-            let isOperation = if case .operation = subject { true } else { false }
-            let story = views.story(
-                AuditTrail(records, head: head).commands(), about: subject,
-                steps: call.arguments.steps ?? isOperation, limit: kind == nil ? limit : .max
+        let words = try StoryWords(call.arguments.words ?? "")
+        let isOperation = if case .operation = subject { true } else { false }
+        withCommands(call) { (views, commands) throws(DatabaseError) in
+            let all = views.entries(
+                commands, about: subject, steps: call.arguments.steps ?? isOperation
             ) { call.isAsked($0) }
+            if all.isEmpty { try views.checkKnown(subject, commands) }
+            let found = all.filter { entry in
+                (kind == nil || (kind == "change" ? entry.isChange : entry.kind == kind))
+                    && words.areIn(entry)
+            }
+            call.succeed(
+                StoryView(
+                    entries: found.suffix(limit).map { views.view($0) },
+                    omitted: max(0, found.count - limit), words: call.arguments.words))
+        }
+    }
+
+    func compareWithThen(_ call: AdminCall) throws(DatabaseError) {
+        let subject = try views().subject(call.arguments)
+        if case .operation = subject {
+            throw DatabaseError(
+                .invalidRequest, "tables, nodes, groups and shards are compared, no operations")
+        }
+        let (since, limit) = (try required(call.arguments.since, "since"), call.limit(max: 5_000))
+        withCommands(call) { (views, commands) throws(DatabaseError) in
+            let found = views.comparison(with: since, commands, about: subject, limit: limit)
+            if found.differences.isEmpty { try views.checkKnown(subject, commands) }
+            call.succeed(found)
+        }
+    }
+
+    /// The store is asked only if the audit log has grown.
+    private func withCommands(
+        _ call: AdminCall,
+        _ body: @escaping (ClusterViews, [AuditedCommandView]) throws(DatabaseError) -> Void
+    ) {
+        let answer = { [unowned self] () -> Void in
             do throws(DatabaseError) {
-                if story.entries.isEmpty { try views.checkKnown(subject) }
-                call.succeed(kind.map { story.newest(limit, of: $0) } ?? story)
+                try body(try views(), auditBook.read.all)
             } catch {
                 call.fail(error)
+            }
+        }
+        guard auditBook.read.next != controller?.auditHead.next else { return answer() }
+        readAudit(call) { [unowned self] records, head in
+            auditBook.read.follow(records, head: head)
+            answer()
+        }
+    }
+
+    func openRunbook(_ call: AdminCall) throws(DatabaseError) {
+        let code = try required(call.arguments.name, "name")
+        let views = try views()
+        let subject = try views.subject(call.arguments)
+        let matter = views.matter(
+            of: code, about: subject, told: call.arguments.words ?? "",
+            findings: views.examine(with: ownFindings(), looksAhead: code == "RK030").findings)
+        try desk.inquiries.run("runbook") { () throws(DatabaseError) -> Runbook in
+            try RunbookPages.runbook(code)
+        } _: { result in
+            switch result {
+            case .success(let runbook): call.succeed(RunbookView(runbook, matter))
+            case .failure(let error): call.fail(error)
             }
         }
     }
@@ -47,23 +98,5 @@ extension ControllerServer {
         guard let controller else { return [] }
         return views(of: controller).examine(with: ownFindings(), looksAhead: false).findings
             .filter { !$0.isNotice }.map { Finding(code: $0.code, text: $0.text) }
-    }
-}
-
-extension StoryView {
-    fileprivate func newest(_ limit: Int, of kind: String) -> StoryView {
-        let same = entries.filter { kind == "change" ? $0.isChange : $0.kind == kind }
-        return StoryView(entries: same.suffix(limit), omitted: max(0, same.count - limit))
-    }
-}
-
-extension StoryEntryView {
-    /// What a person has changed: no login, nothing that was refused, none of the tables that clients create and drop
-    /// through a router. kvctl calls itself `user@host`.
-    fileprivate var isChange: Bool {
-        guard kind == "command", let command else { return false }
-        return (command.caller == "console" || command.caller.contains("@"))
-            && command.outcome != "refused"
-            && !["console.login", "certs.issue"].contains(command.verb)
     }
 }

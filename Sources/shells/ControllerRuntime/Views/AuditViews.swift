@@ -1,18 +1,28 @@
 // The audit log as operators see it.
 
 import ControllerCore
+import KVBase
 
-extension AuditTrail {
-    /// All that are kept, oldest first.
-    func commands() -> [AuditedCommandView] {
-        var commands: [AuditedCommandView] = []
-        // For look-up only.
-        var places: [UInt64: Int] = [:]
+/// The commands of the audit log, each with its answer. Entries never change, so each is decoded once.
+struct AuditedCommands {
+    /// Oldest first.
+    private(set) var all: [AuditedCommandView] = []
+    /// The number of the entry behind those that were taken.
+    private(set) var next: UInt64 = 1
+
+    /// `records`: all that the store has of the log, in order; it may still lack the newest that `head` counts.
+    mutating func follow(_ records: [MetadataRecord], head: AuditHead) {
+        let new = records.suffix(Int(clamping: head.next - min(next, head.next)))
+        take(AuditTrail(Array(new), head: head).entries.filter { $0.number >= next })
+        all.removeFirst(all.firstIndex { $0.number >= head.first } ?? all.count)
+    }
+
+    mutating func take(_ entries: [AuditEntry]) {
         for entry in entries {
+            next = entry.number &+ 1
             switch entry.event {
             case .requested(let arguments):
-                places[entry.number] = commands.count
-                commands.append(
+                all.append(
                     AuditedCommandView(
                         number: entry.number, at: entry.at, caller: entry.caller,
                         proven: Nullable(entry.proven), address: entry.address, verb: entry.verb,
@@ -20,12 +30,22 @@ extension AuditTrail {
                         outcome: "unknown",
                         text: "no answer was noted: the controller changed or lost its store"))
             case .answered(let request, let isDone, let text):
-                guard let place = places[request] else { continue }
-                commands[place].outcome = isDone ? "done" : "refused"
-                commands[place].text = text
+                guard let place = all.lastIndex(where: { $0.number <= request }),
+                    all[place].number == request
+                else { continue }
+                all[place].outcome = isDone ? "done" : "refused"
+                all[place].text = text
             }
         }
-        return commands
+    }
+}
+
+extension AuditTrail {
+    /// All that are kept, oldest first.
+    func commands() -> [AuditedCommandView] {
+        var commands = AuditedCommands()
+        commands.take(entries)
+        return commands.all
     }
 }
 

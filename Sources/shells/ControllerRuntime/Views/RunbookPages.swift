@@ -9,6 +9,27 @@ import KVBase
 enum RunbookPages {
     private static let path = "/runbooks/"
 
+    /// The page of a finding or an alert. Off the loop: it reads files.
+    static func runbook(_ code: String) throws(DatabaseError) -> Runbook {
+        guard let folder = ShippedFiles.binaries.flatMap(ShippedFiles.runbooks) else {
+            throw DatabaseError(.refused, "the runbooks are not installed beside this controller")
+        }
+        func text(_ name: String) -> String? {
+            FileManager.default.contents(atPath: "\(folder)/\(name).md").map {
+                String(decoding: $0, as: UTF8.self)
+            }
+        }
+        let isCode =
+            code.utf8.count <= 64 && (code.hasPrefix("RK") || code.hasPrefix("KV"))
+            && code.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber) }
+        guard isCode, let page = text(code) else {
+            throw DatabaseError(
+                .refused,
+                "there is no such runbook; name a finding, as RK020, or an alert, as KVNodeDown")
+        }
+        return Runbook(code, page: page, index: text("README") ?? "")
+    }
+
     /// Adds nothing where they are not installed.
     static func add(to daemon: DaemonContext) {
         guard let folder = ShippedFiles.binaries.flatMap(ShippedFiles.runbooks) else { return }

@@ -69,6 +69,64 @@ struct StoryEntry {
 
     var at: UInt64 { command?.at ?? decisions.first?.at ?? 0 }
     var shard: ShardID? { decisions.first { $0.shard != .none }?.shard }
+
+    var kind: String {
+        operation != .none
+            ? "operation" : command != nil ? "command" : "\(decisions.first?.kind ?? .decision)"
+    }
+
+    /// What a person has changed: no login, nothing that was refused, none of the tables that clients create and drop
+    /// through a router. kvctl calls itself `user@host`.
+    var isChange: Bool {
+        guard operation == .none, let command else { return false }
+        return (command.caller == "console" || command.caller.contains("@"))
+            && command.outcome != "refused"
+            && !["console.login", "certs.issue"].contains(command.verb)
+    }
+}
+
+/// Words that an entry has to have, all of them, in capitals or not.
+struct StoryWords {
+    /// Each is looked for in thousands of texts, on the loop.
+    private static let countMax = 8
+    private static let bytesMax = 256
+
+    private let words: [Bytes]
+
+    init(_ text: String) throws(DatabaseError) {
+        // Arguments are shown as `name=orders`, and kept as JSON.
+        words = text.lowercased().split { $0.isWhitespace || $0 == "=" }.map { Bytes($0.utf8) }
+        guard words.count <= Self.countMax, text.utf8.count <= Self.bytesMax else {
+            throw DatabaseError(
+                .invalidRequest,
+                "at most \(Self.countMax) words of \(Self.bytesMax) bytes in all are looked for")
+        }
+    }
+
+    /// In any step of an operation.
+    func areIn(_ entry: StoryEntry) -> Bool {
+        guard !words.isEmpty else { return true }
+        var texts = entry.decisions.flatMap { [$0.text, $0.table] }
+        if let one = entry.command {
+            texts += [
+                one.caller, one.proven.value ?? "", one.address, one.verb, one.arguments,
+                one.outcome, one.text,
+            ]
+        }
+        let text = Bytes(texts.joined(separator: " ").lowercased().utf8)
+        return words.allSatisfy { text[...].place(of: $0) != nil }
+    }
+}
+
+extension ArraySlice<UInt8> {
+    /// Where `part`, which is not empty, stands first.
+    func place(of part: Bytes) -> Int? {
+        guard count >= part.count else { return nil }
+        let first = part[0]
+        return (startIndex...endIndex - part.count).first { start in
+            self[start] == first && self[start..<start + part.count].elementsEqual(part)
+        }
+    }
 }
 
 struct StoryEntryView: Encodable {
@@ -91,6 +149,8 @@ struct StoryView: Encodable {
     var entries: [StoryEntryView]
     /// Earlier ones in the time that was asked for.
     var omitted: Int
+    /// That were looked for: an older controller passes over the question.
+    var words: String?
 }
 
 extension ClusterViews {
@@ -122,9 +182,14 @@ extension ClusterViews {
         return name
     }
 
-    /// Refuses what there is not, unless decisions of another time tell of it.
-    func checkKnown(_ subject: StorySubject?) throws(DatabaseError) {
-        guard let subject, !controller.storedDecisions.contains(where: { isAbout(subject, $0) })
+    /// Refuses what there is not, unless decisions or commands of another time tell of it.
+    func checkKnown(
+        _ subject: StorySubject?, _ commands: [AuditedCommandView] = []
+    ) throws(DatabaseError) {
+        guard let subject, !controller.storedDecisions.contains(where: { isAbout(subject, $0) }),
+            !commands.contains(where: {
+                $0.outcome != "refused" && subject.isNamed(by: $0.verb, $0.arguments)
+            })
         else { return }
         switch subject {
         case .node(let id, let name):
@@ -178,15 +243,6 @@ extension ClusterViews {
     // MARK: The story
 
     /// `steps`: each decision by itself.
-    func story(
-        _ commands: [AuditedCommandView], about subject: StorySubject?, steps: Bool, limit: Int,
-        where isAsked: (UInt64) -> Bool
-    ) -> StoryView {
-        let entries = entries(commands, about: subject, steps: steps, where: isAsked)
-        return StoryView(
-            entries: entries.suffix(limit).map(view), omitted: max(0, entries.count - limit))
-    }
-
     func entries(
         _ commands: [AuditedCommandView], about subject: StorySubject?, steps: Bool,
         where isAsked: (UInt64) -> Bool
@@ -232,9 +288,7 @@ extension ClusterViews {
         let last = decisions.last?.at ?? 0
         return StoryEntryView(
             at: entry.at, until: last > entry.at ? last : nil,
-            kind: entry.operation != .none
-                ? "operation"
-                : entry.command != nil ? "command" : "\(decisions.first?.kind ?? .decision)",
+            kind: entry.kind,
             text: texts.joined(separator: "; "),
             nodes: Set(decisions.flatMap(\.nodes)).sorted().map { nodeName($0) },
             groups: groups.sorted().map(\.rawValue), shard: entry.shard?.rawValue,

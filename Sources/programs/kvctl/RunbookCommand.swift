@@ -1,0 +1,103 @@
+// `runbook`: the page of a finding or an alert, with the answers of its diagnosis.
+
+import OperatorClient
+
+extension Command {
+    static let runbook = Command(
+        path: ["runbook"], summary: "what to do about a finding or an alert, and whether now",
+        details: """
+            Shows its page. The commands of the diagnosis get the names of what is found at present, or
+            the one that is given. Those that only look are run, and their answers stand below them;
+            nothing is changed. With -o json none is run.
+            """,
+        positionals: [Positional(name: "CODE")] + subjects,
+        examples: [
+            "runbook RK020 --dir /tmp/rk", "runbook KVNodeDown node node-2 --dir /tmp/rk",
+            "runbook RK011 group 1 --dir /tmp/rk -o json",
+        ],
+        run: openRunbook)
+
+    /// All that is run for a page, whatever it or the controller says; `*` is one word that is no flag.
+    private static let looks = [
+        "status", "doctor", "nodes", "groups", "table list", "controller list", "top --once", "who",
+        "slow", "why", "why --limit *", "why node *", "why group *", "why shard *", "why op *",
+        "ops list", "ops list --open", "ops show *", "config get *", "audit", "backup status",
+        "data-backup status", "security status", "certs", "metadata show",
+    ]
+
+    private static func openRunbook(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        var arguments: [String: JSONValue] = ["name": .string(invocation.positionals[0])]
+        try name(subjectOf: invocation, from: 1, in: &arguments)
+        let page = try Cluster(invocation).call("runbook", .object(arguments))
+        guard !invocation.wantsJSON else {
+            Terminal.data(page.encoded(pretty: true))
+            return .ok
+        }
+        let palette = Palette(invocation)
+        for line in head(of: page, palette) { Terminal.data(line) }
+        for block in page["blocks"].elements {
+            switch block["kind"].text {
+            case "heading": Terminal.data("\n" + palette.strong(block["text"].text))
+            case "command": tell(command: block, invocation, palette)
+            default: Terminal.data(block["text"].text)
+            }
+        }
+        return .ok
+    }
+
+    private static func head(of page: JSONValue, _ palette: Palette) -> [String] {
+        let verdict = TextTable.plain(page["verdict"].text)
+        let colored =
+            switch page["urgency"].text {
+            case "now": palette.bad(verdict)
+            case "no": palette.good(verdict)
+            default: palette.warning(verdict)
+            }
+        var lines = ["Must you do something now? \(colored)"]
+        if let first = page["first"].string { lines.append("see first: kvctl runbook \(first)") }
+        lines += ["", palette.strong(page["title"].text)]
+        for one in page["cases"].elements {
+            lines.append(TextTable.plain(one["text"].text))
+            if let advice = one["advice"].string {
+                lines.append("      " + TextTable.plain(advice))
+            }
+        }
+        if let omitted = page["omitted"].int, omitted > 0 {
+            lines.append("and \(Quantity.grouped(omitted)) more")
+        }
+        return lines
+    }
+
+    /// With its answer, if it only looks.
+    private static func tell(command block: JSONValue, _ invocation: Invocation, _ palette: Palette)
+    {
+        let line = TextTable.plain(block["text"].text)
+        let comment = block["comment"].string.map { "  # \($0)" } ?? ""
+        let words = block["words"].elements.map(\.text)
+        guard onlyLooks(words), let command = named(words, in: all) else {
+            return Terminal.data("(not run) \(line)\(comment)")
+        }
+        Terminal.data(palette.strong("$ \(line)") + comment)
+        let flags = globalFlags.flatMap { flag in
+            invocation.strings(flag.name).map {
+                "--\(flag.name)" + (flag.value == nil ? "" : "=\($0)")
+            }
+        }
+        do throws(Failure) {
+            _ = try command.run(
+                try Invocation(command, Array(words.dropFirst(command.path.count)) + flags))
+        } catch {
+            // That is an answer too.
+            Terminal.data("kvctl: " + TextTable.plain(error.message))
+        }
+        Terminal.data("")
+    }
+
+    private static func onlyLooks(_ words: [String]) -> Bool {
+        looks.contains { look in
+            look.split(separator: " ").elementsEqual(words) { wanted, word in
+                wanted == "*" ? !word.hasPrefix("-") : wanted == word
+            }
+        }
+    }
+}

@@ -1,0 +1,174 @@
+// A runbook for the case at hand: whether something has to be done now, and its diagnosis with the names filled in.
+
+import ControllerCore
+import KVBase
+import ShardCore
+
+/// How it stands with a kind of finding or alert.
+struct Matter: Sendable {
+    struct Case: Encodable, Sendable {
+        var code: String
+        /// Not of alerts.
+        var severity: String?
+        var text: String
+        var advice: String?
+    }
+
+    /// By `node`, `table`, `group`, `shard` and `operation`.
+    var names: [String: String]
+    /// What is found or fires now, as far as it is about these names.
+    var cases: [Case]
+    /// Of an alert: the story has its end.
+    var isOver: Bool
+    /// The worst that is found, of whatever kind.
+    var worst: Case?
+}
+
+struct RunbookView: Encodable {
+    private static let casesMax = 8
+
+    var code: String
+    var title: String
+    /// Whether something has to be done: `now`, `perhaps`, `later` or `no`; and that in words.
+    var urgency: String
+    var verdict: String
+    /// The code of a finding that is more urgent.
+    var first: String?
+    var cases: [Matter.Case]
+    var omitted: Int
+    var names: [String: String]
+    var blocks: [Runbook.Block]
+
+    init(_ runbook: Runbook, _ matter: Matter) {
+        (code, title, names) = (runbook.code, runbook.title, matter.names)
+        cases = Array(matter.cases.prefix(Self.casesMax))
+        omitted = matter.cases.count - cases.count
+        blocks = runbook.blocks.map { Self.filled($0, matter.names) }
+        (urgency, verdict) = Self.verdict(on: runbook, matter)
+        if let worst = matter.worst, worst.severity == "critical",
+            matter.cases.first?.severity != "critical"
+        {
+            (urgency, verdict, first) = ("now", "Yes: \(worst.text).", worst.code)
+        }
+    }
+
+    private static func verdict(on runbook: Runbook, _ matter: Matter) -> (String, String) {
+        guard runbook.code.hasPrefix("KV") else {
+            switch matter.cases.first?.severity ?? "" {
+            case "": return ("no", "No: it is not found at present.")
+            case "critical": return ("now", "Yes: this is critical.")
+            case "warning": return ("later", "No: this is a warning, for the working day.")
+            default: return ("no", "No: it is a notice.")
+            }
+        }
+        if matter.isOver { return ("no", "No: the alert is over.") }
+        switch runbook.severity {
+        case "critical":
+            // Not everybody has Alertmanager tell the controllers.
+            return matter.cases.isEmpty
+                ? ("perhaps", "Yes, if the alert fires: it is critical.")
+                : ("now", "Yes: this alert is critical.")
+        case "warning":
+            return ("later", "No: this alert is a warning, for the working day.")
+        case "none": return ("no", "No.")
+        default:
+            return ("perhaps", "Yes, if the alert says critical; a warning is for the working day.")
+        }
+    }
+
+    /// Only the diagnosis: elsewhere `NODE` may be the one that is to take over, and a wrong name would do harm.
+    private static func filled(_ block: Runbook.Block, _ names: [String: String]) -> Runbook.Block {
+        guard var words = block.words else { return block }
+        var block = block
+        for place in words.indices.dropFirst() {
+            let word = words[place]
+            guard word.allSatisfy({ $0.isUppercase }) else { continue }
+            let noun = word == "ID" ? words[place - 1] : word.lowercased()
+            guard let name = names[["op", "show"].contains(noun) ? "operation" : noun] else {
+                block.words = nil
+                return block
+            }
+            words[place] = name
+        }
+        block.words = words
+        block.text = (["kvctl"] + words.map(quoted)).joined(separator: " ")
+        return block
+    }
+
+    /// For a shell.
+    private static func quoted(_ word: String) -> String {
+        word.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "_.,:@%+=/-".contains($0)) }
+            ? word : "'" + word.replacing("'", with: "'\\''") + "'"
+    }
+}
+
+extension ClusterViews {
+    /// `told`: the words of the finding or alert that somebody comes from. `findings`: all, the worst first.
+    func matter(
+        of code: String, about subject: StorySubject?, told: String, findings: [FindingView]
+    ) -> Matter {
+        let named = Named(
+            nodes: Set(controller.nodes.elements.map(\.record.name)),
+            tables: Set(controller.tables.elements.map(\.name)))
+        var wanted = named.first(in: String(told.prefix(1_024)))
+        switch subject {
+        case .table(let name)?: wanted["table"] = name
+        case .node(_, let name)?: wanted["node"] = name
+        case .group(let id)?: wanted["group"] = "\(id)"
+        case .shard(let id)?: wanted["shard"] = "\(id)"
+        case .operation(let id)?: wanted["operation"] = "\(id)"
+        case nil: break
+        }
+        // What else a finding names changes while it lasts.
+        let main = ["table", "group", "node", "shard", "operation"].first { wanted[$0] != nil }
+        func isMeant(_ text: String) -> Bool {
+            guard let main, let name = wanted[main] else { return true }
+            let all = named.all(in: text).filter { $0.noun == main }
+            return all.isEmpty || all.contains { $0.name == name }
+        }
+        let all = findings.map {
+            Matter.Case(code: $0.code, severity: $0.severity, text: $0.text, advice: $0.advice)
+        }
+        let decisions = controller.storedDecisions
+        let over = Set(decisions.filter { $0.kind == .relief }.map(\.cause))
+        let alerts = decisions.filter {
+            $0.kind == .alert && ($0.text.hasPrefix("\(code) (") || $0.text.hasPrefix("\(code):"))
+                && isMeant($0.text)
+        }
+        let cases =
+            all.filter { $0.code == code && isMeant($0.text) }
+            + alerts.reversed().filter { !over.contains($0.number) }.map {
+                Matter.Case(code: code, text: $0.text)
+            }
+        let found = named.first(in: cases.first?.text ?? alerts.last?.text ?? "")
+        return Matter(
+            names: wanted.merging(found) { given, _ in given }, cases: cases,
+            isOver: cases.isEmpty && !alerts.isEmpty, worst: all.first)
+    }
+}
+
+/// What the words of findings and the labels of alerts name.
+struct Named {
+    let nodes: Set<String>
+    let tables: Set<String>
+
+    func all(in text: String) -> [(noun: String, name: String)] {
+        let words = text.split(separator: " ").map { word -> String in
+            var word = word.drop { $0 == "(" }
+            while let last = word.last, ",:;)".contains(last) { word.removeLast() }
+            return String(word)
+        }
+        return zip([""] + words, words).compactMap { before, word -> (String, String)? in
+            if before == "table", tables.contains(word) { return (before, word) }
+            if ["group", "shard", "operation"].contains(before), UInt32(word) != nil {
+                return (before, word)
+            }
+            return nodes.contains(word) ? ("node", word) : nil
+        }
+    }
+
+    /// The first of each kind.
+    func first(in text: String) -> [String: String] {
+        Dictionary(all(in: text).map { ($0.noun, $0.name) }) { first, _ in first }
+    }
+}
