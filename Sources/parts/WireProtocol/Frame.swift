@@ -198,7 +198,8 @@ public struct Hello: Hashable, Sendable {
     public var expects: NodeID
     /// For logs: `node-1`, `router-1`.
     public var name: String
-    /// Routers: where clients reach it and where its admin server is. Controllers: its admin server.
+    /// Routers: where clients reach it and where its admin server is. Controllers: its admin server, and `http` or
+    /// `https`.
     public var addresses: [String]
     /// Of the speaker's program, for people; empty for the first release.
     public var version: String
