@@ -17,6 +17,8 @@ PAGES = ["now", "story", "heat", "who", "cluster", "work", "whatif"]
 SIZES = [(1280, 800), (3840, 2160), (390, 844)]
 #: What would be markup if anybody took it for that.
 MARKUP = "<img src=x onerror=document.title='taken'>"
+#: The same as a name of a client, which may have any characters but spaces.
+CLIENT = MARKUP.replace(" ", "/")
 
 
 @pytest.fixture(scope="module")
@@ -29,8 +31,7 @@ def cluster(tmp_path_factory):
         done = cluster.kvctl(*words)
         assert done.returncode == 0, done.stderr
     client = cluster.redis()
-    # A name may have any characters but spaces.
-    client.execute_command("CLIENT", "SETNAME", MARKUP.replace(" ", "/"))
+    client.execute_command("CLIENT", "SETNAME", CLIENT)
     client.hset("orders", mapping={f"{letter}{number}": "v" * 100 for letter in "az" for number in range(200)})
     group = cluster.json("shards", "orders")["shards"][0]["group"]
     # Others may take over before it counts as slow.
@@ -120,6 +121,73 @@ def test_strangers_bring_text_only(page):
         go(page, f"{place}?table={MARKUP}&client={MARKUP}")
         expect(page.locator(".chip").first).to_contain_text(MARKUP)
     assert page.locator("img").count() == 0 and page.title() != "taken"
+
+
+def test_clients_are_told_of_with_spans(page, cluster):
+    client = cluster.redis()
+
+    def told():
+        client.hget("orders", "a1")
+        answers = cluster.json("who")["answers"]
+        return answers["slowestPercentMs"] and any(one["slow"] for one in answers["troubles"])
+
+    wait_for(told, what="the slow request among the figures of the routers")
+    shown = cluster.kvctl("who").stdout.splitlines()
+    assert re.fullmatch(r"\d+ requests/s, slowest 1 % from about [\d.]+ m?s, (no errors|\d+ errors? in \d+ commands)", shown[1])
+    assert re.match(r"in the last .*: \d+ slow requests?, \d+ errors?; ", shown[-1])
+    page.reload()
+    expect(page.locator(".facts")).to_contain_text(re.compile(r"In the last \d.*requests/s, slowest 1 % from about .*error"))
+    page.locator(".lane.slow a").last.click()
+    expect(page.locator("nav a[aria-current]")).to_have_text("Who")
+
+
+def test_errors_are_no_good_service(page):
+    def with_errors(route):
+        if asks(route.request, "slow"):
+            return route.fulfill(json={"ok": True, "result": {"requests": []}})
+        if not asks(route.request, "who"):
+            return route.fallback()
+        answers = {"commands": 2_000, "errors": 5, "slowestPercentMs": 4, "troubleSeconds": 86_400, "without": ["router-9"],
+                   "troubles": [{"at": int(time.time() - 3_600) * 1_000, "slow": 0, "errors": 5}]}
+        return route.fulfill(json={"ok": True, "result": {"seconds": 95, "operations": 612, "tables": [], "clients": [], "answers": answers}})
+
+    page.route("**/call", with_errors)
+    page.reload()
+    expect(page.locator(".facts")).to_contain_text(
+        "Some got errors. In the last 1 min 35 s: 612 requests/s, slowest 1 % from about 4.0 ms, 5 errors in 2000 commands (0.25 %) "
+        "(times and errors without router-9")
+    expect(page.locator(".lane a")).to_have_count(1)
+    expect(page.locator(".lane.errors a")).to_have_attribute("title", re.compile("5 errors"))
+    page.unroute_all(behavior="ignoreErrors")
+
+
+def test_slow_answers_stand_at_their_keys_and_nodes(page, cluster):
+    def found(*words):
+        return [(row["table"], row["start"], row["end"]) for row in cluster.json("heat", "--by", "slow", *words)["rows"]]
+
+    slow = next(one for one in cluster.json("slow", "--table", "orders", "--limit", 128)["requests"] if one["client"] == CLIENT)
+    keys = {"a": ("", "f"), "z": ("m", None), "": ("", None)}[slow["key"][:1]]
+    node = max(slow["tried"] or [slow], key=lambda stay: stay["took_ms"])["node"]
+    assert ("orders", *keys) in found("--client", CLIENT, *(["--node", node] if node else []))
+    assert found("--client", "nobody") == []
+
+    go(page, "heat?by=slow")
+    expect(page.locator(".heatmap .legend")).to_contain_text("slow answer")
+    page.get_by_label("Node", exact=True).select_option("node-1")
+    expect(page.locator(".about")).to_contain_text("Only those that node-1 had longest")
+    page.get_by_role("link", name="time used").click()
+    expect(page.locator(".about")).to_contain_text("Only what node-1 served")
+
+
+def test_of_a_client_its_tables_are_shown_and_that_is_said(page, cluster):
+    client = cluster.redis(client_name=CLIENT)
+    client.hget("orders", "a1")
+    wait_for(lambda: any(one["name"] == CLIENT and one["tables"] == ["orders"] for one in cluster.json("who")["clients"]), what="its table")
+    go(page, "who")
+    page.get_by_role("row").filter(has_text=CLIENT).get_by_role("link", name="its tables").click()
+    expect(page.locator(".about")).to_contain_text(f"tables that {CLIENT} used most")
+    expect(page.locator(".about")).to_contain_text("(orders), with the load of all their clients")
+    assert page.locator("img").count() == 0
 
 
 def test_from_the_picture_to_a_split(page, cluster):
