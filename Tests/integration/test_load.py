@@ -156,3 +156,6 @@ def test_who_names_the_table_and_the_client_that_take_up_most(cluster):
     assert int(entry["tot-cmds"]) >= 31 and int(entry["tot-net-out"]) > 30 * 500 * 2_000
     # Libraries fail over fields of CLIENT INFO that they do not know.
     assert "tot-cmds" not in client.client_info()
+
+    assert cluster.kvctl("table", "drop", "wide", "--yes").returncode == 0
+    assert wait_for(told, what="the dropped table under its name")

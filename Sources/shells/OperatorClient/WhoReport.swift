@@ -26,7 +26,7 @@ public struct WhoReport {
     public private(set) var tables: [Line] = []
     public private(set) var clients: [Line] = []
 
-    /// `tableNames`: by id, for nodes know no others.
+    /// `tableNames`: by id, for nodes know no others. Routers know those of tables that were dropped lately.
     public init(
         routers: [DaemonPage], nodes: [DaemonPage], tableNames: [Int: String], limit: Int
     ) {
@@ -34,6 +34,7 @@ public struct WhoReport {
         answers = AnswerReport(routers)
         let (routers, nodes) = (routers.map(\.page), nodes.map(\.page))
         seconds = routers.map { Self.seconds($0) }.max() ?? 0
+        var tableNames = tableNames
         var tables: [[String]: Line] = [:]
         var clients: [[String]: Line] = [:]
         let routersBusy = routers.reduce(0.0) { $0 + ($1["busy_ms"].number ?? 0) }
@@ -44,6 +45,7 @@ public struct WhoReport {
             }
             for line in page["tables"].elements {
                 let name = line["table"].text
+                if let id = line["id"].int, tableNames[id] == nil { tableNames[id] = name }
                 Self.add(line, page, to: &tables[[name], default: Line(name: [name])], share)
             }
             for line in page["clients"].elements {

@@ -28,6 +28,19 @@ import Testing
         #expect(report.tablesOfClients[cart]?.count == 16)
     }
 
+    @Test func aDroppedTableKeepsItsName() {
+        var books = UsageBooks(now: .origin)
+        var usage = Usage()
+        (usage.operations, usage.effort) = (1, 1)
+        books.add(usage, of: TableID(6), by: ClientKey(name: "cart", user: "default", host: ""))
+        books.turn(now: .origin, busy: 0)
+        for name in ["orders", nil, nil] {
+            let report = books.report(now: .origin, busy: 0) { _ in name }
+            #expect(report.tables.lines.map(\.name) == ["orders"])
+            #expect(report.tableSums.map(\.name) == [name ?? "table 6"])
+        }
+    }
+
     @Test func onlyFailuresOfTheClusterAreErrors() {
         var statistics = RouterStatistics()
         for result in CommandResult.allCases { statistics.count(.get, result) }

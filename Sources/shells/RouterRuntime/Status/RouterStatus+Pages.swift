@@ -47,7 +47,7 @@ extension RouterStatus {
 extension UsageReport {
     fileprivate var json: String {
         let tables = tables.lines.map {
-            "{\"table\":\(JSONText.quoted($0.name)),\($0.usage.json)}"
+            "{\"table\":\(JSONText.quoted($0.name)),\"id\":\($0.id.rawValue),\($0.usage.json)}"
         }
         let clients = clients.lines.map { line in
             let used = (tablesOfClients[line.key] ?? []).map(JSONText.quoted).joined(separator: ",")

@@ -40,6 +40,8 @@ struct UsageBooks {
     /// Not in the books yet: a client that changes its table with each request pays one look-up for all of them.
     private var gathered: [Use: Usage] = [:]
     private var span: UsageSpan
+    /// Of the lines of the last report: a table that is dropped keeps its name for as long as it has a line.
+    private var toldNames: [TableID: String] = [:]
     var answers = AnswerBook()
 
     init(now: Instant) { span = UsageSpan(now: now) }
@@ -70,11 +72,15 @@ struct UsageBooks {
         answers.turn()
     }
 
-    func report(now: Instant, busy: UInt64, _ name: (TableID) -> String?) -> UsageReport {
-        func named(_ lines: [UsageBook<TableID>.Line]) -> [UsageReport.TableLine] {
-            lines.map { (name($0.key) ?? "table \($0.key)", $0.usage) }
+    mutating func report(now: Instant, busy: UInt64, _ name: (TableID) -> String?) -> UsageReport {
+        func named(_ lines: [UsageBook<TableID>.Line], former: [TableID: String] = [:])
+            -> [UsageReport.TableLine]
+        {
+            lines.map { ($0.key, name($0.key) ?? former[$0.key] ?? "table \($0.key)", $0.usage) }
         }
         let tables = tables.busiest(Self.linesMax)
+        let lines = named(tables.lines, former: toldNames)
+        toldNames = Dictionary(uniqueKeysWithValues: lines.map { ($0.id, $0.name) })
         var used: [ClientKey: [String]] = [:]
         for use in uses.busiest(Self.usesMax).lines.map(\.key)
         where used[use.client]?.count ?? 0 < Self.tablesOfClientMax {
@@ -82,8 +88,9 @@ struct UsageBooks {
         }
         return UsageReport(
             span: span.length(at: now), busy: span.busy(busy),
-            tables: (named(tables.lines), tables.rest), clients: clients.busiest(Self.linesMax),
+            tables: (lines, tables.rest), clients: clients.busiest(Self.linesMax),
             tablesOfClients: used, answers: answers,
+            // A former name may be that of another table by now, and two series must not have one.
             tableSums: named(self.tables.largest(Self.seriesMax)),
             userSums: users.largest(Self.seriesMax))
     }
@@ -91,7 +98,7 @@ struct UsageBooks {
 
 /// As it is told.
 struct UsageReport: Sendable {
-    typealias TableLine = (name: String, usage: Usage)
+    typealias TableLine = (id: TableID, name: String, usage: Usage)
 
     var span = Nanoseconds.zero
     /// For how long of it the loop was at work.
