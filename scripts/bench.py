@@ -529,7 +529,10 @@ def backup_line(bench: Bench) -> str | None:
     for server in bench.servers:
         if isinstance(server, BackedUpRangekeeper):
             put = bench.put[server.name]
-            return f"the backup has {server.stored() / put:.2f} bytes for each of {put:,} that were put"
+            try:
+                return f"the backup has {server.stored() / put:.2f} bytes for each of {put:,} that were put"
+            except (subprocess.CalledProcessError, OSError) as error:
+                return f"the size of the backup is not known: {error}"
     return None
 
 

@@ -46,6 +46,9 @@ class SlowServer:
                     await asyncio.sleep(float(words[-1]) if words[-1].isdigit() else 0)
                     writer.write(b"+OK\r\n")
                     continue
+                if words == [b"PING"]:
+                    writer.write(b"+PONG\r\n")
+                    continue
                 key, command = int(words[1]), words[0].decode()
                 self.commands[command] = self.commands.get(command, 0) + 1
                 if command == "WAIT":
@@ -267,6 +270,9 @@ def test_tls_knows_both_sides(bench, tmp_path, monkeypatch):
     server, report = bench(lambda key: None, "--requests", "8", *flags, tls=context)
     assert report["requests"] == 8
     assert server.user == [b"anna", b"secret"]
+    monkeypatch.delenv("REDISCLI_AUTH")
+    flags = flags[:-2]
+    assert bench(lambda key: None, "--requests", "8", *flags, tls=context)[1]["requests"] == 8
     done = run("kvbench", "--host", "localhost", "--port", server.port, "--requests", "8", *flags)
     assert done.returncode == 1
     assert "hostname mismatch" in done.stderr

@@ -137,7 +137,9 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
         served = by_node()
         assert [sum(one.get(start, 0) for one in served.values()) for start in ("", "m")] == [300, 100]
         assert sum(map(bool, served.values())) < len(served), "only leaders serve"
-        assert rows("writes", "--client", "cart") == {"": 300, "m": 100}
+        # A router tells of its clients every few seconds, and forgets those that are silent.
+        wait_for(lambda: client.hget("orders", "a1") and rows("writes", "--client", "cart") == {"": 300, "m": 100},
+                 what="the tables of the client")
         for flag in ("--node", "--client"):
             assert cluster.kvctl("heat", flag, "never").returncode == 7
 

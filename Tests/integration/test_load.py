@@ -158,4 +158,8 @@ def test_who_names_the_table_and_the_client_that_take_up_most(cluster):
     assert "tot-cmds" not in client.client_info()
 
     assert cluster.kvctl("table", "drop", "wide", "--yes").returncode == 0
-    assert wait_for(told, what="the dropped table under its name")
+    wait_for(lambda: all(one["name"] != "wide" for one in cluster.json("table", "list")["tables"]), what="the end of the table")
+    later = cluster.redis(client_name="later")
+    wait_for(lambda: later.hset("narrow", "a", "b") >= 0 and any(
+        one["name"] == "later" for one in cluster.json("who", "--limit", 50)["clients"]), what="figures of after that")
+    assert told(), "it keeps its name"

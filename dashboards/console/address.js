@@ -7,6 +7,8 @@ export const SPANS = [['15m', '15 min', 900], ['1h', '1 h', 3_600], ['6h', '6 h'
     ['7d', '7 days', 604_800], ['30d', '30 days', 2_592_000]];
 const SPAN = '24h';
 export const SELECTION = ['table', 'node', 'client'];
+/// For a link to the load of everybody.
+export const UNSELECTED = {node: undefined, client: undefined};
 /// What a story can be about, one at a time: the first that the address has.
 export const SUBJECTS = ['op', 'shard', 'group', 'node', 'table'];
 /// These go along from page to page.

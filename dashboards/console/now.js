@@ -1,5 +1,6 @@
 // The first page: sentences about how it is, and the time behind it as one strip.
 
+import {UNSELECTED} from './address.js';
 import {askOnce, call, Failure} from './api.js';
 import {bar, h, name, shape} from './dom.js';
 import {runbook} from './runbook.js';
@@ -65,7 +66,7 @@ const show = (data, view) => {
             fact('Clients', clients(data, view), address.to('who')),
             fact('Data', whole(data, view), address.to('cluster')),
             fact('Under way', underWay(data, view), address.to('work')),
-            fact('Most load by time', view.part(data.who, (who) => load(who, data, view)), address.to('heat')),
+            fact('Most load by time', view.part(data.who, (who) => load(who, data, view)), address.to('heat', UNSELECTED)),
             fact('Changed by people', view.part(data.commands, (commands) => changes(commands, view)), address.to('story', {kind: 'change'})),
             looked ? fact('Since you last looked', view.part(data.news, (news) => newsOf(news)), address.to('story', {since: looked, span: undefined})) : []),
         h('section', {class: 'card'}, h('h2', {}, 'Requests and what happened'), strip(data, view)),
@@ -112,7 +113,7 @@ function linked(text, data, address) {
     return text.split(/(\s+)/).map((word, place, all) => {
         const [, bare, end] = /^(.*?)([,.:;]?)$/.exec(word);
         const before = all[place - 2];
-        const href = nodes.has(bare) ? address.to('cluster', {node: bare}) : before === 'table' && tables.has(bare) ? address.to('heat', {table: bare})
+        const href = nodes.has(bare) ? address.to('cluster', {node: bare}) : before === 'table' && tables.has(bare) ? address.to('heat', {...UNSELECTED, table: bare})
             : before === 'zone' && zones.has(bare) ? address.to('cluster', {node: undefined})
             : before === 'group' && /^\d+$/.test(bare) ? address.story({group: bare}) : undefined;
         return href ? [h('a', {href}, name(bare)), end] : word;
@@ -129,7 +130,7 @@ function load({tables, clients}, data, view) {
     const [first] = clients;
     const patterns = data.doctor?.findings?.filter((one) => PATTERNS.includes(one.code)) ?? [];
     return [
-        tables.slice(0, 3).map((one) => [h('a', {class: 'share', href: address.to('heat', {table: one.name})},
+        tables.slice(0, 3).map((one) => [h('a', {class: 'share', href: address.to('heat', {...UNSELECTED, table: one.name})},
             name(one.name), ` ${percent(one.nodesPercent)}`, bar(one.nodesPercent / 100)), ' ']),
         clients.length > 1 && first.routersPercent > 50
             ? ['most of it for ', h('a', {href: address.to('who', {client: clientOf(first)})}, name(clientOf(first)))] : [],

@@ -1,6 +1,6 @@
 // What happened, and why: one list, the newest first. Or what has come of it: what differs between a moment and now.
 
-import {SELECTION, SUBJECTS} from './address.js';
+import {SELECTION, SUBJECTS, UNSELECTED} from './address.js';
 import {call} from './api.js';
 import {changeButton, undoButton} from './change.js';
 import {h, name, table} from './dom.js';
@@ -129,7 +129,7 @@ function line(entry, data, view) {
                 entry.table ? h('a', {href: address.story({table: entry.table})}, 'all of table ', name(entry.table)) : [],
                 entry.nodes.slice(0, 4).map((node) => h('a', {href: address.story({node})}, 'all of ', name(node))),
                 entry.groups.slice(0, 4).map((group) => h('a', {href: address.story({group})}, `all of group ${group}`)),
-                h('a', {href: address.around('heat', entry.at, 1_800, {table: entry.table})}, 'load at that time'),
+                h('a', {href: address.around('heat', entry.at, 1_800, {...UNSELECTED, table: entry.table})}, 'load at that time'),
                 h('a', {href: address.around('who', entry.at, 30)}, 'slow requests then'),
                 h('a', {href: address.to('story', {compare: entry.at, op: undefined})}, 'compare with then'),
                 undoButton(view, data.operations?.operations?.find((one) => one.id === entry.operation) ?? {}),

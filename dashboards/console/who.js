@@ -1,5 +1,6 @@
 // Who takes up the cluster's time, and which requests took long.
 
+import {UNSELECTED} from './address.js';
 import {call} from './api.js';
 import {bar, h, name, table} from './dom.js';
 import {bytes, count, duration, list, moment, percent} from './words.js';
@@ -86,7 +87,7 @@ function slow(requests, view) {
                 h('p', {class: 'ways'},
                     h('a', {href: address.around('who', one.at, 1, {table: undefined, client: undefined})}, 'what else was slow in that second'),
                     h('a', {href: address.around('story', one.at, 60, {table: undefined})}, 'what happened then'),
-                    one.table ? h('a', {href: address.around('heat', one.at, 1_800, {table: one.table, client: undefined, node: undefined})}, 'its keys then') : [])))),
+                    one.table ? h('a', {href: address.around('heat', one.at, 1_800, {...UNSELECTED, table: one.table})}, 'its keys then') : [])))),
         shown.length > SLOW ? h('p', {}, h('a', {href: address.to('who', {since, until: shown[SLOW].at + 1, span: undefined})}, 'Earlier ones')) : [],
     ];
 }

@@ -1,5 +1,6 @@
 // Operations, what rules propose, and the settings that rules go by.
 
+import {UNSELECTED} from './address.js';
 import {call} from './api.js';
 import {changeButton, undoButton} from './change.js';
 import {bar, h, name} from './dom.js';
@@ -64,7 +65,7 @@ const past = (one, view) => h('details', {class: 'job', 'data-key': `${one.id}`}
     h('summary', {}, h('time', {}, moment(one.endedAt)), h('span', {class: one.step === 'done' ? 'good' : 'warning'}, one.step), ' ', title(one, view)),
     h('div', {class: 'more'}, h('p', {}, one.reason), one.outcome ? h('p', {}, one.outcome) : [],
         h('p', {}, `${one.origin}; took ${duration(one.endedAt - one.startedAt)}`),
-        h('p', {class: 'ways'}, h('a', {href: view.address.around('heat', one.endedAt, 3_600, {table: one.work?.table})}, 'did it help?'),
+        h('p', {class: 'ways'}, h('a', {href: view.address.around('heat', one.endedAt, 3_600, {...UNSELECTED, table: one.work?.table})}, 'did it help?'),
             undoButton(view, one))));
 
 function changes(settings, view) {

@@ -68,7 +68,8 @@ import Testing
         #expect(view("KVDown", "critical").urgency == "perhaps")
         #expect(view("KVDown", "critical", cases: [alert]).urgency == "now")
         #expect(view("KVDown", "warning and critical", cases: [alert]).urgency == "perhaps")
-        #expect(view("KVDown", "critical", isOver: true).urgency == "no")
+        #expect(view("KVDown", "critical", isOver: true).urgency == "perhaps")
+        #expect(view("KVDown", isOver: true).urgency == "no")
         #expect(view("KVDown", isOver: true, worst: critical).urgency == "now")
     }
 

@@ -31,7 +31,7 @@ import Testing
     @Test func aDroppedTableKeepsItsName() {
         var books = UsageBooks(now: .origin)
         var usage = Usage()
-        (usage.operations, usage.effort) = (1, 1)
+        usage.add(operations: 1)
         books.add(usage, of: TableID(6), by: ClientKey(name: "cart", user: "default", host: ""))
         books.turn(now: .origin, busy: 0)
         for name in ["orders", nil, nil] {

@@ -47,13 +47,18 @@ final class ConsoleDesk {
     var calls: [ConnectionID: BrowserCall] = [:]
     /// When this controller acted last, or knew one that does; nil: not since its start.
     var actingKnownAt: Instant?
-    /// Asks other daemons. Neither this nor forecasts are ever closed: whoever stops waits for nobody.
+    /// Asks other daemons. None of these is ever closed: whoever stops waits for nobody.
     let inquiries: ConsoleJobs
     let forecasts: ConsoleJobs
+    /// Each apart from the inquiries, which open pages keep busy while a daemon hangs.
+    let heat: ConsoleJobs
+    let runbooks: ConsoleJobs
 
     init(_ loop: EventLoop) {
         inquiries = ConsoleJobs(loop, instead: "kvctl who and kvctl slow ask by themselves")
         forecasts = ConsoleJobs(loop, instead: "kvctl whatif makes its own")
+        heat = ConsoleJobs(loop, instead: "pictures of the load of all clients need not wait")
+        runbooks = ConsoleJobs(loop, instead: "the pages are at /runbooks/")
     }
 }
 

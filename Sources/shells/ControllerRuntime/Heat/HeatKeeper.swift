@@ -77,14 +77,16 @@ final class HeatKeeper {
         }
 
         func read(_ file: HeatFile) throws(DatabaseError) {
-            do throws(DatabaseError) {
-                take(try file.read())
-                take(try file.ofNodes.read())
-            } catch {
-                if error.fault == .damaged { state.withLock { $0.file = file } }
-                throw error
+            // One that is damaged does not cost the other one, and is written anew.
+            var damage: DatabaseError?
+            for part in [file, file.ofNodes] {
+                do throws(DatabaseError) { take(try part.read()) } catch {
+                    guard error.fault == .damaged else { throw error }
+                    damage = error
+                }
             }
             state.withLock { $0.file = file }
+            if let damage { throw damage }
         }
 
         /// Writes everything, unless the file has it.

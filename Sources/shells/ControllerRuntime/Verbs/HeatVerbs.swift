@@ -6,7 +6,7 @@ import OperatorClient
 import ShardCore
 
 /// What a picture is to show.
-struct HeatQuestion {
+struct HeatQuestion: Sendable {
     /// Beside the measures of the history.
     static let slow = "slow"
 
@@ -22,20 +22,14 @@ extension ControllerServer {
     /// `name`: of a client, or else its user, or else its address.
     func showHeat(_ call: AdminCall) throws(DatabaseError) {
         var question = try heatQuestion(call)
-        if question.by == HeatQuestion.slow {
-            return try askRouters("/debug/slow", question, call) {
-                [unowned self] pages, question throws(DatabaseError) in
-                try showSlowHeat(pages, question, call)
-            }
-        }
+        if question.by == HeatQuestion.slow { return try showSlowHeat(question, call) }
         if let node = question.node {
             question.notes.append("Only what \(node) served. That is known of the last day.")
         }
         guard let client = question.client else { return showLoad(question, call) }
-        try askRouters("/debug/who", question, call) {
-            [unowned self] pages, question throws(DatabaseError) in
-            let report = WhoReport(routers: pages, nodes: [], tableNames: [:], limit: 0)
-            let tables = report.tables(ofClient: client)
+        try askRouters("/debug/who", question, call) { pages, _ in
+            WhoReport(routers: pages, nodes: [], tableNames: [:], limit: 0).tables(ofClient: client)
+        } then: { [unowned self] tables, question throws(DatabaseError) in
             guard !tables.isEmpty else {
                 throw DatabaseError(
                     .refused,
@@ -81,23 +75,27 @@ extension ControllerServer {
         return HeatQuestion(by: word, frame: frame, node: arguments.node, client: arguments.name)
     }
 
-    /// Goes on with that page of each router, and with a note about those that do not answer.
-    private func askRouters(
+    /// Goes on with what `digest` makes, off the loop, of that page of each router, and with a note about those that do not
+    /// answer.
+    private func askRouters<Value: Sendable>(
         _ path: String, _ question: HeatQuestion, _ call: AdminCall,
-        then next: @escaping ([DaemonPage], HeatQuestion) throws(DatabaseError) -> Void
+        digest: @escaping @Sendable ([DaemonPage], inout HeatQuestion) -> Value,
+        then next: @escaping (Value, HeatQuestion) throws(DatabaseError) -> Void
     ) throws(DatabaseError) {
         let (routers, identity) = (routerPlaces, identityForPages)
-        try desk.inquiries.run("heat-routers") { () throws(DatabaseError) in
-            try Self.read(path, of: routers, identity)
+        try desk.heat.run("heat-routers") { () throws(DatabaseError) -> (Value, HeatQuestion) in
+            let (pages, silent) = try Self.read(path, of: routers, identity)
+            var question = question
+            if let first = silent.first {
+                let more = silent.count > 1 ? " and \(silent.count - 1) more" : ""
+                question.notes.append("Without \(first.name)\(more): \(first.reason).")
+            }
+            let value = digest(pages, &question)
+            return (value, question)
         } _: { result in
             do throws(DatabaseError) {
-                let (pages, silent) = try result.get()
-                var question = question
-                if let first = silent.first {
-                    let more = silent.count > 1 ? " and \(silent.count - 1) more" : ""
-                    question.notes.append("Without \(first.name)\(more): \(first.reason).")
-                }
-                try next(pages, question)
+                let (value, question) = try result.get()
+                try next(value, question)
             } catch {
                 call.fail(error)
             }
@@ -115,12 +113,23 @@ extension ControllerServer {
         }
     }
 
-    private func showSlowHeat(
-        _ routers: [DaemonPage], _ question: HeatQuestion, _ call: AdminCall
-    ) throws(DatabaseError) {
+    private func showSlowHeat(_ question: HeatQuestion, _ call: AdminCall) throws(DatabaseError) {
         guard let controller else { throw notActing }
+        let (tables, shards) = (controller.tables.elements, controller.shards.elements)
+        try askRouters("/debug/slow", question, call) { pages, question in
+            let requests = Self.slowRequests(pages, tables, &question)
+            return HeatMap(requests, shards: shards, question.frame)
+        } then: { [unowned self] map, question throws(DatabaseError) in
+            try show(map, question, call)
+        }
+    }
+
+    /// Those that are asked for; the question gets the notes about them.
+    private static func slowRequests(
+        _ routers: [DaemonPage], _ known: [Table], _ question: inout HeatQuestion
+    ) -> [HeatMap.SlowRequest] {
         var tables: [String: HeatTable] = [:]
-        for table in controller.tables.elements where table.state != .dropping {
+        for table in known where table.state != .dropping {
             tables[table.name] = HeatTable(
                 id: table.id, name: table.name, partitioning: table.partitioning)
         }
@@ -137,7 +146,6 @@ extension ControllerServer {
             let minute = UInt32(clamping: (request["at"].int ?? 0) / 60_000)
             requests.append(HeatMap.SlowRequest(minute: minute, table: tables[name], key: key))
         }
-        var question = question
         if let node = question.node {
             question.notes.append("Only those that \(node) had longest.")
         }
@@ -147,8 +155,7 @@ extension ControllerServer {
         question.notes.append(
             "Each router keeps its last \(SlowRequests.keptMax) slow requests while it runs"
                 + (isLacking ? ": earlier ones of this time are missing." : "."))
-        try show(
-            HeatMap(requests, shards: controller.shards.elements, question.frame), question, call)
+        return requests
     }
 
     private func show(_ map: HeatMap, _ question: HeatQuestion, _ call: AdminCall)

@@ -75,7 +75,7 @@ extension ControllerServer {
         let matter = views.matter(
             of: code, about: subject, told: call.arguments.words ?? "",
             findings: views.examine(with: ownFindings(), looksAhead: code == "RK030").findings)
-        try desk.inquiries.run("runbook") { () throws(DatabaseError) -> Runbook in
+        try desk.runbooks.run("runbook") { () throws(DatabaseError) -> Runbook in
             try RunbookPages.runbook(code)
         } _: { result in
             switch result {

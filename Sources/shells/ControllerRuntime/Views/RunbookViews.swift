@@ -61,7 +61,12 @@ struct RunbookView: Encodable {
             default: return ("no", "No: it is a notice.")
             }
         }
-        if matter.isOver { return ("no", "No: the alert is over.") }
+        if matter.isOver {
+            // That it fires anew may not have come here yet.
+            return runbook.severity.contains("critical")
+                ? ("perhaps", "No, unless it fires again: the last that is known of it is its end.")
+                : ("no", "No: the alert is over.")
+        }
         switch runbook.severity {
         case "critical":
             // Not everybody has Alertmanager tell the controllers.

@@ -113,7 +113,12 @@ struct StoryWords {
                 one.outcome, one.text,
             ]
         }
-        let text = Bytes(texts.joined(separator: " ").lowercased().utf8)
+        let joined = texts.joined(separator: " ")
+        // By the tables of Unicode it takes many times as long.
+        let text =
+            words.joined().allSatisfy { $0 < 0x80 }
+            ? Bytes(joined.utf8).map { $0 &- UInt8(ascii: "A") < 26 ? $0 | 0x20 : $0 }
+            : Bytes(joined.lowercased().utf8)
         return words.allSatisfy { text[...].place(of: $0) != nil }
     }
 }
