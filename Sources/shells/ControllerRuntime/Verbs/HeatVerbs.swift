@@ -126,7 +126,7 @@ extension ControllerServer {
 
     /// Those that are asked for; the question gets the notes about them.
     private static func slowRequests(
-        _ routers: [DaemonPage], _ known: [Table], _ question: inout HeatQuestion
+        _ routers: [DaemonPage], _ known: some Sequence<Table>, _ question: inout HeatQuestion
     ) -> [HeatMap.SlowRequest] {
         var tables: [String: HeatTable] = [:]
         for table in known where table.state != .dropping {
