@@ -499,6 +499,25 @@ import Testing
         #expect(simulation.violations == [])
     }
 
+    /// Each of them would find a place for every replica, on the nodes of the others.
+    @Test(arguments: [false, true]) func noMoreNodesAreEmptiedThanCanBeSpared(drains: Bool) throws {
+        let simulation = Self.cluster(seed: 24, nodes: 5, isEmpty: true)
+        simulation.request(1, Self.create())
+        simulation.run(for: .seconds(10))
+        for index in 0..<3 {
+            let name = simulation.nodes[index].name
+            simulation.operate(
+                UInt64(10 + index),
+                drains ? .drain(node: name) : .replace(node: name, group: nil, with: nil))
+        }
+        simulation.run(for: .seconds(120))
+        let answer = try #require(simulation.operationAnswers[RequestID(12)])
+        let error = #expect(throws: DatabaseError.self) { try answer.get() }
+        #expect(error?.message.contains("too few nodes are left") == true)
+        let owners = simulation.nodes.indices.map { Self.owners(simulation, on: $0) }
+        #expect(owners == [0, 0, 5, 5, 5], "\(Self.outcomes(simulation))")
+    }
+
     /// Two of five nodes are lost for good, and the substitute's is the only one left for a third owner.
     @Test func aSubstituteOfASloppyTableThatKeepsNothingMakesRoomForAnOwner() throws {
         let (simulation, group, _) = try Self.bereft(

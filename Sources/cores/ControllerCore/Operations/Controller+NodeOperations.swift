@@ -46,7 +46,33 @@ extension Controller {
             places.take(plan.new, bytes: plan.bytes)
             plans.append(plan)
         }
+        try checkOthersCanEnd(without: node)
         return plans
+    }
+
+    /// Each of several nodes may find places for its replicas, and yet too few be left for all of them.
+    private func checkOthersCanEnd(without node: NodeStatus) throws(DatabaseError) {
+        func stays(_ one: NodeStatus) -> Bool {
+            one.isLive && !one.isHeld && one.weight > 0 && operations.emptying(one.record.id) == nil
+        }
+        guard stays(node) else { return }
+        let left = nodes.elements.count(where: stays) - 1
+        for other in nodes.elements {
+            guard let running = operations.emptying(other.record.id)?.record.id else { continue }
+            for group in other.groups {
+                // Who has the weight 0 keeps what it holds.
+                let wanted =
+                    groups[group]?.record.placements.count { place in
+                        nodes[place.node]?.weight != 0 || operations.emptying(place.node) != nil
+                    } ?? 0
+                guard wanted > left else { continue }
+                throw DatabaseError(
+                    .refused,
+                    "operation \(running) moves the replicas of \(other.record.name), and without "
+                        + "\(node.record.name) too few nodes are left for group \(group); add a "
+                        + "node, or stop it with: kvctl ops cancel \(running)")
+            }
+        }
     }
 
     /// A node that is to hold nothing cannot take its own replica anew.
@@ -105,6 +131,7 @@ extension Controller {
             places.take(plan.new, bytes: plan.bytes)
             plans.append(plan)
         }
+        try checkOthersCanEnd(without: node)
         return plans
     }
 
