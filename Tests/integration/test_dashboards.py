@@ -303,7 +303,8 @@ def test_every_expression_names_what_exists(watched):
             wrong += [f"{name}: {stranger}" for rule in rules
                       for stranger in strangers(rule["query"], series)]
     for place, expression, is_alive in expressions():
-        expression = filled(expression)
+        # This cluster has no past of hours.
+        expression = re.sub(r" offset \d+h\b", " offset 1s", filled(expression))
         wrong += [f"{place}: {stranger}" for stranger in strangers(expression, series)]
         try:
             is_alive = is_alive and not {one.metric for one in parse(expression)[0]} & set(etcd)
