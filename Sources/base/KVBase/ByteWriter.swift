@@ -61,6 +61,17 @@ public struct ByteWriter: Sendable {
         for element in list { body(&self, element) }
     }
 
+    /// Seven bits a byte, the lowest first; the highest bit says that more follow.
+    @inlinable
+    public mutating func write(short number: UInt64) {
+        var rest = number
+        while rest >= 0x80 {
+            write(UInt8(truncatingIfNeeded: rest) | 0x80)
+            rest >>= 7
+        }
+        write(UInt8(rest))
+    }
+
     /// Bytes without a length.
     public mutating func writeRaw(_ value: UnsafeRawBufferPointer) {
         written.append(contentsOf: value)

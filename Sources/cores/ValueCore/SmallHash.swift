@@ -112,7 +112,7 @@ extension StoredValue {
 }
 
 extension ByteReader {
-    /// What `writeCount` wrote.
+    /// What `ByteWriter.write(short:)` wrote.
     fileprivate mutating func readCount() throws(DatabaseError) -> Int {
         var count = 0
         for shift in stride(from: 0, to: 28, by: 7) {

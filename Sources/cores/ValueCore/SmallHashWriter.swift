@@ -27,9 +27,10 @@ struct SmallHashWriter {
         writer.writeRaw(kept)
         kept = UnsafeRawBufferPointer(start: nil, count: 0)
         let hasDeadline = value.deadline != .never
-        writer.writeCount(name.count)
-        writer.writeCount(
-            hasDeadline ? (value.content.count + 8) * 2 + 1 : value.content.count * 2)
+        writer.write(short: UInt64(name.count))
+        writer.write(
+            short: UInt64(hasDeadline ? (value.content.count + 8) * 2 + 1 : value.content.count * 2)
+        )
         writer.writeRaw(name)
         try value.withStored { (value) throws(DatabaseError) in value.write(into: &writer) }
     }
@@ -46,17 +47,5 @@ struct SmallHashWriter {
         let end = min(deadline, last)
         if end != .never { writer.write(deadline.milliseconds) }
         return .put(NewValue(kind: .hash, deadline: end, content: writer.take()))
-    }
-}
-
-extension ByteWriter {
-    /// Seven bits a byte, the lowest first; the highest bit says that more follow.
-    fileprivate mutating func writeCount(_ count: Int) {
-        var rest = count
-        while rest >= 128 {
-            write(UInt8(truncatingIfNeeded: rest) | 128)
-            rest >>= 7
-        }
-        write(UInt8(rest))
     }
 }

@@ -146,16 +146,6 @@ struct HeatCells: Hashable, Sendable {
 }
 
 extension ByteWriter {
-    /// Seven bits a byte, the lowest first; all but the last have the eighth.
-    fileprivate mutating func write(short number: UInt64) {
-        var rest = number
-        while rest >= 0x80 {
-            write(UInt8(truncatingIfNeeded: rest) | 0x80)
-            rest >>= 7
-        }
-        write(UInt8(rest))
-    }
-
     fileprivate mutating func write(_ key: Bytes, behind former: Bytes) {
         let shared = commonByteCount(key[...], former[...])
         write(short: UInt64(shared))
