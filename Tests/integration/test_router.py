@@ -215,6 +215,9 @@ def test_without_a_controller_commands_are_refused_at_the_deadline(tmp_path):
     client = router.redis()
     assert error_of(lambda: client.hget("t", "k")).startswith("UNAVAILABLE ")
     assert error_of(lambda: client.hset("t", "k", "v")).startswith("UNAVAILABLE ")
+    # That it does not know the level yet makes no command of a transaction wrong.
+    message = error_of(lambda: client.pipeline().set("a", "1").hgetall("h").execute())
+    assert message.startswith("UNAVAILABLE ") and "upgrade" not in message
     assert client.ping()
     assert router.stop() == 0
 

@@ -191,6 +191,8 @@ final class RouterLoop: LoopService {
 
     /// Nodes have forms for plain keys, deadlines and transactions.
     var hasPlainKeys: Bool { level >= .second }
+    /// The first controller that answers tells the level, and then the map.
+    var knowsLevel: Bool { core.map.revision != .none }
 
     /// Nodes take reads that any replica may answer, and writes that say who has to have them.
     var knowsRequestLevels: Bool { level >= .fourth }

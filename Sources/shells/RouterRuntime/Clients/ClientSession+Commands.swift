@@ -130,11 +130,8 @@ extension ClientSession {
         "plain keys, counters, deadlines and transactions are there once every daemon knows them: "
             + "see kvctl upgrade status")
 
-    private func refuseLevel(_ command: ParsedCommand) {
-        // The first controller that answers tells the level, and then the map.
-        guard router.core.map.revision != .none || isMapConfirmed else {
-            return confirmMap(command)
-        }
+    func refuseLevel(_ command: ParsedCommand) {
+        guard router.knowsLevel || isMapConfirmed else { return confirmMap(command) }
         reply(Self.needsSecondLevel)
     }
 

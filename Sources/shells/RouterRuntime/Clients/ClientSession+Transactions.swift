@@ -109,11 +109,14 @@ extension ClientSession {
         case .exec, .discard, .quit, .reset: carryOut(command, spec)
         case .multi: reply(DatabaseError(.invalidRequest, "MULTI calls can not be nested"))
         case .watch: reply(DatabaseError(.invalidRequest, "WATCH inside MULTI is not allowed"))
-        case _ where spec.isBarrier && !readsSmallHash(command, spec):
+        // Until the level is known, what depends on it is queued: EXEC waits for it.
+        case _
+        where spec.isBarrier && !readsSmallHash(command, spec)
+            && (router.knowsLevel || !spec.id.readsWholeHash):
             refuse(Self.isRefusedWithin(spec))
         case .del where command.names.contains { isTable(command[$0]) }: refuse(Self.keepsTables)
         // MULTI was taken all the same: a library that sees it refused may go on with what it wants done at once.
-        case _ where !router.hasPlainKeys: refuse(Self.needsSecondLevel)
+        case _ where router.knowsLevel && !router.hasPlainKeys: refuse(Self.needsSecondLevel)
         default:
             guard transaction!.isRefused || transaction!.append(command) else {
                 return refuse(Self.tooMuchAtOnce)
@@ -184,6 +187,11 @@ extension ClientSession {
             return reply {
                 $0.error("EXECABORT", "Transaction discarded because of previous errors.")
             }
+        }
+        guard router.hasPlainKeys || queued.count == 0 else {
+            refuseLevel(command)
+            if mode != .waitingForTable { forgetTransaction() }
+            return
         }
         var plan = TransactionPlan()
         for watched in watched {
