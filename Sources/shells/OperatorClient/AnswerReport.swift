@@ -9,6 +9,8 @@ public struct AnswerReport {
         public var errors = 0.0
     }
 
+    private static let stepMs = 300_000.0
+
     public private(set) var commands = 0.0
     /// Commands that failed, but not by what their client asked for.
     public private(set) var errors = 0.0
@@ -37,8 +39,10 @@ public struct AnswerReport {
             for bucket in answers["durations"].elements {
                 durations[bucket["above_us"].int ?? 0, default: 0] += bucket["count"].number ?? 0
             }
+            // By whole steps, so that those of all routers still meet.
+            let lead = Int((Double(router.lead) / Self.stepMs).rounded()) &* Int(Self.stepMs)
             for told in answers["troubles"].elements {
-                let at = told["at"].int ?? 0
+                let at = (told["at"].int ?? 0) &- lead
                 troubles[at, default: Trouble(at: at)].slow += told["slow"].number ?? 0
                 troubles[at, default: Trouble(at: at)].errors += told["errors"].number ?? 0
             }

@@ -1,24 +1,49 @@
 // The same page of many daemons, and what is read from them together.
 
+import Glibc
 import Threads
 
 /// A page of JSON from a daemon's admin server.
 public struct DaemonPage: Sendable {
     public var name: String
     public var page: JSONValue
+    /// Milliseconds by which the daemon's clock is ahead of this machine's; 0 when it does not tell its time.
+    let lead: Int
+
+    /// Less may be the time that the answer took.
+    private static let leadMin = 5_000
+
+    /// `clock`: when it came, in milliseconds since 1970.
+    init(name: String, page: JSONValue, clock: Int = time(nil) * 1_000) {
+        (self.name, self.page) = (name, page)
+        let lead = max(0, page["now"].int ?? clock) - clock
+        self.lead = lead.magnitude < Self.leadMin ? 0 : lead
+    }
+
+    /// Those of a router, oldest first, and dated by this machine's clock.
+    public var slowRequests: [JSONValue] {
+        page["requests"].elements.map { request in
+            guard case .object(var fields) = request, let at = request["at"].int else {
+                return request
+            }
+            fields["at"] = .integer(Int64(at &- lead))
+            return .object(fields)
+        }
+    }
 
     /// Asks all of them at once. Those that do not answer in `timeout` seconds are named, with the reason.
     public static func read(
         _ path: String, of daemons: [(name: String, admin: String)], identity: ClientIdentity?,
         timeout: Double
     ) -> (pages: [DaemonPage], silent: [(name: String, reason: String)]) {
-        let answers = inParallel(daemons, atOnce: 16) { daemon -> (JSONValue?, String) in
+        let answers = inParallel(daemons, atOnce: 16) { daemon -> (DaemonPage?, String) in
             do throws(ClientError) {
                 let page = try AdminPage.get(
                     path, from: daemon.admin, identity: identity,
                     deadline: Deadline(seconds: timeout))
                 guard page.status == 200 else { return (nil, page.body) }
-                return (JSONValue(parsing: Array(page.body.utf8)), "it answers no JSON")
+                let json = JSONValue(parsing: Array(page.body.utf8))
+                return (json.map { DaemonPage(name: daemon.name, page: $0) }, "it answers no JSON")
             } catch {
                 return (nil, error.message)
             }
@@ -27,7 +52,7 @@ public struct DaemonPage: Sendable {
         var silent: [(name: String, reason: String)] = []
         for (daemon, (page, reason)) in zip(daemons, answers) {
             if let page {
-                pages.append(DaemonPage(name: daemon.name, page: page))
+                pages.append(page)
             } else {
                 let words = reason.split(separator: "\n").first ?? "no answer"
                 silent.append((daemon.name, String(words)))
@@ -43,7 +68,7 @@ public enum SlowRequests {
 
     /// From when on no router has let one go, in milliseconds since 1970; nil when none has.
     public static func keptSince(_ routers: [DaemonPage]) -> Int? {
-        routers.map { $0.page["requests"].elements }.filter { $0.count >= keptMax }
+        routers.map(\.slowRequests).filter { $0.count >= keptMax }
             .compactMap { $0.first?["at"].int }.max()
     }
 
@@ -65,7 +90,7 @@ public enum SlowRequests {
         _ routers: [DaemonPage], since: UInt64, table: String?, limit: Int
     ) -> [JSONValue] {
         routers.flatMap { router in
-            router.page["requests"].elements.compactMap { request -> JSONValue? in
+            router.slowRequests.compactMap { request -> JSONValue? in
                 guard case .object(var fields) = request,
                     UInt64(clamping: request["at"].int ?? 0) >= since,
                     table == nil || request["table"].string == table

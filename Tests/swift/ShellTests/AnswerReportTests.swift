@@ -18,6 +18,21 @@ import Testing
         return DaemonPage(name: "new", page: ["answers": answers])
     }
 
+    @Test(arguments: [-420_000, 0, 600_000]) func timesAreByTheClockOfWhoAsks(lead: Int64) throws {
+        let (now, step): (Int64, Int64) = (3_000_000_000, 300_000)
+        let trouble: JSONValue = ["at": .integer((now + lead) / step * step), "slow": 1]
+        let page = DaemonPage(
+            name: "router",
+            page: [
+                "now": .integer(now + lead), "requests": [["at": .integer(now + lead - 900)]],
+                "answers": ["commands": 1, "troubles": [trouble]],
+            ], clock: Int(now))
+        let slow = SlowRequests.list([page], since: UInt64(now - 1_000), table: nil, limit: 9)
+        #expect(slow.map { $0["at"].int } == [Int(now) - 900])
+        let at = try #require(AnswerReport([page])?.troubles.first?.at)
+        #expect(abs(Int64(at) - now) <= step)
+    }
+
     @Test func theSlowestPercentIsThatOfAllRouters() throws {
         let routers = [
             Self.router([980, 0, 0], errors: 2, at: 5), Self.router([0, 20, 0], errors: 1, at: 5),

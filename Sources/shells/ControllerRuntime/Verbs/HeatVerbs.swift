@@ -134,7 +134,7 @@ extension ControllerServer {
                 id: table.id, name: table.name, partitioning: table.partitioning)
         }
         var requests: [HeatMap.SlowRequest] = []
-        for request in routers.flatMap({ $0.page["requests"].elements }) {
+        for request in routers.flatMap(\.slowRequests) {
             let key = KeyText.key(request["key"].text) ?? []
             let name =
                 request["table"].text.isEmpty && !key.isEmpty

@@ -21,10 +21,15 @@ extension RouterStatus {
             let now = EventLoop.wallClockNanoseconds() / 1_000_000
             return .json(unprovenClients.withLock { $0.text(at: now) })
         }
-        daemon.addDebugPage("who") { [self] _ in .json(usage.json) }
+        daemon.addDebugPage("who") { [self] _ in Self.dated(usage.fields) }
         daemon.addDebugPage("slow") { [self] _ in
-            .json("{\"requests\":[\(current.slow.map(\.json).joined(separator: ","))]}\n")
+            Self.dated("\"requests\":[\(current.slow.map(\.json).joined(separator: ","))]")
         }
+    }
+
+    /// With the time by this machine's clock, by which the other times on the page are.
+    private static func dated(_ fields: String) -> AdminResponse {
+        .json("{\(fields),\"now\":\(EventLoop.wallClockNanoseconds() / 1_000_000)}\n")
     }
 
     private func queuesPage() -> AdminResponse {
@@ -45,7 +50,7 @@ extension RouterStatus {
 }
 
 extension UsageReport {
-    fileprivate var json: String {
+    fileprivate var fields: String {
         let tables = tables.lines.map {
             "{\"table\":\(JSONText.quoted($0.name)),\"id\":\($0.id.rawValue),\($0.usage.json)}"
         }
@@ -56,11 +61,11 @@ extension UsageReport {
                 + ",\"address\":\(JSONText.quoted(line.key.host)),\(line.usage.json)"
                 + ",\"tables\":[\(used)]}"
         }
-        return "{\"span_ms\":\(span.count / 1_000_000),\"busy_ms\":\(busy.count / 1_000_000)"
+        return "\"span_ms\":\(span.count / 1_000_000),\"busy_ms\":\(busy.count / 1_000_000)"
             + ",\"tables\":[\(tables.joined(separator: ","))]"
             + ",\"other_tables\":{\(self.tables.rest.json)}"
             + ",\"clients\":[\(clients.joined(separator: ","))]"
-            + ",\"other_clients\":{\(self.clients.rest.json)},\"answers\":\(answers.json)}\n"
+            + ",\"other_clients\":{\(self.clients.rest.json)},\"answers\":\(answers.json)"
     }
 }
 
