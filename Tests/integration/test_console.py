@@ -378,7 +378,7 @@ def test_now_is_compared_with_yesterday(page, cluster):
     assert cluster.kvctl("config", "set", "split.rate", "901").returncode == 0
     go(page, "story")
     page.get_by_role("link", name="compare with yesterday 18:00").click()
-    expect(page.locator("main code.line")).to_contain_text(re.compile(r"kvctl story --compare '[\d-]+ 18:00:00'"))
+    expect(page.locator("main code.line")).to_contain_text(re.compile(r"TZ=\S+ kvctl story --compare '[\d-]+ 18:00:00'"))
     expect(page.locator(".differences[data-key=table]")).to_contain_text("table orders")
     row = page.locator(".differences tr").filter(has_text="split.rate")
     expect(row).to_contain_text("901")

@@ -108,7 +108,8 @@ function comparison(data, view) {
                 some, {key: (one) => one.what, caption: DIFFERENCES[kind]}))),
             omitted ? h('p', {}, `${omitted} more: kvctl shows all.`) : [],
         ]),
-        h('code', {class: 'line'}, ['kvctl', 'story', ...subject ? [subject, address.get(subject)] : [], '--compare', `${day(asked)} ${clock(asked)}`].map(quoted).join(' ')),
+        h('code', {class: 'line'}, `TZ=${quoted(Intl.DateTimeFormat().resolvedOptions().timeZone)} `
+            + ['kvctl', 'story', ...subject ? [subject, address.get(subject)] : [], '--compare', `${day(asked)} ${clock(asked)}`].map(quoted).join(' ')),
     ];
 }
 

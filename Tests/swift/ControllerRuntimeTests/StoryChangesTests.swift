@@ -48,6 +48,16 @@ import Testing
             shard: shard)
     }
 
+    @Test func aFastClockDatesNothingBehindWhatFollowsIt() {
+        let log = [
+            told(700, "split.rate is 700 now, was 500: set by the operator"),
+            told(90, "acts in term 6: c2"),
+            told(101, "split.rate is 900 now, was 700: set by the operator"),
+        ]
+        let changes = StoryChanges(ClusterViews.inOrder(log, by: \.at), since: Self.moment)
+        #expect(changes.net[.setting("split.rate")]?.then == "700")
+    }
+
     @Test func whatWasChangedBackIsNoDifference() {
         #expect(
             net(

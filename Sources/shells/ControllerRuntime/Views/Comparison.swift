@@ -44,16 +44,18 @@ extension ClusterViews {
         with moment: UInt64, _ commands: [AuditedCommandView], about subject: StorySubject?,
         limit: Int
     ) -> ComparisonView {
+        let decisions = Self.inOrder(Array(controller.storedDecisions), by: \.at)
+        let commands = Self.inOrder(commands, by: \.at)
         let reach = Self.reach(
-            controller.storedDecisions.first, commands.first,
+            decisions.first, commands.first,
             auditFirst: controller.auditHead.first, restoredAt: controller.restoredAt)
         let since = max(moment, reach?.since ?? 0)
         let tables = differences(
             of: TableChanges(
-                commands, controller.storedDecisions, since: since, isWhole: reach == nil))
+                commands, decisions, since: since, isWhole: reach == nil))
         // Of a table that is new or gone there is nothing more to say.
         let others = Set(tables.filter { $0.then != Self.perhaps }.map(\.table))
-        let rest = differences(of: StoryChanges(controller.storedDecisions, since: since))
+        let rest = differences(of: StoryChanges(decisions, since: since))
             .filter { !others.contains($0.table) }
         let order = ["setting", "node", "table", "shard", "replicas"]
         let found = (tables + rest).filter { one in subject.map { one.isAbout($0) } ?? true }
@@ -63,6 +65,16 @@ extension ClusterViews {
             differences: Array(
                 order.flatMap { kind in found.filter { $0.kind == kind } }.prefix(limit)),
             omitted: max(0, found.count - limit))
+    }
+
+    /// Nothing has happened later than what follows it in its log, whatever a controller with a fast clock wrote.
+    static func inOrder<Entry>(_ log: [Entry], by time: WritableKeyPath<Entry, UInt64>) -> [Entry] {
+        var (log, next) = (log, UInt64.max)
+        for place in log.indices.reversed() {
+            next = min(next, log[place][keyPath: time])
+            log[place][keyPath: time] = next
+        }
+        return log
     }
 
     /// From when on the story has everything, and why not before; nil when it has all that ever happened. `decision`
