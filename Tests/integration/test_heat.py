@@ -148,6 +148,10 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
         mark = wait_for(lambda: [one for one in cluster.json("heat", "orders")["marks"]
                                  if one["kind"] == "operation"], what="the split in the picture")[-1]
         assert mark["row"] == 0 and mark["show"] == f"kvctl story op {mark['operation']}"
+        other = cluster.redis(client_name="other")
+        shown = wait_for(lambda: other.hset("events", "a", "b") >= 0 and cluster.json("heat", "--client", "other"),
+                         what="the picture of a client of another table")
+        assert not [one for one in shown["marks"] if one["kind"] == "operation"]
         assert cluster.kvctl(*mark["undo"].split()[1:], "--wait").returncode == 0
 
         controllers = cluster.json("controller", "list")["controllers"]

@@ -117,7 +117,11 @@ struct HeatReport {
         for (place, row) in rows.enumerated() {
             lines.append("\(labels[place])  \(picture(of: row, at: place, palette))")
         }
-        if rows.isEmpty { return lines + ["nobody asked for anything"] + notes + told(palette) }
+        if rows.isEmpty {
+            let isConfined = answer["client"].string != nil || answer["node"].string != nil
+            let nothing = isConfined ? "nothing of this was asked for" : "nobody asked for anything"
+            return lines + [nothing] + notes + told(palette)
+        }
         let scale = String(Self.scale.dropFirst())
         lines.append("")
         lines.append(

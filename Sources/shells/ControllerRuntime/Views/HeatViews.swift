@@ -59,7 +59,8 @@ extension ClusterViews {
     func heat(_ map: HeatMap, _ question: HeatQuestion) -> HeatView {
         let node = question.frame.node.map { StorySubject.node($0, nodeName($0)) }
         let (marks, omitted) = marks(
-            in: map, about: question.frame.table.map { .table($0) } ?? node)
+            in: map, about: question.frame.table.map { .table($0) } ?? node,
+            among: question.frame.among)
         return HeatView(
             by: question.by, node: question.node, client: question.client, notes: question.notes,
             stepSeconds: UInt64(map.step) * 60,
@@ -80,7 +81,7 @@ extension ClusterViews {
 
     /// The newest decisions that have to do with keys, and who came to lead them; and how many earlier ones there are.
     private func marks(
-        in map: HeatMap, about subject: StorySubject?
+        in map: HeatMap, about subject: StorySubject?, among tables: [String]?
     ) -> (marks: [HeatView.Mark], omitted: Int) {
         guard let first = map.columns.first?.start, let last = map.columns.last?.start else {
             return ([], 0)
@@ -89,6 +90,11 @@ extension ClusterViews {
         let time = from..<UInt64(last) * 60_000 + step
         // An operation may have begun at another time.
         let told = entries([], about: subject, steps: false, where: time.contains)
+            .filter { entry in
+                entry.decisions.allSatisfy {
+                    $0.table.isEmpty || tables?.contains($0.table) != false
+                }
+            }
             .compactMap { entry in
                 time.contains(entry.at) ? wayToMore(of: entry).map { (entry, $0) } : nil
             }
