@@ -161,7 +161,7 @@ def test_a_node_shows_what_it_knows_while_none_acts(whole):
     page = wait_for(served, what="the node's own page")
     assert re.search(r"heard none since \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC \(\d+ s ago\)", page)
     assert [address for address, _ in rows(page, "Controllers that it tries")] == [controller["rpc"]]
-    assert f"kvctl status --nodes {node['rpc']}" in page and "KVControllerNotServing" in page
+    assert f"kvctl status --nodes {node['rpc']} --controllers 127.0.0.1:" in page and "KVControllerNotServing" in page
     assert f'<a href="http://{other["admin"]}/console/">node-2</a>' in page
     assert [MARKUP in path for path, *_ in rows(page, "Disks")] == [True]
     assert "<img" not in page and "<\u0338" not in page

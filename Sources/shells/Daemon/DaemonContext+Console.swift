@@ -17,22 +17,27 @@ extension DaemonContext {
             if reasons.isEmpty { page.paragraph("It is ready.") }
             for reason in reasons { page.paragraph(.bad("It is not ready: "), .text(reason)) }
         }
-        page.addAdvice(node: nil, runbooks: nil)
+        page.addAdvice(node: nil, controllers: [], runbooks: nil)
         return page.response
     }
 }
 
 extension PlainPage {
-    /// What to do while no controller acts. `node`: the RPC address of one. `runbooks`: where a controller serves them.
-    public mutating func addAdvice(node: String?, runbooks: String?) {
+    /// What to do while no controller acts. `node`: the RPC address of one; `controllers` likewise, as far as they are known. `runbooks`: where a controller serves them.
+    public mutating func addAdvice(node: String?, controllers: [String], runbooks: String?) {
         let runbook = "KVControllerNotServing"
+        let cluster =
+            "--controllers "
+            + (controllers.isEmpty ? "HOST:PORT" : controllers.joined(separator: ","))
         heading("What to do")
         paragraph(
             "If no controller acts, bring a majority of them back, or their etcd: the runbook ",
             .link(runbook, to: runbooks.map { "\($0)\(runbook).md" }),
             " has the steps. Until then nodes serve their data and replace leaders by themselves; nothing is created, moved or repaired."
         )
-        paragraph("All nodes and groups: ", .code("kvctl status --nodes \(node ?? "HOST:PORT")"))
-        paragraph("The controllers: ", .code("kvctl controller list"))
+        paragraph(
+            "All nodes and groups: ",
+            .code("kvctl status --nodes \(node ?? "HOST:PORT") \(cluster)"))
+        paragraph("The controllers: ", .code("kvctl controller list \(cluster)"))
     }
 }

@@ -29,7 +29,7 @@ struct StandbyPicture: Sendable {
             page = PlainPage("\(name) knows no acting controller")
             page.paragraph("It has known none \(PlainPage.since(actingKnownAt)).")
             if let reason { page.paragraph(.text(reason + ".")) }
-            page.addAdvice(node: nil, runbooks: "../runbooks/")
+            page.addAdvice(node: nil, controllers: controllers.map(\.rpc), runbooks: "../runbooks/")
         }
         if !controllers.isEmpty { page.heading("Controllers") }
         page.table(

@@ -71,6 +71,7 @@ private struct NodePage {
             let standbys = known.controllers.filter { !$0.isRegistered }
             page.addAdvice(
                 node: known.nodes.first { $0.id == known.node }?.rpcAddress,
+                controllers: known.controllers.map { "\($0.address)" },
                 runbooks: standbys.compactMap { link(to: "/runbooks/", of: $0) }.first)
         }
         addControllers(to: &page)
