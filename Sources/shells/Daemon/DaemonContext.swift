@@ -311,7 +311,7 @@ public final class DaemonContext: Sendable {
 
     private func fail(_ message: String, exitCode: Int32) -> Never {
         log.component("daemon").error(message, event: .startFailed)
-        ServiceManager.status("failed: \(message)")
+        reporter.failed(message)
         exit(exitCode)
     }
 

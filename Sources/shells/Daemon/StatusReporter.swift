@@ -31,6 +31,8 @@ final class StatusReporter: Sendable {
     }
 
     private let state = Mutex(State())
+    /// Held while a line is sent, so that none that was made earlier comes behind the last one.
+    private let hasFailed = Mutex(false)
 
     /// Throws when there can be no thread.
     func start() throws(DatabaseError) {
@@ -50,7 +52,7 @@ final class StatusReporter: Sendable {
             state.sentenceAt = now
             return true
         }
-        if isDue { ServiceManager.status(sentence) }
+        if isDue { tell(sentence) }
         return isDue
     }
 
@@ -85,7 +87,19 @@ final class StatusReporter: Sendable {
         ServiceManager.stopping(status: current())
     }
 
+    /// The last line, which stays when the process has ended.
+    func failed(_ message: String) {
+        hasFailed.withLock {
+            $0 = true
+            ServiceManager.status("failed: \(message)")
+        }
+    }
+
     // MARK: The thread
+
+    private func tell(_ line: String) {
+        hasFailed.withLock { if !$0 { ServiceManager.status(line) } }
+    }
 
     private func current() -> String {
         let (phase, line, note) = state.withLock { ($0.phase, $0.line, $0.reloadNote) }
@@ -98,7 +112,7 @@ final class StatusReporter: Sendable {
         var moved = Moved()
         while true {
             let status = current()
-            if status != told { ServiceManager.status(status) }
+            if status != told { tell(status) }
             told = status
             let counts = ProcessFiles.bytesMoved()
             switch state.withLock(\.phase) {
