@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Puts known faults back, one at a time, and tells which of them the simulators find.
 
-    scripts/mutations.py [--only NAME ...] [--seconds 200] [--check] [--list]
+    scripts/mutations.py [--only NAME ...] [--seconds 150] [--check] [--list]
 
 The faults are in Tests/mutations, each as text of the sources and what takes its place. They go into a copy of
 the sources below .build/mutations, all at once: the program there has the one that its environment names.
@@ -13,11 +13,13 @@ fault does not fit the sources.
 """
 
 import argparse
+import contextlib
 import os
 import resource
 import signal
 import subprocess
 import sys
+import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -52,6 +54,14 @@ class Fault:
     name: str
     meaning: str
     changes: list[Change] = field(default_factory=list)
+
+
+@dataclass
+class Finding:
+    machine: str
+    #: Of CPU time.
+    seconds: float
+    text: str
 
 
 def read_faults(directory: Path) -> list[Fault]:
@@ -115,25 +125,38 @@ def build(texts: dict[str, str]) -> Path:
     return COPY / ".build/release/kvsim"
 
 
-def look(program: Path, machine: str, fault: int, seconds: int) -> str | None:
-    """What the machine finds; None when that is nothing."""
+def look(program: Path, fault: int, seconds: int) -> Finding | None:
+    """What the first machine finds. All look at once: most faults take one of them a second, and the others never."""
 
     def limit() -> None:
         resource.setrlimit(resource.RLIMIT_CPU, (seconds, seconds + 5))
 
-    result = subprocess.run(
-        [program, *MACHINES[machine]], env={**os.environ, SWITCH: str(fault)}, preexec_fn=limit, text=True,
-        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL, check=False)
-    if result.returncode in (0, -signal.SIGXCPU):
-        return None
-    said = [line for line in result.stdout.splitlines() if line.strip()]
-    return next((line for line in said if " failed " in line or " broke " in line), said[-1] if said else "it ended")
+    with contextlib.ExitStack() as stack:
+        looking = {}
+        for machine, arguments in MACHINES.items():
+            output = stack.enter_context(tempfile.TemporaryFile("w+", errors="replace"))
+            process = stack.enter_context(subprocess.Popen(
+                [program, *arguments], env={**os.environ, SWITCH: str(fault), "SWIFT_BACKTRACE": "enable=no"},
+                preexec_fn=limit, stdout=output, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL))
+            stack.callback(process.kill)
+            looking[process.pid] = (machine, output, process)
+        while looking:
+            pid, status, usage = os.wait4(-1, 0)
+            machine, output, process = looking.pop(pid)
+            process.returncode = os.waitstatus_to_exitcode(status)
+            if process.returncode in (0, -signal.SIGXCPU):
+                continue
+            output.seek(0)
+            said = [line.strip() for line in output if line.strip()] or [f"it ended with {process.returncode}"]
+            text = next((line for line in said if " failed " in line or " broke " in line), said[-1])
+            return Finding(machine, usage.ru_utime + usage.ru_stime, text)
+    return None
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", nargs="+", metavar="NAME", help="these faults")
-    parser.add_argument("--seconds", type=int, default=200, help="CPU time of one machine for one fault")
+    parser.add_argument("--seconds", type=int, default=150, help="CPU time of one machine for one fault")
     parser.add_argument("--check", action="store_true", help="see whether the faults fit the sources, and end")
     parser.add_argument("--list", action="store_true", help="list the faults, and end")
     arguments = parser.parse_args()
@@ -150,23 +173,18 @@ def main() -> int:
         print(f"{len(faults)} faults fit the sources")
         return 0
     program = build(texts)
-    for machine in MACHINES:
-        found = look(program, machine, 0, arguments.seconds)
-        if found:
-            print(f"{machine} finds something without a fault: {found}")
-            return 1
+    if found := look(program, 0, arguments.seconds):
+        print(f"{found.machine} finds something without a fault: {found.text}")
+        return 1
     wanted = [
         (number, fault) for number, fault in enumerate(faults, 1)
         if not arguments.only or fault.name in arguments.only]
     caught = 0
     for number, fault in wanted:
-        finder, found = "nobody", fault.meaning
-        for machine in MACHINES:
-            if text := look(program, machine, number, arguments.seconds):
-                finder, found = machine, text
-                caught += 1
-                break
-        print(f"{finder:14} {fault.name:40} {found}", flush=True)
+        found = look(program, number, arguments.seconds)
+        caught += found is not None
+        found = found or Finding("nobody", arguments.seconds, fault.meaning)
+        print(f"{found.machine:14} {found.seconds:5.1f} s  {fault.name:36} {found.text}", flush=True)
     print(f"{caught} of {len(wanted)} faults were found")
     return 0 if caught >= SHARE * len(wanted) else 1
 

@@ -335,7 +335,7 @@ struct MigrationReplica {
         return version
     }
 
-    private func locate(
+    func locate(
         _ shard: ShardID, _ epoch: Epoch, _ key: UnsafeRawBufferPointer
     ) throws(DatabaseError) -> (OwnedShard, Bytes) {
         let owned = try state.owned(shard, epoch)

@@ -390,7 +390,7 @@ final class ClusterController {
         let session = Session(wire: wire, peer: peer)
         sessions.append((wire.number, session))
         wire.didClose[1] = { [unowned self] in close(wire) }
-        if isActing { tell(session) }
+        tell(session)
     }
 
     private func close(_ wire: Wire) {

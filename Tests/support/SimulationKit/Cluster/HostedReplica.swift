@@ -192,7 +192,12 @@ final class HostedReplica {
             result = try store.apply(entry) { place, store in
                 while let read = reads.first, read.place == place {
                     reads.removeFirst()
-                    node.answer(read.waiter, error: nil, sequencer: store.found(by: read.operation))
+                    do throws(DatabaseError) {
+                        let found = try store.found(by: read.operation)
+                        node.answer(read.waiter, error: nil, sequencer: found)
+                    } catch {
+                        node.answer(read.waiter, error: error)
+                    }
                 }
             }
         }
@@ -279,6 +284,11 @@ final class HostedReplica {
 
     // MARK: Reports
 
+    var description: String {
+        "\(id) on \(node.process.name) is \(failure ?? "\(core.role)") in term \(core.term), "
+            + "has \(core.lastPosition.index), has committed \(core.commit)"
+    }
+
     func report() -> ReplicaReport {
         let role: ReplicaReport.Role =
             switch core.role {
@@ -321,14 +331,13 @@ final class HostedReplica {
 }
 
 extension MigrationReplica {
-    /// The sequencer that a get finds; `.zero` for none. The records here have no deadlines.
-    func found(by operation: Bytes) -> Sequencer {
-        operation.withUnsafeBytes { bytes in
+    /// The sequencer that a get finds; `.zero` for none. The records here have no deadlines. Where the shard has moved
+    /// on since it came, it is refused like the writes in front of it.
+    func found(by operation: Bytes) throws(DatabaseError) -> Sequencer {
+        try operation.withRawBytes { (bytes) throws(DatabaseError) in
             var reader = ByteReader(bytes)
-            guard let operation = try? Operation(from: &reader) else {
-                preconditionFailure("it was read when it came")
-            }
-            return found(Bytes(operation.key))
+            let operation = try Operation(from: &reader)
+            return found(try locate(operation.shard, operation.epoch, operation.key).1)
         }
     }
 

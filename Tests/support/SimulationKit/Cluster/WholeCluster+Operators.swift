@@ -121,7 +121,9 @@ extension WholeCluster {
         for group in core.groups.elements {
             let id = group.record.id
             guard group.hasLeader, group.isServing, group.lacking == 0 else {
-                return "group \(id) does not serve, or lacks replicas"
+                let replicas = nodes.compactMap { $0.replicas[id]?.description }
+                return "group \(id) does not serve, or lacks replicas: "
+                    + replicas.joined(separator: "; ")
             }
             for place in group.record.placements {
                 let replica = node(place.node)?.replicas[id]
