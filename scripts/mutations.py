@@ -148,7 +148,7 @@ def look(program: Path, fault: int, seconds: int) -> Finding | None:
                 continue
             output.seek(0)
             said = [line.strip() for line in output if line.strip()] or [f"it ended with {process.returncode}"]
-            text = next((line for line in said if " failed " in line or " broke " in line), said[-1])
+            text = next((line for line in said if line.startswith("seed ")), said[-1])
             return Finding(machine, usage.ru_utime + usage.ru_stime, text)
     return None
 

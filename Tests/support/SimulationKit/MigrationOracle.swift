@@ -22,6 +22,8 @@ struct MigrationOracle {
     /// Per key its versions in the order in which they took effect.
     private var history = [[Version]](repeating: [], count: MigrationSimulation.keys.count)
     private var owners: [Ownership: GroupID] = [:]
+    /// The highest with which each shard was written. For look-up only.
+    private var epochs: [ShardID: Epoch] = [:]
     /// How many ended.
     private(set) var reads = 0
 
@@ -51,6 +53,14 @@ struct MigrationOracle {
                     + " \(owner) and in \(group)")
         }
         owners[ownership] = group
+        // The end of a move raises the epoch, and lets those of the one before pass.
+        let highest = max(epochs[write.shard] ?? write.epoch, write.epoch)
+        guard write.epoch.next() >= highest else {
+            throw Violation(
+                description:
+                    "shard \(write.shard) was written with epoch \(write.epoch) after \(highest)")
+        }
+        epochs[write.shard] = highest
         let position = Self.position(write.key)
         if let last = history[position].last, write.sequencer <= last.sequencer {
             throw Violation(

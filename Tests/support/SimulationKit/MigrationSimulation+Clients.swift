@@ -145,7 +145,9 @@ extension MigrationSimulation {
         operation.id = nextOperation
         nextOperation += 1
         let router = Int(random.below(UInt64(Self.routerCount)))
-        if random.chance(1, in: isFaulty ? 4 : 1) { routerMaps[router] = map }
+        // One of them hardly ever hears of changes.
+        let odds: UInt64 = !isFaulty ? 1 : router == 0 ? 100 : 4
+        if random.chance(1, in: odds) { routerMaps[router] = map }
         let place = routerMaps[router].first { $0.range.contains(operation.key) }!
         if operation.code == .transact {
             guard let value = newTransaction(client, operation.key, routerMaps[router]) else {
@@ -320,8 +322,10 @@ extension MigrationSimulation {
             || request.flags.contains(.wantsPrevious)
         var request = request
         let present = groups[group].records[request.key]?.version
+        // Now and then it logs one without asking: applying must refuse that.
         if case .importing(.group(let source), _, _) = held.phase, dependsOnPrevious,
-            !request.key.withUnsafeBytes({ held.isNewest(present, $0) })
+            !request.key.withUnsafeBytes({ held.isNewest(present, $0) }),
+            !(isFaulty && random.chance(1, in: 8))
         {
             guard canary == .noImportFirst else {
                 send(.keyRequest(request, from: source))

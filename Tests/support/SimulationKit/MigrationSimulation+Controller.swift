@@ -96,9 +96,17 @@ extension MigrationSimulation {
             groups[groupIndex(move.to)].heldUntil = now + 20 * delayMax
             count { $0.holds += 1 }
         }
+        if isFaulty, case .verify = move.step, random.chance(1, in: 8) {
+            // A controller that errs: the former owner must refuse.
+            order(.release(move.shard, move.epoch.next()), of: move.from, in: 0)
+        }
         let (group, command) = present(move)
+        order(command, of: group, in: controller.stage)
+    }
+
+    private mutating func order(_ command: ShardCommand, of group: GroupID, in stage: Int) {
         controller.attempts.append(
-            MigrationController.Attempt(stage: controller.stage, group: group, command: command))
+            MigrationController.Attempt(stage: stage, group: group, command: command))
         send(.command(attempt: controller.attempts.count - 1))
     }
 
@@ -132,10 +140,7 @@ extension MigrationSimulation {
     }
 
     private mutating func release(_ former: MigrationController.Former) {
-        controller.attempts.append(
-            MigrationController.Attempt(
-                stage: 0, group: former.group, command: .release(former.shard, former.epoch)))
-        send(.command(attempt: controller.attempts.count - 1))
+        order(.release(former.shard, former.epoch), of: former.group, in: 0)
     }
 
     private mutating func enter(_ move: MigrationController.Move?) {
@@ -228,7 +233,8 @@ extension MigrationSimulation {
             if random.chance(1, in: 2) { publish(move.shard, move.to, next) }
         case .activate:
             publish(move.shard, move.to, next)
-            move.step = .verify
+            // One in a hurry is refused until the copy is whole.
+            move.step = isFaulty && random.chance(1, in: 4) ? .finish : .verify
         case .finish, .reverseTooLate:
             publish(move.shard, move.to, next.next())
             controller.former.append(

@@ -76,6 +76,8 @@ public struct MigrationSimulation {
     var nextOperation = 1
     let delayMax: UInt64
     let lossPercent: UInt64
+    /// By so much clocks are ahead at most: in some runs by more than a move takes.
+    let skewMax: UInt64
     public private(set) var report = Report()
     /// Every write that took effect, for whoever takes them away.
     var written: [MigrationWrite] = []
@@ -92,8 +94,9 @@ public struct MigrationSimulation {
         groups = (1...Self.groupCount).map {
             MigrationGroup(id: GroupID(UInt32($0)), canary: canary, backupCanary)
         }
+        skewMax = delayMax * (seed % 4 == 3 ? 1_000 : 10)
         skews = []
-        for _ in 0..<Self.groupCount { skews.append(random.below(10 * delayMax)) }
+        for _ in 0..<Self.groupCount { skews.append(random.below(skewMax)) }
         let shard = Shard(
             id: ShardID(1), table: Self.table, range: .all, group: GroupID(1), epoch: Epoch(1),
             state: .active)
@@ -157,7 +160,7 @@ public struct MigrationSimulation {
                 let group = Int(random.below(UInt64(Self.groupCount)))
                 try groups[group].restart()
                 try catchUp(group)
-                skews[group] = random.below(10 * delayMax)
+                skews[group] = random.below(skewMax)
                 report.crashes += 1
             }
             heap.push(.crash, at: now + 50 + random.below(1_500))

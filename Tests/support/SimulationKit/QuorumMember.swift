@@ -13,7 +13,7 @@ struct QuorumMember {
     /// With what is on its way to the disk.
     private(set) var state: State
     /// What a crash leaves.
-    private var disk: State
+    private(set) var disk: State
     private var sums = KeySums(range: .all, leafBits: 1)
     /// Of the records in the cut of the sums, counted when it was made.
     private var cut: KeyPart?

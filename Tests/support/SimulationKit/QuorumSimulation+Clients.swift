@@ -22,6 +22,8 @@ struct RunningOperation {
     var core: QuorumOperation
     let key: Int
     let client: Int
+    /// Who has answered, and to a request of which epoch.
+    var heard: [(replica: ReplicaID, epoch: Epoch)] = []
 }
 
 struct QuorumClient {
@@ -114,6 +116,10 @@ extension QuorumSimulation {
     func receive(_ reply: KeyReply, to message: QuorumMessage) throws(Violation) {
         let instant = instant
         let isUnasked = canary == .unaskedWrite
+        if reply != .notTaken {
+            coordinators[message.from].operations[message.number]?.heard.append(
+                (message.to, message.epoch))
+        }
         try step(message.from, message.number) { core, clock, effects in
             var reply = reply
             if isUnasked, case .write = core.goal, case .holding = reply {
@@ -181,6 +187,7 @@ extension QuorumSimulation {
                     .key(Self.keys[running.key], request), to: replica, from: coordinator,
                     epoch: core.epoch, number: number)
             case .finished(let outcome):
+                try check(outcome, of: running, in: coordinators[coordinator].placement)
                 if clients[running.client].number == number {
                     try finished(running.client, key: running.key, outcome)
                 }

@@ -73,6 +73,7 @@ extension QuorumSimulation {
             members[place].adopt(message.epoch)
             return .adopted
         case .step(let step):
+            try check(step, message)
             let floors = members[place].take(step, epoch: epoch)
             if random.chance(1, in: 2) { sweep(place) }
             return floors.map { .floors($0) }
@@ -102,7 +103,14 @@ extension QuorumSimulation {
                 return .key(.stored)
             }
             let clock = wallClock(members[place].skew)
+            let held = members[place].state.records[key]
             var reply = try members[place].answer(request, key, epoch: epoch, wallClock: clock)
+            if case .forget = request, let held, members[place].state.records[key] == nil {
+                try check(forgotten: held, of: key, epoch: epoch)
+            }
+            if case .put = reply, !putsDone.insert(message.number).inserted {
+                throw Violation(description: "put \(message.number) was carried out twice")
+            }
             if canary == .sealedForMissing,
                 case .holding(var holding, let sealed, let isBare) = reply,
                 holding.record == nil
@@ -210,7 +218,7 @@ extension QuorumSimulation {
     // MARK: Controller
 
     /// Replaces owners, lost ones and others. Each placement is stored before anybody hears of it.
-    func control() {
+    func control() throws(Violation) {
         heap.push(.controller, at: now + 20 + random.below(60))
         for replica in placement.owners + placement.substitutes where !adopted.contains(replica) {
             send(.adopt, to: replica, from: Self.controller, epoch: placement.epoch, number: 0)
@@ -218,30 +226,33 @@ extension QuorumSimulation {
         if placement.newcomer != nil {
             // The old owner may be needed no more than before: the way back is open.
             if isFaulty, random.chance(1, in: 40) {
-                change(placement.withdrawn())
+                try change(placement.withdrawn())
                 report.withdrawals += 1
             }
         } else if !placement.isSettled {
             if placement.mayFinish(stored: adopted, options.terms) {
-                change(placement.finished())
+                try change(placement.finished())
                 report.replacements += 1
             }
         } else if let lost = placement.substitutes.first(where: isLost) {
             let new = addMember(isFirst: false)
-            change(placement.substituting(placement.substitutes.map { $0 == lost ? new : $0 }))
+            try change(placement.substituting(placement.substitutes.map { $0 == lost ? new : $0 }))
         } else if let lost = placement.owners.first(where: isLost) {
-            replace(lost)
+            try replace(lost)
         } else if isFaulty, let odds = options.moveOdds, random.chance(1, in: odds) {
-            replace(placement.owners[Int(random.below(UInt64(options.terms.copies)))])
+            try replace(placement.owners[Int(random.below(UInt64(options.terms.copies)))])
         }
     }
 
-    private func replace(_ owner: ReplicaID) {
+    private func replace(_ owner: ReplicaID) throws(Violation) {
         let new = addMember(isFirst: false)
-        change(placement.filling(new, for: owner))
+        agreedBeforeFilling =
+            placement.owners.map { members[place($0)].disk.core.agreed }.min() ?? .zero
+        try change(placement.filling(new, for: owner))
     }
 
-    func change(_ placement: QuorumPlacement) {
+    func change(_ placement: QuorumPlacement) throws(Violation) {
+        try check(placement)
         self.placement = placement
         adopted = []
     }

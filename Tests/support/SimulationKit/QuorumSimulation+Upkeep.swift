@@ -31,7 +31,7 @@ extension QuorumSimulation {
                 now: instant))
     }
 
-    func keep(_ place: Int) {
+    func keep(_ place: Int) throws(Violation) {
         heap.push(.upkeep(place), at: now + (isLoaded ? 10 : 50) + random.below(20))
         var effects: [RangeKeeper.Effect] = []
         // To the others connections seem to stand.
@@ -40,7 +40,7 @@ extension QuorumSimulation {
             keepers[place].core.miss(away, now: instant)
         }
         keepers[place].core.tick(newestDelete: newest(), now: instant, into: &effects)
-        carryOut(effects, of: place)
+        try carryOut(effects, of: place)
     }
 
     private func newest() -> Sequencer {
@@ -78,10 +78,10 @@ extension QuorumSimulation {
         keepers[place].core.receive(
             QuorumCore.QuorumAnswer(number: number, epoch: message.epoch, content: content),
             now: instant, into: &effects)
-        carryOut(effects, of: place)
+        try carryOut(effects, of: place)
     }
 
-    private func carryOut(_ effects: [RangeKeeper.Effect], of place: Int) {
+    private func carryOut(_ effects: [RangeKeeper.Effect], of place: Int) throws(Violation) {
         for effect in effects {
             switch effect {
             case .send(let request): send(request, of: place)
@@ -89,7 +89,7 @@ extension QuorumSimulation {
             case .delivered: report.hints += 1
             case .compared: report.floors += 1
             case .filled:
-                if keepers[place].core.epoch == placement.epoch { change(placement.switched()) }
+                if keepers[place].core.epoch == placement.epoch { try change(placement.switched()) }
             }
         }
     }

@@ -116,6 +116,10 @@ public final class QuorumSimulation {
     var placement: QuorumPlacement
     /// Who has stored its epoch.
     var adopted: [ReplicaID] = []
+    /// The floor that all owners had when the newest one was made.
+    var agreedBeforeFilling = Sequencer.zero
+    /// By the numbers of their operations.
+    var putsDone: Set<Int> = []
     var oracle: QuorumOracle
     var report = Report()
     /// Phases: faults under load; load; nothing but upkeep.
@@ -190,8 +194,8 @@ public final class QuorumSimulation {
         case .answer(let message, let answer): try take(answer, to: message)
         case .tick(let coordinator, let number): try tick(coordinator, number)
         case .map(let coordinator): try readMap(coordinator)
-        case .upkeep(let keeper): keep(keeper)
-        case .controller: control()
+        case .upkeep(let keeper): try keep(keeper)
+        case .controller: try control()
         case .fault: injectFault()
         case .heal(let links): if brokenLinks == links { brokenLinks = nil }
         case .resume(let replica, let run): try resume(replica, run: run)

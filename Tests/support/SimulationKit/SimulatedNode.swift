@@ -35,6 +35,7 @@ final class SimulatedNode {
     var isPutBack = false
     /// The highest term in which a promise left the node.
     var promisedTerm: Term = .none
+    var conduct = Conduct()
 
     // Lost in a crash.
     var replica: Replica?

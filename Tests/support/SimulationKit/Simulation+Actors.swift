@@ -56,7 +56,7 @@ extension Simulation {
                 key: proposal.operation.key, version: entry.index.rawValue,
                 floor: proposal.operation.floor, at: time)
             report.acknowledgedWrites += 1
-            if isHealing { settledWrites += 1 }
+            if isHealing { writesLeft -= 1 }
         }
         if node.proposalsHead == node.proposals.count, node.proposalsHead > 0 {
             node.proposals.removeAll(keepingCapacity: true)
@@ -160,8 +160,8 @@ extension Simulation {
             $0.isRunning && $0.replica?.canServeReads(at: $0.localTime(time)) == true
         }
         guard let leader = leaders.first else { return }
-        if settledWrites < Self.settleWritesMin || settledReads < Self.settleReadsMin {
-            try step(leader, .writes([newOperation()]))
+        if writesLeft > 0 || settledReads < Self.settleReadsMin {
+            if writesLeft > 0 { try step(leader, .writes([newOperation()])) }
             try step(leader, .read(newOperation(), .lease))
             try step(leader, .read(newOperation(), .quorum))
             return

@@ -63,6 +63,7 @@ extension Simulation {
         if options.crashes { kinds += [crashOne, crashOne, crashLeader, crashAll] }
         if options.pauses { kinds += [pauseOne, pauseLeader] }
         if options.crashes, options.partitions { kinds += [bounceVoter] }
+        if options.straySnapshots { kinds += [straySnapshot] }
         guard !kinds.isEmpty else { return }
         kinds[Int(faultRandom.below(UInt64(kinds.count)))]()
     }
@@ -151,6 +152,17 @@ extension Simulation {
         heap.push(.restart(place(node.id)), at: time + 2_000_000)
     }
 
+    private func straySnapshot() {
+        let leader = nodes[leaderPlace()]
+        guard leader.replica?.role == .leader else { return }
+        for member in leader.replica?.membership.all ?? [] where member != leader.member {
+            heap.push(
+                .snapshotArrives(
+                    from: place(leader.id), incarnation: leader.incarnation, to: member.replica,
+                    leader.machine), at: time)
+        }
+    }
+
     private func pauseOne() { pause(nodes[randomPlace()]) }
     private func pauseLeader() { pause(nodes[leaderPlace()]) }
 
@@ -170,6 +182,7 @@ extension Simulation {
         guard let copy = node.engineCopy, voters.count >= 3, !nodes.contains(where: \.isPutBack),
             faultRandom.chance(1, in: 2)
         else { return }
+        node.conduct.heldBefore = node.disk.last
         node.durableMachine = copy
         node.isPutBack = true
         report.putBacks += 1
@@ -203,6 +216,16 @@ extension Simulation {
             if node.isPaused { try resume(node) }
             start(node)
         }
+    }
+
+    /// Under a leader that stays, and has to find out by itself what the follower lacks now.
+    func putFollowerBack() {
+        guard let voters = nodes.first(where: \.wasLeader)?.replica?.membership.voters,
+            let follower = voters.map({ node($0.replica) }).first(where: { !$0.wasLeader })
+        else { return }
+        follower.crash(random: &faultRandom, keepsNothing: false)
+        maybePutBack(follower, voters)
+        start(follower)
     }
 
     /// As many voters as the group can spare die or freeze for good, the leader perhaps among them.

@@ -13,6 +13,7 @@ extension Simulation {
         }
         effects.removeAll()
         let now = node.localTime(time)
+        let commit = node.wasLeader ? node.seenCommit : nil
         switch input {
         case .event(let event):
             node.replica!.step(event, now: now, into: &effects)
@@ -51,6 +52,7 @@ extension Simulation {
                 .changeMembership(change, token: token), now: now, into: &effects)
         }
         try carryOut(node)
+        try checkConduct(of: node, after: input, commit: commit)
         try check(node, now: now)
         scheduleTimer(node)
     }

@@ -71,11 +71,11 @@ public final class Simulation {
     var isHealing = false
     var nextValue: UInt64 = 1
     var nextToken: UInt64 = 1
-    var settledWrites = 0
+    /// Until the group has settled.
+    var writesLeft = 0
     var settledReads = 0
     var isSettled = false
     static let nodesMax = 12
-    static let settleWritesMin = 20
     static let settleReadsMin = 5
     static let settleSecondsMax: UInt64 = 60
 
@@ -133,12 +133,17 @@ public final class Simulation {
         try healEverything()
         heap.push(.progressCheck, at: time)
         try settle()
+        if options.putBacks {
+            putFollowerBack()
+            // More would have the leader send a snapshot, whatever it thinks of the follower.
+            try settle(writes: 1)
+        }
         loseMinority()
         try settle()
     }
 
-    private func settle() throws(Violation) {
-        settledWrites = 0
+    private func settle(writes: Int = 20) throws(Violation) {
+        writesLeft = writes
         settledReads = 0
         isSettled = false
         try runEvents(until: time + Self.settleSecondsMax * 1_000_000_000) { self.isSettled }
@@ -242,6 +247,6 @@ public final class Simulation {
                 + " term \(replica.term) last \(replica.lastPosition.index)"
                 + " commit \(replica.commit) applied \(replica.applied)"
                 + " voters \(lists[0])/\(lists[1])"
-        }.joined(separator: "; ") + "; writes \(settledWrites) reads \(settledReads)"
+        }.joined(separator: "; ") + "; writes left \(writesLeft) reads \(settledReads)"
     }
 }

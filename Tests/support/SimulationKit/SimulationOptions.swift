@@ -39,6 +39,8 @@ public struct SimulationOptions: Sendable {
     var pauses = false
     /// After a crash the engine may be an older copy of itself.
     var putBacks = false
+    /// Snapshots reach followers that have caught up meanwhile.
+    var straySnapshots = false
     var driftPartsPerMillionMax: UInt64 = 0
     var membershipChanges = false
     var transfers = false
@@ -92,6 +94,7 @@ public struct SimulationOptions: Sendable {
         }
         // By the seed alone: those that failed once run as they did.
         putBacks = crashes && canary == nil && seed % 3 == 1
+        straySnapshots = canary == nil && seed % 5 == 0
         switch canary {
         case .wildClocks:
             driftPartsPerMillionMax = 600_000

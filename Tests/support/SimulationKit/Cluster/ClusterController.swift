@@ -56,6 +56,8 @@ final class ClusterController {
     /// Of the metadata group, in which this controller acts or is about to.
     private var attemptTerm: Term?
     private var lease = LeaseID.none
+    /// The last transaction of those who acted before this attempt.
+    private var inherited: MetadataTransaction?
     /// What steps of the core want, until it is carried out.
     private var due: [ControllerEffect] = []
     private var sessions: [(number: UInt32, session: Session)] = []
@@ -251,6 +253,9 @@ final class ClusterController {
         guard attemptTerm != term else { return }
         if attemptTerm != nil { standDown() }
         guard term != nil else { return }
+        if replica?.image.position.term != term {
+            cluster.fail(.metadata, "\(process.name) serves before its copy is complete")
+        }
         attemptTerm = term
         takeOver()
     }
@@ -283,6 +288,7 @@ final class ClusterController {
 
     private func act() {
         guard let state = replica?.image.state else { return }
+        inherited = cluster.lastTransaction
         var settings = ControllerSettings(name: process.name)
         settings.groupsInitial = cluster.options.groups
         settings.releaseAfter = .milliseconds(500)
@@ -344,10 +350,13 @@ final class ClusterController {
         switch effect {
         case .store(let transaction, let ticket):
             let number = attempt
+            if core?.isActing == true { cluster.lastTransaction = transaction }
             submit(.transaction(transaction)) { [self] result in
                 guard number == attempt else { return }
                 switch result {
-                case .success(.revision(let revision)): step(.stored(ticket, revision))
+                case .success(.revision(let revision)):
+                    step(.stored(ticket, revision))
+                    if let core { cluster.observe(core) }
                 case .success: cluster.fail(.metadata, "a transaction has no revision")
                 case .failure(let error):
                     step(.storeFailed(ticket, DatabaseError(.fenced, error.description)))
@@ -355,6 +364,7 @@ final class ClusterController {
             }
         case .acting:
             cluster.report.controllersActed += 1
+            if let late = inherited { submitLate(late) }
             for (_, session) in sessions { tell(session) }
         case .levels: for (_, session) in sessions { tell(session) }
         case .standBy, .resign: resigned()
@@ -381,6 +391,14 @@ final class ClusterController {
             .securityAnswer, .heat, .number:
             break
         case .decided(let text): cluster.tell("\(process.name): \(text)")
+        }
+    }
+
+    /// As with etcd, where what a deposed controller has sent may still arrive.
+    private func submitLate(_ transaction: MetadataTransaction) {
+        submit(.transaction(transaction)) { [self] result in
+            guard case .success = result else { return }
+            cluster.fail(.metadata, "a transaction of a deposed controller was stored")
         }
     }
 

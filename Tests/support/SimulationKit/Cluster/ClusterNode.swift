@@ -212,6 +212,7 @@ final class ClusterNode {
 
     func remove(_ group: GroupID, _ waiter: Waiter) {
         guard let replica = replicas[group] else { return }
+        cluster.willRemove(replica)
         buried.insert(replica.id)
         stored.remove(group)
         replicas.remove(group)

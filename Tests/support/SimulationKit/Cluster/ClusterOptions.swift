@@ -24,16 +24,20 @@ public enum Disturbance: String, Sendable, CaseIterable {
     case killController
     case pauseController
     case killRouter
+    case pauseRouter
     case split
     case move
     case merge
     case replace
     case transfer
     case cancel
+    case drain
+    /// An operation rests until everything has healed.
+    case pause
 
     var isWork: Bool {
         switch self {
-        case .split, .move, .merge, .replace, .transfer, .cancel: true
+        case .split, .move, .merge, .replace, .transfer, .cancel, .drain, .pause: true
         default: false
         }
     }
@@ -71,6 +75,10 @@ public struct ClusterOptions: Sendable {
     /// The cluster rises to the highest level while it is disturbed. From the second one on routers number writes, so
     /// that the next leader can tell what became of them.
     var raisesLevels = false
+    /// At rest the controllers lose a node that the others hear.
+    var hidesFollower = false
+    /// An operation is paused when a node is lost for good.
+    var leavesWorkPaused = false
     /// Of the groups.
     var tuning = Tuning()
 
@@ -102,6 +110,8 @@ public struct ClusterOptions: Sendable {
         pauseMillisMax = pick([600, 2_000, 6_000])
         thinkMillisMax = pick([5, 20, 100])
         raisesLevels = coin()
+        hidesFollower = random.chance(1, in: 4)
+        leavesWorkPaused = coin()
         if coin() {
             // Small bounds, so that their edges and snapshots come soon.
             tuning.appendEntriesMax = 8
@@ -130,6 +140,8 @@ public enum ClusterRule: String, Sendable {
     /// What clients were told.
     case history
     case metadata
+    /// What the controller takes away.
+    case repair
     /// Everything healed, and something did not end.
     case progress
 }

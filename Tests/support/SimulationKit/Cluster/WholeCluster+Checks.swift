@@ -1,5 +1,6 @@
 // What the simulation sees of replicas, and what must hold after each of their events.
 
+import ControllerCore
 import KVBase
 import NodeCore
 import ReplicationCore
@@ -60,6 +61,24 @@ extension WholeCluster {
         }
     }
 
+    /// A controller has it deleted.
+    func willRemove(_ replica: HostedReplica) {
+        guard let state = truths[replica.group]?.newest.state, !replica.isFailed,
+            state.membership.isVoter(replica.id), !state.shards.elements.isEmpty
+        else { return }
+        fail(.repair, "replica \(replica.id), a good voter of group \(replica.group), is deleted")
+    }
+
+    /// What a controller has stored is in force.
+    func observe(_ core: Controller) {
+        for retired in core.leftovers.retired.elements
+        where core.groups[retired.group]?.record.placements.contains(where: {
+            $0.replica == retired.replica
+        }) == true {
+            fail(.metadata, "the map shows replica \(retired.replica), which is retired")
+        }
+    }
+
     /// Entries are about to be written to a disk.
     func willWrite(_ persist: Persist, _ replica: HostedReplica) {
         guard let first = persist.entries.first else { return }
@@ -93,6 +112,9 @@ extension WholeCluster {
         guard isFirst else { return }
         for outcome in result.outcomes where outcome.error == nil {
             guard var number = outcome.number else { continue }
+            if number.leaderTerm != entry.term.rawValue {
+                fail(.history, "a write took effect in term \(entry.term): \(number)")
+            }
             // It may be sent again to another leader.
             number.leaderTerm = 0
             if !numbers.insert(number).inserted {

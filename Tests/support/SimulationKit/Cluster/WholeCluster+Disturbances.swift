@@ -42,6 +42,7 @@ extension WholeCluster {
         case .killAllNodes: for node in nodes { kill(node, for: length) }
         case .pauseNode: pause(node.process, for: rest)
         case .pauseController: pause(controller.process, for: rest)
+        case .pauseRouter: pause(router.process, for: rest)
         case .killController:
             controller.crash()
             end(after: length) { if !controller.process.isUp { controller.start() } }
@@ -66,7 +67,7 @@ extension WholeCluster {
             replica.stored.isDamaged = true
             replica.stop(because: "a record is damaged")
             damaged = replica.stored
-        case .split, .move, .merge, .replace, .transfer, .cancel: return false
+        case .split, .move, .merge, .replace, .transfer, .cancel, .drain, .pause: return false
         }
         return true
     }

@@ -85,12 +85,26 @@ extension WholeCluster {
         case .merge: wanted = .merge(shard.id)
         case .replace: wanted = .replace(node: node, group: group.id, with: nil)
         case .transfer: wanted = .transfer(group.id, node: node)
+        case .drain: wanted = .drain(node: node)
         default:
             let open = core.storedOperations.filter { !$0.record.isFinished }
-            wanted = pick(open).map { .cancel($0.record.id) }
+            wanted = pick(open).map {
+                kind == .pause ? .pause($0.record.id) : .cancel($0.record.id)
+            }
         }
         guard let wanted else { return false }
         return request { .operationRequest($0, wanted) } != nil
+    }
+
+    /// Operators resume what they have paused, and give back the nodes that they have emptied.
+    func letGo() {
+        guard let core = acting?.core else { return }
+        let open = core.storedOperations.map(\.record).filter { !$0.isFinished }
+        var wanted: [OperationRequest] = open.filter(\.isPaused).map { .resume($0.id) }
+        if open.isEmpty {
+            wanted = core.nodes.elements.filter(\.isHeld).map { .endDrain(node: $0.record.name) }
+        }
+        for wanted in wanted { _ = request { .operationRequest($0, wanted) } }
     }
 
     var operationsDone: Int {
@@ -131,6 +145,9 @@ extension WholeCluster {
                     return "replica \(place.replica) of group \(id) is not whole"
                 }
             }
+        }
+        if let held = core.nodes.elements.first(where: \.isHeld) {
+            return "\(held.record.name) is held"
         }
         if let former = core.leftovers.former.elements.first {
             return "group \(former.record.group) holds shard \(former.record.shard) still"

@@ -2,7 +2,8 @@
 // on simulated clocks, disks and network, driven by one seed.
 //
 // A run has three parts: disturbances under load, in which nothing wrong may ever happen; then everything heals,
-// and whatever was begun must end; then a minority is lost for good, and the rest must serve on.
+// and whatever was begun must end; then a minority is lost for good, and the rest must serve on and
+// make whole what it had.
 
 import ControllerCore
 import KVBase
@@ -50,6 +51,8 @@ public final class WholeCluster {
     var numbers: Set<RequestNumber> = []
     /// By revision. For look-up only.
     var metadata: [Revision: MetadataEvent] = [:]
+    /// The newest that a controller has sent to the metadata.
+    var lastTransaction: MetadataTransaction?
     var disturbancesDone = 0
     var requestsMade: UInt64 = 0
     /// How much of what a new cluster is asked for is done; and what it is asked for now, and since when.
@@ -110,10 +113,14 @@ public final class WholeCluster {
             scheduleDisturbance()
             pass(.seconds(options.seconds))
             heal()
-            if wait(Self.settlesMax, for: { self.whatIsLeft }) {
+            if settle() {
                 report.operationsDone = operationsDone
+                if options.hidesFollower { hideFollower() }
+            }
+            if settle() {
+                if options.leavesWorkPaused { leaveWorkPaused() }
                 loseMinority()
-                if wait(Self.settlesMax, for: { self.whoWaits }) { scan() }
+                if wait(Self.settlesMax, for: { self.whatIsLost }) { scan() }
             }
         }
         report.digest = trace.value
@@ -141,15 +148,11 @@ public final class WholeCluster {
         for client in clients { client.succeeded = 0 }
     }
 
-    /// One node, one controller and one router are gone for good, or freeze.
-    private func loseMinority() {
-        let lost = [
-            controllers[Int(disturbanceRandom.below(UInt64(controllers.count)))].process,
-            routers[Int(disturbanceRandom.below(UInt64(routers.count)))].process,
-        ]
-        for process in lost { process.pause() }
-        nodes[Int(disturbanceRandom.below(UInt64(nodes.count)))].crash()
-        for client in clients { client.succeeded = 0 }
+    private func settle() -> Bool {
+        wait(Self.settlesMax) {
+            letGo()
+            return whatIsLeft
+        }
     }
 
     /// Nobody writes any more: what is read is the newest that the model has.
@@ -200,7 +203,7 @@ public final class WholeCluster {
         }
     }
 
-    private func pass(_ duration: Nanoseconds) {
+    func pass(_ duration: Nanoseconds) {
         let end = time + duration.count
         while report.failure == nil, heap.nextTime.map({ $0 <= end }) ?? false,
             let (due, occurrence) = heap.pop()

@@ -1,0 +1,81 @@
+// What must be true of all copies whenever somebody goes on as if it were. A step that is taken too early harms clients
+// only when several faults meet; that it is too early shows at once.
+
+import KVBase
+import QuorumCore
+
+extension QuorumMember.State {
+    /// Holds that write, or what replaced it.
+    fileprivate func has(_ write: Sequencer, of key: Bytes) -> Bool {
+        guard write > core.agreed else { return true }
+        guard let record = records[key] else { return false }
+        return record.marks.contains {
+            $0 >= write && (record.conflicts == .last || $0.node == write.node)
+        }
+    }
+}
+
+extension QuorumSimulation {
+    private func state(_ replica: ReplicaID) -> QuorumMember.State { members[place(replica)].state }
+
+    /// A coordinator tells its client. `placement`: as it knows it.
+    func check(
+        _ outcome: QuorumOperation.Outcome, of running: RunningOperation,
+        in placement: QuorumPlacement
+    ) throws(Violation) {
+        let terms = options.terms
+        let heard = Set(running.heard.filter { $0.epoch == placement.epoch }.map(\.replica)).count
+        switch outcome {
+        case .read where heard < terms.reads, .written where heard < terms.writes:
+            throw Violation(
+                description: "\(outcome) rests on \(heard) answers of epoch \(placement.epoch)")
+        case .written(let sequencer) where !terms.isSloppy:
+            for set in placement.sets
+            where set.count(where: { state($0).has(sequencer, of: Self.keys[running.key]) })
+                < terms.writes
+            {
+                throw Violation(
+                    description: "\(sequencer) is acknowledged, and too few of \(set) have it")
+            }
+        default: break
+        }
+    }
+
+    /// A member is about to take a step of a round.
+    func check(_ step: RangeRound.Step, _ message: QuorumMessage) throws(Violation) {
+        guard case .agree(let floor) = step, message.epoch == placement.epoch, placement.isSettled
+        else { return }
+        for owner in placement.owners {
+            for key in Self.keys {
+                guard let write = state(owner).records[key]?.newest, write <= floor,
+                    !state(message.to).has(write, of: key)
+                else { continue }
+                throw Violation(
+                    description: "\(message.to) counts as like \(owner), and lacks its \(write)")
+            }
+        }
+    }
+
+    /// A substitute has let go of a record.
+    func check(forgotten record: QuorumRecord, of key: Bytes, epoch: Epoch) throws(Violation) {
+        guard epoch == placement.epoch, placement.isSettled else { return }
+        for owner in placement.owners where !state(owner).has(record.newest, of: key) {
+            throw Violation(description: "the hint \(record.newest) is gone, and \(owner) lacks it")
+        }
+    }
+
+    /// The controller is about to go from its placement to the next one.
+    func check(_ next: QuorumPlacement) throws(Violation) {
+        if let newcomer = placement.newcomer, next.readers.contains(newcomer),
+            state(newcomer).core.agreed < agreedBeforeFilling
+        {
+            throw Violation(
+                description: "\(newcomer) is read from, and does not know which deletes are gone")
+        }
+        guard !placement.isSettled, placement.newcomer == nil else { return }
+        let behind = placement.sets[0].count { state($0).core.epoch < placement.epoch }
+        if behind >= options.terms.reads {
+            throw Violation(description: "former owners are left while \(behind) serve as before")
+        }
+    }
+}
