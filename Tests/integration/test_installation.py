@@ -190,10 +190,22 @@ class Reader:
             daemon.wait()
 
 
+def install(network, family):
+    """Follows the page on the three machines, up to what is done only once."""
+    readers = [Reader(network, number, family) for number in (1, 2, 3)]
+    for heading, kind, text in steps(PAGE):
+        for reader in readers if heading not in ONCE else []:
+            if kind == "ini":
+                reader.write(text)
+            for command in commands(text):
+                reader.do(command)
+    return readers
+
+
 @pytest.mark.parametrize("family", ["IPv4", "IPv6"])
 def test_the_page_makes_a_cluster_whose_addresses_may_change(image, tmp_path, family):
     with machines(tmp_path / "site", ["m1", "m2", "m3"], image) as network:
-        readers = [Reader(network, number, family) for number in (1, 2, 3)]
+        readers = install(network, family)
         first = readers[0]
 
         def redis(name, *command):
@@ -206,12 +218,6 @@ def test_the_page_makes_a_cluster_whose_addresses_may_change(image, tmp_path, fa
             return {node["name"]: node["rpc"] for node in status["nodes"]} == {
                 f"node-{number}": f"{first.address(number)}:7400" for number in (1, 2, 3)}
 
-        for heading, kind, text in steps(PAGE):
-            for reader in readers if heading not in ONCE else []:
-                if kind == "ini":
-                    reader.write(text)
-                for command in commands(text):
-                    reader.do(command)
         # Their first clients start the routers.
         assert [redis(name, "PING") for name in ("m1", "m2", "m3")] == ["PONG"] * 3
         told = {}
@@ -238,6 +244,56 @@ def test_the_page_makes_a_cluster_whose_addresses_may_change(image, tmp_path, fa
         # `kvctl status` fails unless all is well.
         wait_for(are_in_place, 60, "a healthy cluster")
         assert redis("m2", "HGET", "kept", "k") == "v"
+
+
+@pytest.mark.long
+def test_the_controllers_of_the_page_come_back_by_the_runbook(image, tmp_path):
+    """Both ways of Runbooks/restore.md for a closed cluster, whose authority is not its first one any more."""
+    section = (REPOSITORY / "Runbooks/restore.md").read_text().partition("\n## A cluster that requires proof\n")[2]
+    directory_is_left, seal_is_left = re.findall(r"^```\n(.*?)^```$", section, re.DOTALL | re.MULTILINE)
+    into = f"{DATA}/controller"
+    with machines(tmp_path / "site", ["m1", "m2", "m3"], image) as network:
+        readers = install(network, "IPv4")
+        first = readers[0]
+        for heading, _, text in steps(PAGE):
+            for command in commands(text) if heading == "Is it well?" else []:
+                if command.startswith("export "):
+                    first.do(command)
+
+        def stop(reader):
+            reader.daemons["kvcontrollerd"].terminate()
+            reader.daemons["kvcontrollerd"].wait()
+
+        def wait_until_healthy():
+            wait_for(lambda: first.do("kvctl status"), 60, "a healthy cluster")
+
+        # Its first client starts the router.
+        first.machine.run("redis-cli", "PING")
+        wait_until_healthy()
+        first.do("kvctl table create kept")
+        wait_for(lambda: first.do("kvctl put kept k v"), what="a router that takes a write")
+        first.do("kvctl certs rotate")
+        wait_for(lambda: "authority 1" not in first.do("kvctl security status"), 180, "the end of the first authority")
+        peers = ",".join(f"controller-{reader.number}={reader.machine.ipv4}:7300" for reader in readers)
+        for block in (directory_is_left, seal_is_left):
+            for reader in readers:
+                stop(reader)
+            for reader in readers:
+                # The parent directory is the user's by tmpfiles.d, which nothing runs here.
+                reader.do(f"chown rangekeeper: {DATA} && rm -rf {into}.lost && mv {into} {into}.lost")
+                filled = block.replace("INTO", into).replace("STATE", "/srv/disk1/rangekeeper/security/state")
+                reader.do(f"set -e\n{filled}")
+            if block is seal_is_left:
+                first.start("kvcontrollerd")
+                wait_for(first.machine.path(f"{into}/security/certificate.pem").exists, what="a certificate")
+                stop(first)
+            first.do(f"runuser -u rangekeeper -- kvctl recover --nodes {first.machine.ipv4}:7400 "
+                     f"--into {into} --name controller-1 --peers {peers}")
+            for reader in readers:
+                reader.start("kvcontrollerd")
+            wait_until_healthy()
+            assert first.do("kvctl get kept k") == "v\n"
+            assert first.do("kvctl security status").startswith("require")
 
 
 # In containers
