@@ -28,6 +28,26 @@ LIMITS = {
 }
 
 
+#: What a newcomer asks, as docs/README.md words it, and words of the answer.
+QUESTIONS = {
+    "How do I try it?": "kvctl playground up",
+    "How do I install it?": "apt-get install",
+    "how much memory and disk?": "1 GiB",
+    "Which ports must be open?": "7400",
+    "how do I give somebody a password?": "kvctl user",
+    "Which Redis commands work?": "`HSET t k v",
+    "may I repeat the command?": "`UNKNOWN`",
+    "Is my write safe?": "disks of a majority",
+    "How large may a key, a value or a table be?": "1 MiB",
+    "How do I get my records out, or in?": "kvctl export",
+    "How do I get yesterday's table back?": "kvctl restore-table",
+    "What happens when a node, a disk or a controller dies?": "a spare gets",
+    "Why was my shard split or moved?": "`split.rate`",
+    "May I run two versions?": "work in one cluster",
+    "What do I back up": "kvctl data-backup status",
+}
+
+
 def name(page):
     return str(page.relative_to(REPOSITORY))
 
@@ -72,6 +92,40 @@ def test_every_page_is_found_from_the_readme():
     assert not [name(page) for page in PAGES if page not in found]
 
 
+def section(page, anchor):
+    """The text below that heading, up to the next one; without a heading the whole page."""
+    if not anchor:
+        return page.read_text()
+    return re.split(r"^#+ .*$", prose(page), flags=re.MULTILINE)[anchors(page).index(anchor) + 1]
+
+
+@pytest.mark.parametrize("question", QUESTIONS)
+def test_the_second_click_answers(question):
+    answers = REPOSITORY / "docs/README.md"
+    assert (answers, "") in links(README)
+    [row] = [line for line in answers.read_text().splitlines() if question in line]
+    places = [link.partition("#") for link in re.findall(r"\]\(([^)\s]+)\)", row)]
+    assert any(QUESTIONS[question] in section(answers.parent / path, anchor) for path, _, anchor in places)
+
+
+def test_pages_that_other_files_name_exist():
+    files = [file for folder in ("Sources", "scripts", "systemd", "debian", "dashboards", "containers")
+             for file in (REPOSITORY / folder).rglob("*") if file.is_file() and file.suffix != ".pyc"]
+    missing = {f"{name(file)}: {page}" for file in files
+               for page in re.findall(r"\b(?:docs|Runbooks)/[\w/-]+\.md", file.read_text(errors="replace"))
+               if not (REPOSITORY / page).exists()}
+    assert not missing
+
+
+def test_sources_that_pages_name_exist():
+    """By their whole path, or by its end."""
+    there = [f"/{name(path)}" for folder in ("Sources", "Tests", "scripts", "dashboards")
+             for path in (REPOSITORY / folder).rglob("*")] + ["/Package.swift"]
+    named = {(page, path.rstrip("/")) for page in PAGES for path in
+             re.findall(r"`((?:Sources|Tests|scripts)/[\w/+.-]+|\w[\w/+-]*\.(?:swift|cpp|py))`", prose(page))}
+    assert not [f"{name(page)}: {path}" for page, path in named if not any(one.endswith(f"/{path}") for one in there)]
+
+
 def test_installed_pages_need_no_others():
     outside = [f"{name(page)}: {name(target)}" for page in PAGES if page != README for target, _ in links(page)
                if not any(target.is_relative_to(folder) for folder in INSTALLED)]
@@ -79,8 +133,10 @@ def test_installed_pages_need_no_others():
 
 
 @functools.cache
-def is_command(*words):
-    return run("kvctl", *words, "--help").returncode == 0
+def help_of(*words):
+    """Empty for what is no command."""
+    result = run("kvctl", *words, "--help")
+    return result.stdout if result.returncode == 0 else ""
 
 
 @pytest.mark.parametrize("page", [page for page in FOR_USERS if page.parent.name != "Runbooks"], ids=name)
@@ -89,9 +145,20 @@ def test_commands_and_flags_exist(page):
     for command in re.findall(r"(?:^|`|\$ )kvctl ((?:[a-z][a-z-]* ?)+)", text, re.MULTILINE):
         words = command.split()
         # The longest beginning that is a command; what follows are arguments.
-        assert any(is_command(*words[:count]) for count in range(len(words), 0, -1)), f"kvctl {command}"
+        assert any(help_of(*words[:count]) for count in range(len(words), 0, -1)), f"kvctl {command}"
     for line in re.findall(r"^(?:\$ | {4})?((?:\S*/)?kv(?:ctl|bench) .*)$", text, re.MULTILINE):
         check_existence(line.partition("  #")[0])
+
+
+def test_flags_in_sentences_exist():
+    unknown = []
+    for page in FOR_USERS:
+        for command, rest in re.findall(r"`kvctl((?: [a-z][a-z-]*)+)([^`]* --[^`]*| --[^`]*)`", prose(page)):
+            words = command.split()
+            text = next(filter(None, (help_of(*words[:count]) for count in range(len(words), 0, -1))), "")
+            unknown += [f"{name(page)}: kvctl{command} {flag}" for flag in re.findall(r" (--[a-z-]+)", rest)
+                        if not re.search(rf"{flag}(?![a-z-])", text)]
+    assert not unknown
 
 
 def test_settings_exist(cluster):
