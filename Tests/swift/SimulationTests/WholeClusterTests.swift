@@ -9,17 +9,23 @@ import Testing
         #expect(failure == nil, "\(report.options.command)")
     }
 
-    /// Every rule holds, and everything that was begun ends. Together these seeds have every disturbance.
+    /// Every rule holds, and everything that was begun ends. The seeds are the first ones: chosen ones would hide
+    /// that others fail.
     @Test func holdsUnderDisturbances() {
         var total = (writes: 0, reads: 0, operations: 0)
-        for seed in [2, 4, 8, 18] as [UInt64] {
-            let report = WholeCluster.run(ClusterOptions(seed: seed, seconds: 8))
+        var missing = Set(Disturbance.allCases)
+        for seed: UInt64 in 1...16 {
+            let report = WholeCluster.run(ClusterOptions(seed: seed))
             check(report)
+            for (kind, count) in zip(Disturbance.allCases, report.disturbances) where count > 0 {
+                missing.remove(kind)
+            }
             total.writes += report.writes
             total.reads += report.reads
             total.operations += report.operationsDone
         }
         // Runs in which little happened show little.
+        #expect(missing.isEmpty)
         #expect(total.writes > 1_000)
         #expect(total.reads > 1_000)
         #expect(total.operations > 2)
