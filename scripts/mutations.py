@@ -144,7 +144,8 @@ def look(program: Path, fault: int, seconds: int) -> Finding | None:
             pid, status, usage = os.wait4(-1, 0)
             machine, output, process = looking.pop(pid)
             process.returncode = os.waitstatus_to_exitcode(status)
-            if process.returncode in (0, -signal.SIGXCPU):
+            # Its time is over, or the machine's memory.
+            if process.returncode in (0, -signal.SIGXCPU, -signal.SIGKILL):
                 continue
             output.seek(0)
             said = [line.strip() for line in output if line.strip()] or [f"it ended with {process.returncode}"]

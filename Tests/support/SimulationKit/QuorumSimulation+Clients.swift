@@ -22,7 +22,7 @@ struct RunningOperation {
     var core: QuorumOperation
     let key: Int
     let client: Int
-    /// Who has answered, and to a request of which epoch.
+    /// Who has answered, of a write: stored it, and to a request of which epoch.
     var heard: [(replica: ReplicaID, epoch: Epoch)] = []
 }
 
@@ -116,7 +116,11 @@ extension QuorumSimulation {
     func receive(_ reply: KeyReply, to message: QuorumMessage) throws(Violation) {
         let instant = instant
         let isUnasked = canary == .unaskedWrite
-        if reply != .notTaken {
+        var counts = reply != .notTaken
+        if case .write = coordinators[message.from].operations[message.number]?.core.goal {
+            counts = reply == .stored
+        }
+        if counts {
             coordinators[message.from].operations[message.number]?.heard.append(
                 (message.to, message.epoch))
         }

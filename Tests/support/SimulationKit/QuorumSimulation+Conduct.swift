@@ -16,6 +16,11 @@ extension QuorumMember.State {
 }
 
 extension QuorumSimulation {
+    /// Canaries are there to show that the oracle can fail.
+    private func breach(_ description: String) throws(Violation) {
+        if canary == nil { throw Violation(description: description) }
+    }
+
     private func state(_ replica: ReplicaID) -> QuorumMember.State { members[place(replica)].state }
 
     /// A coordinator tells its client. `placement`: as it knows it.
@@ -27,15 +32,14 @@ extension QuorumSimulation {
         let heard = Set(running.heard.filter { $0.epoch == placement.epoch }.map(\.replica)).count
         switch outcome {
         case .read where heard < terms.reads, .written where heard < terms.writes:
-            throw Violation(
-                description: "\(outcome) rests on \(heard) answers of epoch \(placement.epoch)")
+            try breach("\(outcome) rests on \(heard) answers of epoch \(placement.epoch)")
         case .written(let sequencer) where !terms.isSloppy:
+            let key = Self.keys[running.key]
             for set in placement.sets
-            where set.count(where: { state($0).has(sequencer, of: Self.keys[running.key]) })
+            where set.count(where: { members[place($0)].disk.has(sequencer, of: key) })
                 < terms.writes
             {
-                throw Violation(
-                    description: "\(sequencer) is acknowledged, and too few of \(set) have it")
+                try breach("\(sequencer) is acknowledged, and too few of \(set) have it")
             }
         default: break
         }
@@ -50,8 +54,7 @@ extension QuorumSimulation {
                 guard let write = state(owner).records[key]?.newest, write <= floor,
                     !state(message.to).has(write, of: key)
                 else { continue }
-                throw Violation(
-                    description: "\(message.to) counts as like \(owner), and lacks its \(write)")
+                try breach("\(message.to) counts as like \(owner), and lacks its \(write)")
             }
         }
     }
@@ -60,7 +63,7 @@ extension QuorumSimulation {
     func check(forgotten record: QuorumRecord, of key: Bytes, epoch: Epoch) throws(Violation) {
         guard epoch == placement.epoch, placement.isSettled else { return }
         for owner in placement.owners where !state(owner).has(record.newest, of: key) {
-            throw Violation(description: "the hint \(record.newest) is gone, and \(owner) lacks it")
+            try breach("the hint \(record.newest) is gone, and \(owner) lacks it")
         }
     }
 
@@ -69,13 +72,12 @@ extension QuorumSimulation {
         if let newcomer = placement.newcomer, next.readers.contains(newcomer),
             state(newcomer).core.agreed < agreedBeforeFilling
         {
-            throw Violation(
-                description: "\(newcomer) is read from, and does not know which deletes are gone")
+            try breach("\(newcomer) is read from, and does not know which deletes are gone")
         }
         guard !placement.isSettled, placement.newcomer == nil else { return }
         let behind = placement.sets[0].count { state($0).core.epoch < placement.epoch }
         if behind >= options.terms.reads {
-            throw Violation(description: "former owners are left while \(behind) serve as before")
+            try breach("former owners are left while \(behind) serve as before")
         }
     }
 }

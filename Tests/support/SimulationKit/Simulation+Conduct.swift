@@ -21,7 +21,8 @@ extension Simulation {
     func checkConduct(
         of node: SimulatedNode, after input: NodeInput, commit: LogIndex?
     ) throws(Violation) {
-        guard let replica = node.replica else { return }
+        // Canaries are there to show that the other checks can fail.
+        guard options.canary == nil, let replica = node.replica else { return }
         let now = node.localTime(time)
         // Once a later term has a leader, no lease rests on the promise.
         if case .event(.message(_, .heartbeat(let term, _, _, _, _))) = input,
@@ -86,12 +87,13 @@ extension Simulation {
         guard node.log.term(at: commit) == replica.term else {
             throw Violation(description: "\(node.id) commits \(commit), of an earlier term")
         }
-        let voters = replica.membership.voters
-        let holders = voters.map { self.node($0.replica) }.count {
-            $0.disk.term(at: commit) == replica.term || $0.durableMachine.position.index >= commit
-                || $0.conduct.heldBefore.index >= commit
-        }
-        guard holders > voters.count / 2 else {
+        for voters in [replica.membership.voters, replica.membership.outgoing]
+        where !voters.isEmpty {
+            let holders = voters.map { self.node($0.replica) }.count {
+                $0.disk.term(at: commit) == replica.term
+                    || max($0.durableMachine.position.index, $0.conduct.heldBefore.index) >= commit
+            }
+            guard holders <= voters.count / 2 else { continue }
             throw Violation(
                 description:
                     "\(node.id) commits \(commit), which \(holders) of \(voters.count) voters have")

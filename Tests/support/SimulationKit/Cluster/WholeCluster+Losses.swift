@@ -23,7 +23,9 @@ extension WholeCluster {
         pass(Self.blindTime)
         healLinks()
         for record in acting?.core?.storedOperations.map(\.record) ?? []
-        where !known.contains(record.id) && record.origin == "repair" {
+        where !known.contains(record.id) && record.origin == "repair"
+            && record.old.node == node.id
+        {
             fail(.repair, "operation \(record.id) replaces a good replica: \(record.reason)")
         }
     }
@@ -42,7 +44,8 @@ extension WholeCluster {
     /// An operator begins to replace a replica, pauses that, and goes home.
     func leaveWorkPaused() {
         guard work(.replace, &disturbanceRandom) else { return }
-        pass(.milliseconds(5))
+        // In any of its steps.
+        pass(.milliseconds(1 + disturbanceRandom.below(500)))
         _ = work(.pause, &disturbanceRandom)
         pass(.milliseconds(100))
     }
