@@ -93,8 +93,8 @@ enum ClusterAddress {
         return file
     }
 
-    /// Of a context only where nothing else names any.
-    static func controllers(
+    /// Of a context only where nothing else names any; empty when none is named at all.
+    static func namedControllers(
         _ invocation: Invocation, _ contexts: Contexts
     ) throws(Failure) -> [String] {
         if let directory = invocation.string("dir") {
@@ -102,9 +102,15 @@ enum ClusterAddress {
         }
         let named = list("controllers", "KVCTL_CONTROLLERS", invocation)
         if !named.isEmpty { return named }
-        if let context = try contexts.chosen(invocation)?.context, !context.controllers.isEmpty {
-            return context.controllers
-        }
+        return try contexts.chosen(invocation)?.context.controllers ?? []
+    }
+
+    /// At least one.
+    static func controllers(
+        _ invocation: Invocation, _ contexts: Contexts
+    ) throws(Failure) -> [String] {
+        let named = try namedControllers(invocation, contexts)
+        if !named.isEmpty { return named }
         throw Failure(
             .usage,
             """

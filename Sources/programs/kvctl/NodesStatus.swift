@@ -1,4 +1,4 @@
-// What `status` can say while no controller acts: what the nodes themselves know.
+// What `status` can say while no controller acts, or none is named: what the nodes themselves know.
 
 import KVBase
 import OperatorClient
@@ -8,15 +8,14 @@ import ShardCore
 /// only a controller knows.
 struct NodesStatus {
     private let census: NodeCensus
+    private let verdict: String
     /// Why no controller was asked.
     private let reason: String
 
-    /// Nil when none of the nodes that are known answers.
-    init?(_ cluster: Cluster, reason: String) {
-        census = NodeCensus(
-            cluster.knownNodes, as: cluster.controllers.identity, timeout: cluster.timeout)
-        self.reason = reason
+    /// Nil when no node has answered.
+    init?(_ census: NodeCensus, _ verdict: String, reason: String) {
         guard !census.holdings.isEmpty else { return nil }
+        (self.census, self.verdict, self.reason) = (census, verdict, reason)
     }
 
     var json: JSONValue {
@@ -27,7 +26,7 @@ struct NodesStatus {
             "group \($0["id"].text) has no leader"
         }
         return [
-            "verdict": "uncontrolled", "findings": .array(findings.map { .string($0) }),
+            "verdict": .string(verdict), "findings": .array(findings.map { .string($0) }),
             "cluster": .string(hex(newest.cluster)),
             "revision": .unsigned(newest.mapRevision.rawValue),
             "controllers": [], "routers": [],

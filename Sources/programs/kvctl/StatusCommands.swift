@@ -1,6 +1,7 @@
 // `status`, `nodes`, `groups`, `shards`: what the cluster is made of and how it is.
 
 import OperatorClient
+import ShardCore
 
 extension Command {
     static let statusCommands: [Command] = [
@@ -11,7 +12,7 @@ extension Command {
                 acts, the nodes
                 are asked themselves: those of --nodes, of KVCTL_NODES in the environment or of the \
                 playground, and every
-                one that these know of.
+                one that these know of. So they are if only nodes are named.
                 """,
             flags: [
                 .option(
@@ -48,7 +49,7 @@ extension Command {
     ]
 
     private static func status(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let status = try askStatus(Cluster(invocation))
+        let status = try askStatus(invocation)
         if invocation.wantsJSON {
             Terminal.data(status.encoded(pretty: true))
         } else {
@@ -70,15 +71,40 @@ extension Command {
     }
 
     /// The controller's answer; while none acts, what the nodes say.
-    private static func askStatus(_ cluster: Cluster) throws(Failure) -> JSONValue {
+    private static func askStatus(_ invocation: Invocation) throws(Failure) -> JSONValue {
+        if let ofNodes = try askNodesAlone(invocation) { return ofNodes }
+        let cluster = try Cluster(invocation)
         do throws(Failure) {
             return try cluster.call("status")
         } catch {
-            guard [.unreachable, .unhealthy, .timeout].contains(error.code),
-                let nodes = NodesStatus(cluster, reason: error.message)
-            else { throw error }
+            guard [.unreachable, .unhealthy, .timeout].contains(error.code) else { throw error }
+            let census = NodeCensus(
+                cluster.knownNodes, as: cluster.controllers.identity, timeout: cluster.timeout)
+            guard let nodes = NodesStatus(census, "uncontrolled", reason: error.message) else {
+                throw error
+            }
             return nodes.json
         }
+    }
+
+    /// Nil unless nodes are named, and no controller is.
+    private static func askNodesAlone(_ invocation: Invocation) throws(Failure) -> JSONValue? {
+        let addresses = ClusterAddress.list("nodes", "KVCTL_NODES", invocation)
+        guard !addresses.isEmpty, !invocation.has("dir") else { return nil }
+        let contexts = try Contexts.read()
+        guard try ClusterAddress.namedControllers(invocation, contexts).isEmpty else { return nil }
+        let census = NodeCensus(
+            addresses, as: try ClusterAddress.clientIdentity(invocation, contexts),
+            timeout: try invocation.requestTimeout())
+        let (verdict, reason) =
+            census.holdings.contains(where: \.isControlled)
+            ? ("unknown", "a controller acts, and has the verdict: name it by --controllers")
+            : ("uncontrolled", "no node hears a controller that acts")
+        guard let nodes = NodesStatus(census, verdict, reason: reason) else {
+            let reasons = census.failures.map(\.reason).joined(separator: "; ")
+            throw Failure(.unreachable, "no node answers: \(reasons)")
+        }
+        return nodes.json
     }
 
     private static func nodes(_ invocation: Invocation) throws(Failure) -> ExitCode {
