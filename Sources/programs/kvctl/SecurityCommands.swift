@@ -68,11 +68,18 @@ extension Command {
         _ = try cluster.call("security.accept")
         var status = try cluster.call("security.status")
         let patience = Deadline(seconds: 120)
+        // Daemons that can get a certificate have it by then.
+        var hintAt: Deadline? = Deadline(seconds: 5)
         let signals = SignalWatch()
         defer { if Terminal.errorIsTTY { Terminal.redrawMessage("") } }
         while status["dialsSecurely"].bool != true, !invocation.has("no-wait") {
             let waiting = status["obstacles"].elements
                 .map { "\($0["name"].text) \($0["reason"].text)" }.joined(separator: ", ")
+            if hintAt?.hasPassed == true, let hint = SecurityReport.lackOfDirectory(status).first {
+                if Terminal.errorIsTTY { Terminal.redrawMessage("") }
+                Terminal.say(hint)
+                hintAt = nil
+            }
             if Terminal.errorIsTTY { Terminal.redrawMessage("waits: \(waiting)") }
             let isInterrupted = signals.waitForStop(milliseconds: 500)
             guard !isInterrupted, !patience.hasPassed else {
@@ -200,6 +207,7 @@ enum SecurityReport {
                 "  \(obstacle["kind"].text) \(obstacle["name"].text) "
                     + palette.warning(obstacle["reason"].text))
         }
+        lines += lackOfDirectory(status)
         for authority in status["authorities"].elements {
             lines.append(
                 "authority \(authority["number"].text) (\(authority["phase"].text)): "
@@ -210,6 +218,18 @@ enum SecurityReport {
             lines.append("next: \(next)")
         }
         return lines
+    }
+
+    /// Only the router knows why, and tells its log. Nodes and controllers have their data directories.
+    static func lackOfDirectory(_ status: JSONValue) -> [String] {
+        let names = status["obstacles"].elements.filter {
+            $0["kind"].text == "router" && $0["reason"].text.hasPrefix("has no certificate")
+        }.map { TextTable.plain($0["name"].text) }
+        guard !names.isEmpty else { return [] }
+        return [
+            "\(names.joined(separator: ", ")): a router gets no certificate without a directory for it; unless "
+                + "the unit of the package runs it, set security.dir and restart it. Its log has the reason"
+        ]
     }
 
     private static func lackOfAdmins(_ status: JSONValue) -> [String] {
@@ -243,6 +263,7 @@ enum SecurityReport {
         }
         let silent = plan["silentRouters"].elements.map(\.text)
         return (table.rows.isEmpty ? ["nobody would be cut off"] : table.lines(palette))
-            + silent.map { "\($0) does not tell of its clients" } + lackOfAdmins(plan)
+            + silent.map { "\($0) does not tell of its clients" } + lackOfDirectory(plan)
+            + lackOfAdmins(plan)
     }
 }
