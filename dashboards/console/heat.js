@@ -48,14 +48,16 @@ function nodeChoice(data, address) {
 const show = (data, view) => {
     const {address, own} = view;
     const measure = measureOf(address);
+    // Only slow requests are kept with their clients.
+    const isOfOthers = address.get('client') !== undefined && measure !== 'slow';
     return [
-        h('h1', {}, 'Which keys, and when'),
+        h('h1', {}, 'Which keys, and when', isOfOthers ? [': ', h('span', {class: 'warn'}, 'all clients'), ' of the tables that ', name(address.get('client')), ' uses'] : []),
         h('div', {class: 'tools'}, h('span', {role: 'group', 'aria-label': 'Colour shows'},
             Object.entries(MEASURES).map(([word, text]) => h('a', {
                 href: address.to('heat', {by: word}), 'aria-current': word === measure ? 'true' : undefined,
             }, text))), nodeChoice(data, address)),
         view.part(data.heat, (heat) => {
-            const notes = heat.notes.length ? h('p', {class: 'about'}, heat.notes.join(' ')) : [];
+            const notes = heat.notes.length ? h('p', {class: isOfOthers ? 'about others' : 'about'}, heat.notes.join(' ')) : [];
             if (!heat.rows.length) {
                 return [notes, h('p', {}, measure === 'slow' ? 'Nothing took long in this time.' : 'Nobody asked for anything in this time, or nothing was counted.')];
             }

@@ -5,7 +5,7 @@ import {askOnce, call, Failure} from './api.js';
 import {bar, h, name, shape} from './dom.js';
 import {runbook} from './runbook.js';
 import {command, setBack} from './story.js';
-import {clientOf, heldBy, without} from './who.js';
+import {clientOf, DROPPED, heldBy, without} from './who.js';
 import {ofOperation} from './work.js';
 import {brief, count, duration, list, moment, percent, present, several} from './words.js';
 
@@ -130,7 +130,7 @@ function load({tables, clients}, data, view) {
     const [first] = clients;
     const patterns = data.doctor?.findings?.filter((one) => PATTERNS.includes(one.code)) ?? [];
     return [
-        tables.slice(0, 3).map((one) => [h('a', {class: 'share', href: address.to('heat', {...UNSELECTED, table: one.name})},
+        tables.slice(0, 3).map((one) => [h('a', {class: 'share', href: address.to('heat', {...UNSELECTED, table: one.name === DROPPED ? undefined : one.name})},
             name(one.name), ` ${percent(one.nodesPercent)}`, bar(one.nodesPercent / 100)), ' ']),
         clients.length > 1 && first.routersPercent > 50
             ? ['most of it for ', h('a', {href: address.to('who', {client: clientOf(first)})}, name(clientOf(first)))] : [],

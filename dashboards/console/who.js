@@ -11,6 +11,9 @@ const BUSIEST = 10;
 /// Commands that answer all keys or values of a table.
 const WHOLE = ['hgetall', 'hkeys', 'hvals'];
 
+/// The line of tables whose names nobody knows any more.
+export const DROPPED = '(dropped tables)';
+
 function ask({address}) {
     const {since, until} = address.time;
     return {
@@ -46,7 +49,7 @@ const show = (data, view) => {
                 busiest('Tables', [
                     ['table', (one) => h('a', {href: address.to('who', {table: one.name})}, name(one.name))],
                     share('time of nodes', 'nodesPercent'), share('of routers', 'routersPercent'), ...figures,
-                    ['', (one) => h('a', {href: address.to('heat', {table: one.name, client: undefined})}, 'which keys')],
+                    ['', (one) => one.name === DROPPED ? '' : h('a', {href: address.to('heat', {table: one.name, client: undefined})}, 'which keys')],
                 ], tables, (one) => one.name),
                 busiest('Clients', [
                     ['client', (one) => h('a', {href: address.to('who', {client: clientOf(one)})}, name(one.name || '(no name)'))],

@@ -30,7 +30,9 @@ export const field = (at) => `${day(at)}T${clock(at, false)}`;
 export const moment = (at, seconds = true) =>
     (day(at) === day(present()) ? '' : `${day(at)} `) + clock(at, seconds);
 
-const decimals = (value) => value >= 100 || Number.isInteger(value) ? value.toFixed(0) : value >= 10 ? value.toFixed(1) : value.toFixed(2);
+/// What is little does not look like nothing.
+const decimals = (value) => value.toFixed(value >= 100 || Number.isInteger(value) ? 0 : value >= 10 ? 1
+    : Math.min(12, Math.max(2, Math.ceil(-Math.log10(Math.abs(value))))));
 
 export function count(value) {
     if (value === undefined || value === null) return '-';

@@ -22,7 +22,8 @@ extension Command {
                 .option("node", "NODE", "only what this node served, within the last day"),
                 .option(
                     "client", "NAME",
-                    "only the tables that it uses now; with --by slow only its requests"),
+                    "the tables that it uses now, with everybody's load; with --by slow only its requests"
+                ),
                 sinceFlag, .option("until", "TIME", "only what was before then"),
                 .option("limit", "N", "how many rows at most; default: 30"),
             ],
@@ -102,11 +103,9 @@ struct HeatReport {
     }
 
     func lines(_ palette: Palette) -> [String] {
-        let notes = answer["notes"].elements.map(\.text)
+        let notes = answer["notes"].elements.map { TextTable.plain($0.text) }
         guard !columns.isEmpty else {
-            return [
-                isOfSlow ? "nothing took long in that time" : "nothing was counted in that time"
-            ] + notes
+            return [isOfSlow ? nothing : "nothing was counted in that time"] + notes
         }
         let labels = self.labels
         let width = TextTable.width(labels[0]) + 2
@@ -118,8 +117,6 @@ struct HeatReport {
             lines.append("\(labels[place])  \(picture(of: row, at: place, palette))")
         }
         if rows.isEmpty {
-            let isConfined = answer["client"].string != nil || answer["node"].string != nil
-            let nothing = isConfined ? "nothing of this was asked for" : "nobody asked for anything"
             return lines + [nothing] + notes + told(palette)
         }
         let scale = String(Self.scale.dropFirst())
@@ -130,6 +127,14 @@ struct HeatReport {
     }
 
     private var isOfSlow: Bool { answer["by"].text == "slow" }
+    private var client: String? { answer["client"].string.map(TextTable.plain) }
+
+    /// Where there is no row.
+    private var nothing: String {
+        let isConfined = table != nil || client != nil || answer["node"].string != nil
+        if isOfSlow { return "nothing \(isConfined ? "of this " : "")took long in that time" }
+        return isConfined ? "nothing of this was asked for" : "nobody asked for anything"
+    }
 
     // MARK: Time
 
@@ -142,10 +147,16 @@ struct HeatReport {
 
     private var title: String {
         let first = columns.first.map { time($0).day } ?? ""
-        let all = answer["client"].string == nil ? "all tables" : "a client's tables"
+        let what =
+            if let client, isOfSlow {
+                "slow requests of \(client) to \(table ?? "all tables")"
+            } else if let client {
+                "\(answer["by"].text) of ALL clients of \(table ?? "the tables that \(client) uses")"
+            } else {
+                "\(isOfSlow ? "slow requests" : answer["by"].text) of \(table ?? "all tables")"
+            }
         let step = Quantity.duration(seconds: Double(stepMinutes * 60))
-        return
-            "\(isOfSlow ? "slow requests" : answer["by"].text) of \(table ?? all), a column is \(step); from \(first)"
+        return "\(what), a column is \(step); from \(first)"
     }
 
     /// When some of the columns begin, above them.
@@ -222,12 +233,13 @@ struct HeatReport {
     }
 
     private func amount(_ rate: Double) -> String {
-        let count = rate < 10 ? Quantity.decimal(rate) : Quantity.count(Int(min(rate, 1e15)))
+        let count = rate < 10 ? Quantity.fine(rate) : Quantity.count(Int(min(rate, 1e15)))
         return switch answer["by"].text {
+        case "bytes" where rate < 10: "\(count) B/s"
         case "bytes": "\(Quantity.bytes(Int(min(rate, 1e15))))/s"
         case "slow": "\(Int((min(rate, 1e6) * Double(stepMinutes) * 60).rounded())) in a column"
         // Microseconds in a second.
-        case "time": "\(Quantity.decimal(min(rate, 1e12) / 10_000)) % of a node's time"
+        case "time": "\(Quantity.fine(min(rate, 1e12) / 10_000)) % of a node's time"
         default: "\(count) \(answer["by"].text)/s"
         }
     }

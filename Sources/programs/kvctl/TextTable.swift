@@ -182,6 +182,19 @@ enum Quantity {
         "\(count) \(noun)\(count == 1 ? "" : "s")"
     }
 
+    /// As `decimal`, but what is little does not look like nothing: `0.004`.
+    static func fine(_ value: Double) -> String {
+        guard value > 0, value < 0.095 else { return decimal(value) }
+        var (zeros, scaled) = ("", value * 10)
+        while scaled < 0.95 { (zeros, scaled) = (zeros + "0", scaled * 10) }
+        return "0.\(zeros)\(Int(scaled.rounded()))"
+    }
+
+    /// Of something a second: as `count`, below 1 as `fine`.
+    static func rate(_ value: Double) -> String {
+        value > 0 && value < 1 ? fine(value) : count(Int(min(value, 1e15).rounded()))
+    }
+
     /// One digit behind the point.
     static func decimal(_ value: Double) -> String {
         let tenths = Int((value * 10).rounded())

@@ -9,7 +9,7 @@ extension Command {
             path: ["who"], summary: "who takes up the cluster's time: tables and clients",
             details: """
                 Figures of the last minute or two, the busiest first. TIME is the share of the time that all
-                routers, or all nodes, worked: an estimate by operations, records and bytes. Errors are failures of
+                routers, or all nodes, worked for requests: an estimate by operations, records and bytes. Errors are failures of
                 the cluster, not wrong commands. The last line, if any, tells of those of the last day.
                 """,
             flags: [.option("limit", "N", "tables and clients shown; default: 10 of each")],
@@ -116,7 +116,7 @@ extension WhoReport {
     }
 
     private var answerLine: String {
-        var parts = ["\(Quantity.count(Int(operations.rounded()))) requests/s"]
+        var parts = ["\(Quantity.rate(operations)) requests/s"]
         guard let answers else { return parts[0] }
         if let time = answers.slowestPercentMs {
             let text = time < 10 ? "\(Quantity.decimal(time)) ms" : Quantity.milliseconds(Int(time))
@@ -143,11 +143,11 @@ extension WhoReport {
         ]
     }
 
-    private static func percent(_ share: Double) -> String { "\(Quantity.decimal(share)) %" }
+    private static func percent(_ share: Double) -> String { "\(Quantity.fine(share)) %" }
 
     private static func figures(_ line: Line) -> [String] {
         [
-            Quantity.count(Int(line.operations)), Quantity.count(Int(line.records)),
+            Quantity.rate(line.operations), Quantity.rate(line.records),
             Quantity.bytes(Int(line.receivedBytes)), Quantity.bytes(Int(line.sentBytes)),
         ]
     }

@@ -4,7 +4,7 @@
 public struct WhoReport {
     public struct Line {
         public var name: [String]
-        /// Of the time that all of a kind were at work, in percent.
+        /// Of the time that all of a kind worked for requests, in percent.
         public var routers = 0.0
         public var nodes = 0.0
         /// Per second, as routers count.
@@ -15,6 +15,18 @@ public struct WhoReport {
         /// Of a client: those that it uses most at any router.
         public var tables: Set<String> = []
     }
+
+    /// The tables that a client uses most.
+    public struct Use: Sendable {
+        public var tables: [String]
+        /// Of the requests to them so many are its own; nil where that cannot be told.
+        public var percent: Double?
+    }
+
+    /// The line of tables that were dropped before a router had noted their names.
+    static let dropped = "(dropped tables)"
+    /// That a router tells of.
+    private static let tablesOfClientMax = 16
 
     public let limit: Int
     /// That the figures cover.
@@ -34,32 +46,36 @@ public struct WhoReport {
         answers = AnswerReport(routers)
         let (routers, nodes) = (routers.map(\.page), nodes.map(\.page))
         seconds = routers.map { Self.seconds($0) }.max() ?? 0
-        var tableNames = tableNames
+        var known = tableNames
+        for line in routers.flatMap({ $0["tables"].elements }) {
+            guard let id = line["id"].int, line["table"].text != "table \(id)" else { continue }
+            known[id] = known[id] ?? line["table"].text
+        }
+        let names = known
+        func name(of id: Int) -> String { names[id] ?? Self.dropped }
         var tables: [[String]: Line] = [:]
         var clients: [[String]: Line] = [:]
-        let routersBusy = routers.reduce(0.0) { $0 + ($1["busy_ms"].number ?? 0) }
+        let routersEffort = Self.effort(routers)
         for page in routers {
-            let share = Self.share(of: page, busy: routersBusy)
+            let share = Self.share(of: page, in: routersEffort)
             for line in page["tables"].elements + [page["other_tables"]] {
                 operations += (line["operations"].number ?? 0) / Self.seconds(page)
             }
             for line in page["tables"].elements {
-                let name = line["table"].text
-                if let id = line["id"].int, tableNames[id] == nil { tableNames[id] = name }
-                Self.add(line, page, to: &tables[[name], default: Line(name: [name])], share)
+                let table = [line["id"].int.map(name(of:)) ?? line["table"].text]
+                Self.add(line, page, to: &tables[table, default: Line(name: table)], share)
             }
             for line in page["clients"].elements {
                 let name = ["name", "user", "address"].map { line[$0].text }
                 Self.add(line, page, to: &clients[name, default: Line(name: name)], share)
             }
         }
-        let nodesBusy = nodes.reduce(0.0) { $0 + ($1["busy_ms"].number ?? 0) }
+        let nodesEffort = Self.effort(nodes)
         for page in nodes {
-            let share = Self.share(of: page, busy: nodesBusy)
+            let share = Self.share(of: page, in: nodesEffort)
             for line in page["tables"].elements {
-                let id = line["table"].int ?? 0
-                let name = tableNames[id] ?? "table \(id)"
-                tables[[name], default: Line(name: [name])].nodes +=
+                let table = [name(of: line["table"].int ?? 0)]
+                tables[table, default: Line(name: table)].nodes +=
                     (line["effort"].number ?? 0) * share
             }
         }
@@ -67,20 +83,36 @@ public struct WhoReport {
         self.clients = Self.sorted(clients)
     }
 
-    /// `name`: of a client, or else its user, or else its address.
-    public func tables(ofClient name: String) -> [String] {
-        Set(clients.filter { $0.name.first { !$0.isEmpty } == name }.flatMap(\.tables)).sorted()
+    /// Nil for one that no router tells of. `name`: of the client, or else its user, or else its address.
+    public func use(ofClient name: String) -> Use? {
+        let own = clients.filter { $0.name.first { !$0.isEmpty } == name }
+        guard !own.isEmpty else { return nil }
+        let used = Set(own.flatMap(\.tables))
+        let lines = tables.filter { used.contains($0.name[0]) }
+        let (part, all) = (
+            own.reduce(0) { $0 + $1.operations }, lines.reduce(0) { $0 + $1.operations }
+        )
+        // Routers tell of the busiest tables only, and of a client's busiest.
+        let isWhole = lines.count == used.count && used.count < Self.tablesOfClientMax && all > 0
+        return Use(tables: used.sorted(), percent: isWhole ? min(100, 100 * part / all) : nil)
     }
 
     private static func seconds(_ page: JSONValue) -> Double {
         max((page["span_ms"].number ?? 0) / 1_000, 0.001)
     }
 
-    /// How many percent of all their time one unit of effort is there.
-    private static func share(of page: JSONValue, busy: Double) -> Double {
-        let lines = page["tables"].elements + [page["other_tables"]]
-        let effort = lines.reduce(0.0) { $0 + ($1["effort"].number ?? 0) }
-        return effort > 0 && busy > 0 ? 100 * (page["busy_ms"].number ?? 0) / busy / effort : 0
+    /// Of all of them, in a second. For how long each was busy does not count: a node is so for the groups that it follows
+    /// too, and knows the tables of those only that it leads.
+    private static func effort(_ pages: [JSONValue]) -> Double {
+        pages.reduce(0) { sum, page in
+            let lines = page["tables"].elements + [page["other_tables"]]
+            return sum + lines.reduce(0) { $0 + ($1["effort"].number ?? 0) } / seconds(page)
+        }
+    }
+
+    /// How many percent of the effort of `all` one unit is there.
+    private static func share(of page: JSONValue, in all: Double) -> Double {
+        all > 0 ? 100 / seconds(page) / all : 0
     }
 
     private static func add(

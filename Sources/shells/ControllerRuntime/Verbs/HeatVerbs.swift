@@ -27,24 +27,46 @@ extension ControllerServer {
             question.notes.append("Only what \(node) served. That is known of the last day.")
         }
         guard let client = question.client else { return showLoad(question, call) }
-        try askRouters("/debug/who", question, call) { pages, _ in
-            WhoReport(routers: pages, nodes: [], tableNames: [:], limit: 0).tables(ofClient: client)
-        } then: { [unowned self] tables, question throws(DatabaseError) in
-            guard !tables.isEmpty else {
-                throw DatabaseError(
-                    .refused,
-                    "no router knows tables of a client \(client): they tell of their busiest clients "
-                        + "of the last minute or two"
-                )
+        try findClient(client, question, call) {
+            [unowned self] use, question throws(DatabaseError) in
+            guard !use.tables.isEmpty else {
+                throw DatabaseError(.refused, "the tables that \(client) used lately are gone")
             }
             var question = question
-            question.frame.among = tables
-            let more = tables.count > 5 ? " and \(tables.count - 5) more" : ""
-            let names = tables.prefix(5).joined(separator: ", ") + more
-            question.notes.append(
-                "The history does not know clients. These are the tables that \(client) used most "
-                    + "in the last minute or two (\(names)), with the load of all their clients.")
+            question.frame.among = use.tables
+            let more = use.tables.count > 5 ? " and \(use.tables.count - 5) more" : ""
+            let names = use.tables.prefix(5).joined(separator: ", ") + more
+            let share = use.percent.map {
+                $0 < 1 ? "less than 1" : "\(Int($0.rounded()))"
+            }
+            question.notes.insert(
+                "This is not the load of \(client) alone: the history does not know clients. These are "
+                    + "the tables that \(client) used most in the last minute or two (\(names)), with "
+                    + "the load of all their clients."
+                    + (share.map { " In that time it made \($0) % of the requests to them." } ?? ""),
+                at: 0)
             showLoad(question, call)
+        }
+    }
+
+    /// Refuses one that no router tells of: a name that was mistyped is no good news.
+    private func findClient(
+        _ client: String, _ question: HeatQuestion, _ call: AdminCall,
+        then next: @escaping (WhoReport.Use, HeatQuestion) throws(DatabaseError) -> Void
+    ) throws(DatabaseError) {
+        try askRouters("/debug/who", question, call) { pages, _ in
+            WhoReport(routers: pages, nodes: [], tableNames: [:], limit: 0).use(ofClient: client)
+        } then: { use, question throws(DatabaseError) in
+            guard let use else {
+                throw DatabaseError(
+                    .refused,
+                    "no router knows a client \(client): they tell of their busiest clients of the "
+                        + "last minute or two"
+                        + (question.by == HeatQuestion.slow
+                            ? ", and of those of their last \(SlowRequests.keptMax) slow requests"
+                            : ""))
+            }
+            try next(use, question)
         }
     }
 
@@ -118,9 +140,18 @@ extension ControllerServer {
         let (tables, shards) = (controller.tables.elements, controller.shards.elements)
         try askRouters("/debug/slow", question, call) { pages, question in
             let requests = Self.slowRequests(pages, tables, &question)
-            return HeatMap(requests, shards: shards, question.frame)
-        } then: { [unowned self] map, question throws(DatabaseError) in
-            try show(map, question, call)
+            let clients = pages.flatMap(\.slowRequests).map(SlowRequests.client)
+            return (
+                map: HeatMap(requests, shards: shards, question.frame),
+                knowsClient: question.client == nil || clients.contains(question.client)
+            )
+        } then: { [unowned self] found, question throws(DatabaseError) in
+            guard !found.knowsClient, let client = question.client else {
+                return try show(found.map, question, call)
+            }
+            try findClient(client, question, call) { [unowned self] _, _ throws(DatabaseError) in
+                try show(found.map, question, call)
+            }
         }
     }
 
