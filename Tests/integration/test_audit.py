@@ -129,8 +129,11 @@ def test_the_story_of_a_table_has_its_commands_and_operations(cluster, tmp_path)
     change(cluster, "table create quiet", "table drop quiet --yes")
     wait_for(lambda: "quiet" not in [one["name"] for one in cluster.json("table", "list")["tables"]], what="the drop")
     assert story(cluster, "table", "quiet", "--until", "1h") == []
-    nothing = cluster.kvctl("story", "table", "never")
-    assert nothing.returncode != 0 and "there is no table named never" in nothing.stderr
+    assert cluster.json("why", "table", "quiet")["decisions"] == []
+    assert cluster.kvctl("story", "table", "quiet", "--words", "unheard").stdout == "no entry about table quiet with these words\n"
+    for command in (["story"], ["why"], ["runbook", "RK050"]):
+        nothing = cluster.kvctl(*command, "table", "never")
+        assert nothing.returncode == 7 and "there is no table named never" in nothing.stderr
 
 
 def test_the_story_tells_who_came_to_lead(cluster):
@@ -231,7 +234,9 @@ def test_a_runbook_has_the_answers_of_what_only_looks(cluster):
     shown = cluster.kvctl("runbook", "KVNodeDown", "node", "node-2")
     assert shown.returncode == 0 and shown.stdout.startswith("Must you do something now? "), shown
     assert "$ kvctl why node node-2\n" in shown.stdout and "admitted new node" in shown.stdout
-    assert "(not run) kvctl replace NODE --wait" in shown.stdout
+    assert "[ ] kvctl node remove node-2 --yes" in shown.stdout and "\nnext, " not in shown.stdout
+    assert "(not run) kvctl replace NODE --wait" in cluster.kvctl("runbook", "kvnodedown").stdout
+    assert "there is no node named node-99" in cluster.kvctl("runbook", "KVNodeDown", "node", "node-99").stderr
     # Its diagnosis has a verification, which is an operation.
     assert "(not run) kvctl backup verify" in cluster.kvctl("runbook", "KVBackupDamaged").stdout
     assert commands(cluster) == noted
@@ -241,6 +246,19 @@ def test_a_runbook_has_the_answers_of_what_only_looks(cluster):
     for code in ("RK999", "README", "../README", "RK/../README"):
         refused = cluster.kvctl("runbook", code)
         assert refused.returncode == 7 and "no such runbook" in refused.stderr
+
+
+@pytest.mark.parametrize("cause, page, step", [
+    ("config set repair off", "RK031", "config set repair auto"),
+    ("node maintenance node-4 --for 1h", "RK025 node node-4", "node maintenance node-4 --end"),
+    ("node weight node-4 10", "KVDiskLow node node-4", "node weight node-4 5")])
+def test_a_runbook_names_the_next_step_and_ticks_it(cluster, cause, page, step):
+    wait_for(lambda: cluster.kvctl(*cause.split()).returncode == 0, what=cause)
+    before = cluster.kvctl("runbook", *page.split()).stdout
+    assert f"[ ] kvctl {step}  # next\n" in before and before.endswith(f": kvctl {step}\n"), before
+    change(cluster, step)
+    after = cluster.kvctl("runbook", *page.split()).stdout
+    assert f"[x] kvctl {step}  # done\n" in after and "\nnext, " not in after, after
 
 
 def test_the_log_outlives_its_controller_and_can_be_checked_against_a_noted_head(cluster):

@@ -169,7 +169,8 @@ def test_slow_answers_stand_at_their_keys_and_nodes(page, cluster):
     keys = {"a": ("", "f"), "z": ("m", None), "": ("", None)}[slow["key"][:1]]
     node = max(slow["tried"] or [slow], key=lambda stay: stay["took_ms"])["node"]
     assert ("orders", *keys) in found("--client", CLIENT, *(["--node", node] if node else []))
-    assert found("--client", "nobody") == []
+    unknown = cluster.kvctl("heat", "--by", "slow", "--client", "nobody")
+    assert unknown.returncode == 7 and "no router knows a client nobody" in unknown.stderr
 
     go(page, "heat?by=slow")
     expect(page.locator(".heatmap .legend")).to_contain_text("slow answer")
@@ -187,6 +188,8 @@ def test_of_a_client_its_tables_are_shown_and_that_is_said(page, cluster):
     page.get_by_role("row").filter(has_text=CLIENT).get_by_role("link", name="its tables").click()
     expect(page.locator(".about")).to_contain_text(f"tables that {CLIENT} used most")
     expect(page.locator(".about")).to_contain_text("(orders), with the load of all their clients")
+    expect(page.locator("h1")).to_contain_text(f"all clients of the tables that {CLIENT} uses")
+    assert f"This is not the load of {CLIENT} alone" in cluster.kvctl("heat", "--client", CLIENT).stdout
     assert page.locator("img").count() == 0
 
 
@@ -405,6 +408,33 @@ def test_the_runbooks_of_alerts_only_look(page):
     page.evaluate("location.hash = 'runbook/KVBackupDamaged.md'")
     expect(page.locator(".step").filter(has_text="kvctl backup verify").first).to_contain_text("not run here")
     go(page, f"runbook?code=KVNodeDown&node={MARKUP}")
-    expect(page.locator(".step .warning")).to_contain_text(f"there is no node named {MARKUP}")
+    expect(page.locator(".runbook > .warning")).to_contain_text(f"there is no node named {MARKUP}")
+    go(page, "runbook?code=KVNodeDown&node=node-1")
     expect(page.locator(".step td").filter(has_text="node-1").first).to_be_visible()
     assert page.locator("img").count() == 0 and not verbs & {"backup.verify", "replace", "node.remove"}
+
+
+# Last in this file: a node is gone afterwards.
+def test_the_steps_of_a_runbook_are_done_one_by_one(page, cluster):
+    assert cluster.kvctl("config", "set", "repair", "off").returncode == 0
+    cluster.wait_until_healthy()
+    lost = max(cluster.json("nodes")["nodes"], key=lambda node: node["replicas"])["name"]
+    go(page, f"runbook?code=KVNodeDown&node={lost}")
+    expect(page.locator(".step.needless")).to_contain_text(f"not now: {lost} is up and well")
+    cluster.kill(lost)
+    wait_for(lambda: cluster.json("runbook", "RK020")["names"].get("node") == lost, what="the finding")
+    go(page, "runbook?code=RK020")
+    page.get_by_role("button", name="To that step").click()
+    page.keyboard.press("Enter")
+    expect(page.locator("dialog code.line")).to_have_text(f"kvctl replace {lost}")
+    expect(page.locator("dialog .plan")).to_be_visible()
+    page.get_by_role("button", name="Do it").click()
+    expect(page.locator(".step.done")).to_contain_text(f"kvctl replace {lost}")
+    assert cluster.kvctl("runbook", "RK020", "node", lost).stdout.endswith(f": kvctl node remove {lost}\n")
+    page.get_by_role("button", name=f"Forget {lost}").click()
+    page.get_by_label(f"Type {lost}").fill(lost)
+    page.get_by_role("button", name="Do it").click()
+    expect(page.locator(".step.done")).to_have_count(2)
+    # The browser has kept nothing of it.
+    page.reload()
+    expect(page.locator(".verdict")).to_contain_text("2 of 2 steps done")

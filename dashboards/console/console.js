@@ -50,6 +50,11 @@ const view = {
         requestAnimationFrame(draw);
     },
     reload: load,
+    /// Puts into the address what the page shows already.
+    keep(changes) {
+        history.replaceState(null, '', address.to(address.page, changes));
+        address = new Address(location.hash);
+    },
     say(text, kind = '') {
         const note = h('p', {class: kind}, text);
         document.getElementById('notes').replaceChildren(note);

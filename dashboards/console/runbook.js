@@ -1,10 +1,11 @@
-// The page of a finding or an alert: whether something has to be done now, and its diagnosis with the answers.
+// The page of a finding or an alert: whether something has to be done now, its diagnosis with the answers, and its steps.
 
 import {SUBJECTS} from './address.js';
 import {lookOf} from './answers.js';
 import {call, Failure} from './api.js';
+import {offer} from './change.js';
 import {h, table} from './dom.js';
-import {brief, quoted} from './words.js';
+import {brief, quoted, several} from './words.js';
 
 const CODE = /^(RK\d+|KV[A-Za-z]+)\.md$/;
 const KINDS = {now: 'bad', perhaps: 'warn', later: 'warn', no: 'good'};
@@ -33,6 +34,7 @@ function ask({address}) {
         if (error instanceof Failure) return error;
         throw error;
     })];
+    page.then(({blocks}) => { if (blocks.some((one) => one.step?.state === 'running')) every = 2_000; }, () => {});
     return {page, answers: page.then(async ({blocks}) => new Map(await Promise.all(blocks.filter((one) => one.words).map(answer))))};
 }
 
@@ -46,13 +48,62 @@ const show = (data, view) => [view.part(data.page, (page) => {
             page.first ? h('p', {}, 'See first: ', runbook({code: page.first})) : [],
             h('h2', {}, page.title),
             page.cases.length ? h('ul', {}, page.cases.map((one) => h('li', {}, h('strong', {}, brief(one.text)), one.advice ? `: ${one.advice}` : '')),
-                page.omitted ? h('li', {}, `and ${page.omitted} more`) : []) : []),
+                page.omitted ? h('li', {}, `and ${page.omitted} more`) : []) : [],
+            progress(page.blocks.filter((block) => block.step))),
         sections.map((blocks) => h('section', {class: 'card'}, blocks.map((block) => part(block, data, view)))),
         h('code', {class: 'line'}, ['kvctl', 'runbook', page.code, ...subject ? [subject === 'operation' ? 'op' : subject, page.names[subject]] : []].map(quoted).join(' ')),
     ];
 })];
 
+/// The button stands below, behind the words that say when to press it.
+function progress(steps) {
+    const open = steps.find(({step}) => step.state !== 'done');
+    if (!steps.length || open?.step.state === 'needless') return [];
+    const look = () => {
+        const element = document.querySelector('.step.open');
+        element.scrollIntoView({block: 'center'});
+        element.querySelector('button, a')?.focus();
+    };
+    return h('p', {class: 'ways'}, h('span', {}, `${steps.filter(({step}) => step.state === 'done').length} of ${several(steps.length, 'step')} done`,
+        open ? [open.step.state === 'next' ? '; next: ' : '; under way: ', h('code', {}, open.text)] : []),
+    open ? h('button', {type: 'button', class: 'plain', onclick: look}, 'To that step') : []);
+}
+
+/// For the question before a step: its title, and what it means where no plan tells.
+const QUESTIONS = {
+    'replace': ({node, group}) => ({title: group ? `Replace the replica of group ${group} on ${node}` : `Move the replicas of ${node} to a spare`}),
+    'drain': ({node}) => ({title: `Move all replicas off ${node}`}),
+    'node.remove': ({node}) => ({title: `Forget ${node}`, text: 'It is refused if it comes back.', word: node}),
+    'node.maintenance': ({node}) => ({title: `Take ${node} out for maintenance`, text: 'Its leaders go to other nodes. Repair and alerts leave it alone until the time is over.'}),
+    'node.maintenance.end': ({node}) => ({title: `End the maintenance of ${node}`}),
+    'node.weight': ({node}) => ({title: `Change the weight of ${node}`, text: 'Its share of load and replicas: 10 is the default, with 0 it takes nothing new.'}),
+    'config.set': ({name, value}) => ({title: `Set ${name} to ${value}`}),
+    'ops.resume': ({operation}) => ({title: `Resume operation ${operation}`, text: 'It goes on where it is.'}),
+    'ops.apply': ({operation}) => ({title: `Apply proposal ${operation}`, text: 'What the rule has left open is chosen when it begins, and may differ from this plan.'}),
+};
+
+function stepOf({text, step}, page, view) {
+    const {address} = view;
+    const question = QUESTIONS[step.verb]?.(step.arguments);
+    const press = () => {
+        // The page stays with these names when the step has ended their finding, and does not go on to the next node's.
+        const about = Object.entries(page.names).map(([noun, name]) => `${noun} ${name}`).join(', ');
+        if (!address.get('about') && !subjectOf(address)) view.keep({about});
+        offer(view, {verb: step.verb, given: step.arguments, ...question});
+    };
+    const state = {
+        done: () => 'done',
+        running: () => h('a', {href: address.story({op: step.operation})}, `operation ${step.operation} is at it`),
+        next: () => h('button', {type: 'button', onclick: press}, `${question.title} …`),
+        needless: () => `not now: ${step.reason}`,
+        later: () => 'after the step before it',
+    }[step.state];
+    return h('div', {class: `step ticked ${step.state} ${['next', 'running'].includes(step.state) ? 'open' : ''}`},
+        h('span', {class: 'tick', 'aria-hidden': 'true'}, step.state === 'done' ? '✓' : ''), h('code', {class: 'line'}, text), h('p', {}, state()));
+}
+
 function part(block, data, view) {
+    if (block.step) return stepOf(block, data.page, view);
     if (block.kind === 'heading') return h('h2', {}, block.text);
     if (block.kind === 'code') return h('pre', {tabindex: 0}, block.text);
     if (block.kind === 'text') return paragraphs(block.text);

@@ -8,7 +8,8 @@ extension Command {
         details: """
             Shows its page. The commands of the diagnosis get the names of what is found at present, or
             the one that is given. Those that only look are run, and their answers stand below them;
-            nothing is changed. With -o json none is run.
+            nothing is changed. With -o json none is run. Steps that the cluster shows to be done are
+            ticked, and the last line names the next one.
             """,
         positionals: [Positional(name: "CODE")] + subjects,
         examples: [
@@ -38,11 +39,28 @@ extension Command {
         for block in page["blocks"].elements {
             switch block["kind"].text {
             case "heading": Terminal.data("\n" + palette.strong(block["text"].text))
+            case "command" where block["step"] != .null:
+                Terminal.data(line(ofStep: block, palette))
             case "command": tell(command: block, invocation, palette)
             default: Terminal.data(block["text"].text)
             }
         }
+        if let next = page["blocks"].elements.first(where: { $0["step"]["state"].text == "next" }) {
+            let line = palette.strong(TextTable.plain(next["text"].text))
+            Terminal.data("\nnext, if what Mitigation says before it holds: \(line)")
+        }
         return .ok
+    }
+
+    private static func line(ofStep block: JSONValue, _ palette: Palette) -> String {
+        let (step, line) = (block["step"], TextTable.plain(block["text"].text))
+        return switch step["state"].text {
+        case "done": palette.good("[x] \(line)") + "  # done"
+        case "running": "[.] \(line)  # under way: kvctl ops show \(step["operation"].text)"
+        case "next": palette.strong("[ ] \(line)") + "  # next"
+        case "needless": "[ ] \(line)  # not now: \(TextTable.plain(step["reason"].text))"
+        default: "[ ] \(line)"
+        }
     }
 
     private static func head(of page: JSONValue, _ palette: Palette) -> [String] {

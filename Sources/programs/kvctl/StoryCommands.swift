@@ -76,8 +76,22 @@ extension Command {
             if let omitted = story["omitted"].int, omitted > 0 {
                 Terminal.say("\(Quantity.grouped(omitted)) more before these: see --limit")
             }
-            return StoryReport.lines(story["entries"].elements, palette)
+            let entries = story["entries"].elements
+            return StoryReport.lines(entries, palette, ifNone: nothing(invocation))
         }
+    }
+
+    /// Much may have happened beside what was asked for.
+    private static func nothing(_ invocation: Invocation) -> String {
+        let subject = invocation.positionals.joined(separator: " ")
+        let conditions = [
+            invocation.string("kind").map { "of the kind \($0)" },
+            subject.isEmpty ? nil : "about \(TextTable.plain(subject))",
+            invocation.has("words") ? "with these words" : nil,
+        ].compactMap(\.self)
+        let said = conditions.isEmpty ? ["nothing happened"] : ["no entry"] + conditions
+        let time = invocation.has("since") || invocation.has("until") ? ["in that time"] : []
+        return (said + time).joined(separator: " ")
     }
 
     private static func compare(
@@ -146,8 +160,10 @@ extension Command {
 
 /// The story as lines: each day with its time zone, then what happened on it.
 enum StoryReport {
-    static func lines(_ entries: [JSONValue], _ palette: Palette) -> [String] {
-        guard !entries.isEmpty else { return ["nothing happened"] }
+    static func lines(
+        _ entries: [JSONValue], _ palette: Palette, ifNone: String = "nothing happened"
+    ) -> [String] {
+        guard !entries.isEmpty else { return [ifNone] }
         var lines: [String] = []
         var day = ""
         for entry in entries {

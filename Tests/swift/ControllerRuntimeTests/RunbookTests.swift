@@ -1,5 +1,8 @@
 // A runbook gets names only where they can do no harm, and says first whether something has to be done.
 
+import ControllerCore
+import KVBase
+import ShardCore
 import Testing
 
 @testable import ControllerRuntime
@@ -26,31 +29,68 @@ import Testing
 
         ## Mitigation
         ```console changes
-        $ kvctl replace NODE
+        $ systemctl stop kvnode@NODE
+        $ kvctl replace NODE --wait
+        $ kvctl transfer GROUP NODE
+        $ kvctl node maintenance NODE --end
         ```
         """
 
     private func view(
         _ code: String, _ severity: String = "warning", cases: [Matter.Case] = [],
-        isOver: Bool = false, worst: Matter.Case? = nil
+        isOver: Bool = false, worst: Matter.Case? = nil, present: [[String: String]] = [],
+        standing: (RunbookStep) -> RunbookStep.Standing = { _ in .due }
     ) -> RunbookView {
         RunbookView(
             Runbook(code, page: Self.page, index: "- [\(code)](\(code).md) (\(severity)): down\n"),
             Matter(
-                names: ["node": "a'; b", "operation": "7"], cases: cases, isOver: isOver,
-                worst: worst ?? cases.first))
+                names: ["node": "a'; b", "operation": "7"], cases: cases, present: present,
+                isOver: isOver,
+                worst: worst ?? cases.first), standing: standing)
     }
 
-    @Test func namesAreFilledIntoTheDiagnosis() {
+    @Test func namesAreFilledIntoTheDiagnosisAndTheSteps() {
         let commands = view("KVDown").blocks.filter { $0.kind == "command" }
         #expect(
             commands.map(\.text) == [
                 #"kvctl why node 'a'\''; b'"#, "kvctl ops show 7", "kvctl why group ID",
-                "kvctl status", "kvctl replace NODE",
+                "kvctl status", "systemctl stop kvnode@NODE", #"kvctl replace 'a'\''; b' --wait"#,
+                "kvctl transfer GROUP NODE", #"kvctl node maintenance 'a'\''; b' --end"#,
             ])
         #expect(commands.compactMap(\.words) == [["why", "node", "a'; b"], ["ops", "show", "7"]])
         #expect(commands[0].example == "once\nupon a time" && commands[1].comment == "how far")
         #expect(view("KVDown").blocks[1].text == "Look\nclosely:")
+    }
+
+    @Test func stepsAreTickedInTheirOrder() {
+        func steps(
+            _ first: RunbookStep.Standing, _ second: RunbookStep.Standing,
+            present: [String: String] = ["node": "a'; b"]
+        ) -> [StepView] {
+            view("KVDown", present: [present]) { $0 == .replace(node: "a'; b") ? first : second }
+                .blocks.compactMap(\.step)
+        }
+        #expect(steps(.due, .done).map(\.state) == ["next", "later"])
+        #expect(steps(.running(OperationID(3)), .due).map(\.state) == ["running", "later"])
+        #expect(steps(.needless("it is up"), .due).map(\.state) == ["needless", "later"])
+        #expect(steps(.done, .done).map(\.state) == ["done", "done"])
+        let second = steps(.done, .due)
+        #expect(second.map(\.verb) == [nil, "node.maintenance.end"])
+        #expect(second[1].arguments?.node == "a'; b")
+        // What is found now is about another node.
+        #expect(steps(.done, .due, present: [:]).map(\.state) == ["done", "needless"])
+    }
+
+    @Test func onlyKnownCommandsAreSteps() {
+        func step(_ line: String) -> RunbookStep? {
+            RunbookStep(line.split(separator: " ").map { String($0) })
+        }
+        #expect(step("node remove a --yes") == .forget(node: "a"))
+        #expect(step("node maintenance a --for 30m") == .maintain(node: "a", seconds: 1_800))
+        #expect(step("replace --group 2 --replica a") == .replaceReplica(GroupID(2), node: "a"))
+        for other in ["replace a --dry-run", "replace a --with b", "drain a --end", "groups", ""] {
+            #expect(step(other) == nil)
+        }
     }
 
     @Test func whatIsCriticalComesFirst() {
@@ -81,5 +121,6 @@ import Testing
         #expect(
             named.first(in: "KVDiskLow (instance node-2, table orders): node-12 is full")
                 == ["node": "node-2", "table": "orders"])
+        #expect(named.all(in: "wait: operations 3, 4 and 5 more").map(\.name) == ["3", "4"])
     }
 }

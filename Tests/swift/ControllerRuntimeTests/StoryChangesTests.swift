@@ -54,7 +54,7 @@ import Testing
             told(90, "acts in term 6: c2"),
             told(101, "split.rate is 900 now, was 700: set by the operator"),
         ]
-        let changes = StoryChanges(ClusterViews.inOrder(log, by: \.at), since: Self.moment)
+        let changes = StoryChanges(Annals(log, [], now: 1_000).decisions, since: Self.moment)
         #expect(changes.net[.setting("split.rate")]?.then == "700")
     }
 

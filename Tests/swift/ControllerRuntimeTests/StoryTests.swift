@@ -28,8 +28,7 @@ import Testing
     }
 
     private func list(steps: Bool) -> [StoryEntry] {
-        StoryEntry.list(
-            [command(1, "config.set"), command(3, "drain"), command(5, "table.create")],
+        let annals = Annals(
             [
                 decision(1, at: 5), decision(2, at: 11, cause: 1),
                 // An operation that somebody asked for, and one that is part of it.
@@ -37,8 +36,9 @@ import Testing
                 decision(5, at: 60, operation: 7),
                 // The finding with this number is no command.
                 decision(6, at: 70, cause: 5, .relief), decision(7, at: 80, operation: 9),
-            ], steps: steps, now: 100
-        ) { $0 == OperationID(8) ? OperationID(7) : $0 }
+            ], [command(1, "config.set"), command(3, "drain"), command(5, "table.create")], now: 100
+        )
+        return StoryEntry.list(annals, steps: steps) { $0 == OperationID(8) ? OperationID(7) : $0 }
     }
 
     @Test func aCommandIsToldWithWhatItChanged() {
@@ -49,16 +49,35 @@ import Testing
         #expect(entries.map(\.operation.rawValue) == [0, 0, 7, 0, 0, 9])
     }
 
-    @Test func whatAWrongClockHasDatedAheadDoesNotStayTheNewest() {
+    /// `now`: also when the time that the clock showed has come.
+    @Test(arguments: [40, 2 * 86_400_000 as UInt64])
+    func whatAFastClockHasDatedIsNotLaterThanWhatFollows(now: UInt64) {
         let ahead: UInt64 = 86_400_000
         var late = command(2, "drain")
         late.at += ahead
-        let entries = StoryEntry.list(
-            [command(1, "config.set"), late],
-            [decision(1, at: 15), decision(2, at: 25 + ahead), decision(3, at: 35)], steps: false,
-            now: 40
-        ) { $0 }
-        #expect(entries.map(\.at) == [10, 20 + ahead, 15, 25 + ahead, 35])
+        let annals = Annals(
+            [decision(1, at: 15), decision(2, at: 25 + ahead, cause: 2), decision(3, at: 35)],
+            [command(1, "config.set"), late], now: now)
+        let entries = StoryEntry.list(annals, steps: false) { $0 }
+        #expect(entries.map(\.at) == [10, 15, 35, 35])
+        #expect(entries.map { $0.decisions.map(\.number) } == [[], [1], [2], [3]])
+    }
+
+    @Test func aLastCommandOfAFastClockDoesNotStayTheNewest() {
+        var late = command(2, "table.create")
+        late.at = 900_000
+        let decisions = [decision(1, at: 899_000), decision(2, at: 35), decision(3, at: 50)]
+        #expect(Annals(decisions, [late], now: 60).commands.map(\.at) == [35])
+    }
+
+    @Test func neitherLeadersNorAClockThatWasNeverSetDateOthersBack() {
+        let now: UInt64 = 1_800_000_000_000
+        let annals = Annals(
+            [
+                decision(1, at: now - 20), decision(2, at: now - 25, .leaders),
+                decision(3, at: now - 10), decision(4, at: 7), decision(5, at: now - 5),
+            ], [], now: now)
+        #expect(annals.decisions.map { now - $0.at } == [20, 25, 10, 10, 5])
     }
 
     @Test func stepsStandByThemselves() {

@@ -6,7 +6,7 @@ import QuorumCore
 
 struct AdminRequest: Decodable {
     /// Written too: plans hold the arguments of their requests.
-    struct Arguments: Codable {
+    struct Arguments: Codable, Sendable {
         var table: String?
         var name: String?
         var partitioning: String?

@@ -160,8 +160,7 @@ extension ControllerServer {
             call.isAsked($0)
         }
         // What was there once is still told of.
-        if found.decisions.isEmpty { try views.checkKnown(subject) }
-        call.succeed(found)
+        ifKnown(found.decisions.isEmpty ? subject : nil, call) { _ in call.succeed(found) }
     }
 
     private func operation(_ call: AdminCall) throws(DatabaseError) -> OperationID {

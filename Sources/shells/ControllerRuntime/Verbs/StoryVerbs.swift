@@ -49,6 +49,19 @@ extension ControllerServer {
         }
     }
 
+    /// Refuses a subject that never was. The store, which may not answer, is asked only about one that nothing else names.
+    func ifKnown(
+        _ subject: StorySubject?, _ call: AdminCall, then body: @escaping (ClusterViews) -> Void
+    ) {
+        if let views = try? views(), (try? views.checkKnown(subject, [])) != nil {
+            return body(views)
+        }
+        withCommands(call) { (views, commands) throws(DatabaseError) in
+            try views.checkKnown(subject, commands)
+            body(views)
+        }
+    }
+
     /// The store is asked only if the audit log has grown.
     private func withCommands(
         _ call: AdminCall,
@@ -70,18 +83,24 @@ extension ControllerServer {
 
     func openRunbook(_ call: AdminCall) throws(DatabaseError) {
         let code = try required(call.arguments.name, "name")
-        let views = try views()
-        let subject = try views.subject(call.arguments)
-        let matter = views.matter(
-            of: code, about: subject, told: call.arguments.words ?? "",
-            findings: views.examine(with: ownFindings(), looksAhead: code == "RK030").findings)
+        let subject = try views().subject(call.arguments)
         try desk.runbooks.run("runbook") { () throws(DatabaseError) -> Runbook in
             try RunbookPages.runbook(code)
-        } _: { result in
+        } _: { [weak self] result in
             switch result {
-            case .success(let runbook): call.succeed(RunbookView(runbook, matter))
+            case .success(let runbook): self?.show(runbook, about: subject, call)
             case .failure(let error): call.fail(error)
             }
+        }
+    }
+
+    private func show(_ runbook: Runbook, about subject: StorySubject?, _ call: AdminCall) {
+        ifKnown(subject, call) { [unowned self] views in
+            let found = views.examine(with: ownFindings(), looksAhead: runbook.code == "RK030")
+            let matter = views.matter(
+                of: runbook.code, about: subject, told: call.arguments.words ?? "",
+                findings: found.findings)
+            call.succeed(RunbookView(runbook, matter, standing: views.standing(of:)))
         }
     }
 

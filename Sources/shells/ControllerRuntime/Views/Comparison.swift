@@ -44,8 +44,8 @@ extension ClusterViews {
         with moment: UInt64, _ commands: [AuditedCommandView], about subject: StorySubject?,
         limit: Int
     ) -> ComparisonView {
-        let decisions = Self.inOrder(Array(controller.storedDecisions), by: \.at)
-        let commands = Self.inOrder(commands, by: \.at)
+        let annals = annals(commands)
+        let (decisions, commands) = (annals.decisions, annals.commands)
         let reach = Self.reach(
             decisions.first, commands.first,
             auditFirst: controller.auditHead.first, restoredAt: controller.restoredAt)
@@ -65,16 +65,6 @@ extension ClusterViews {
             differences: Array(
                 order.flatMap { kind in found.filter { $0.kind == kind } }.prefix(limit)),
             omitted: max(0, found.count - limit))
-    }
-
-    /// Nothing has happened later than what follows it in its log, whatever a controller with a fast clock wrote.
-    static func inOrder<Entry>(_ log: [Entry], by time: WritableKeyPath<Entry, UInt64>) -> [Entry] {
-        var (log, next) = (log, UInt64.max)
-        for place in log.indices.reversed() {
-            next = min(next, log[place][keyPath: time])
-            log[place][keyPath: time] = next
-        }
-        return log
     }
 
     /// From when on the story has everything, and why not before; nil when it has all that ever happened. `decision`

@@ -364,7 +364,7 @@ extension ClusterViews {
     func decisions(
         about subject: StorySubject?, limit: Int, where isAsked: (UInt64) -> Bool
     ) -> DecisionsView {
-        let chosen = controller.storedDecisions.filter { decision in
+        let chosen = annals().decisions.filter { decision in
             switch decision.kind {
             case .decision, .leaders, .daemon: break
             case .finding, .relief, .alert: return false

@@ -13,6 +13,8 @@ struct Runbook: Sendable {
         /// Of a command of kvctl that is to be typed here for the diagnosis, behind `kvctl`. Whether it only looks is for
         /// who runs it to know.
         var words: [String]?
+        /// Of a command of the mitigation of which the cluster shows whether it is done.
+        var step: StepView?
     }
 
     let code: String
@@ -20,6 +22,9 @@ struct Runbook: Sendable {
     /// As the index has it: `warning`, `warning and critical`; empty when it does not.
     let severity: String
     private(set) var blocks: [Block] = []
+    /// The commands of kvctl by which the mitigation changes the cluster, in their order: the place of the block, and the
+    /// words behind `kvctl`. A word in capitals means the same in all of them as in the diagnosis.
+    private(set) var changes: [(place: Int, words: [String])] = []
 
     init(_ code: String, page: String, index: String) {
         self.code = code
@@ -39,6 +44,10 @@ struct Runbook: Sendable {
                 if isCommand {
                     let isHere = fence.isEmpty || fence == "console"
                     add(command: bare, isAsked: isHere && section == "Diagnosis")
+                    let words = blocks[blocks.count - 1].text.split(separator: " ")
+                    if fence == "console changes", section == "Mitigation", words.first == "kvctl" {
+                        changes.append((blocks.count - 1, words.dropFirst().map { String($0) }))
+                    }
                 } else if fence.hasPrefix("console"), !isNew {
                     let before = blocks[blocks.count - 1].example.map { $0 + "\n" } ?? ""
                     blocks[blocks.count - 1].example = before + String(line)

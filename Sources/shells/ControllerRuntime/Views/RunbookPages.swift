@@ -9,8 +9,8 @@ import KVBase
 enum RunbookPages {
     private static let path = "/runbooks/"
 
-    /// The page of a finding or an alert. Off the loop: it reads files.
-    static func runbook(_ code: String) throws(DatabaseError) -> Runbook {
+    /// The page of a finding or an alert, by its code in capitals or not. Off the loop: it reads files.
+    static func runbook(_ asked: String) throws(DatabaseError) -> Runbook {
         guard let folder = ShippedFiles.binaries.flatMap(ShippedFiles.runbooks) else {
             throw DatabaseError(.refused, "the runbooks are not installed beside this controller")
         }
@@ -19,10 +19,11 @@ enum RunbookPages {
                 String(decoding: $0, as: UTF8.self)
             }
         }
-        let isCode =
-            code.utf8.count <= 64 && (code.hasPrefix("RK") || code.hasPrefix("KV"))
-            && code.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber) }
-        guard isCode, let page = text(code) else {
+        let wanted = asked.lowercased() + ".md"
+        let file = ((try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []).first {
+            ($0.hasPrefix("RK") || $0.hasPrefix("KV")) && $0.lowercased() == wanted
+        }
+        guard let code = file.map({ String($0.dropLast(3)) }), let page = text(code) else {
             throw DatabaseError(
                 .refused,
                 "there is no such runbook; name a finding, as RK020, or an alert, as KVNodeDown")

@@ -1,4 +1,5 @@
-// A runbook for the case at hand: whether something has to be done now, and its diagnosis with the names filled in.
+// A runbook for the case at hand: whether something has to be done now, its diagnosis with the names filled in, and
+// how far its steps are.
 
 import ControllerCore
 import KVBase
@@ -18,6 +19,8 @@ struct Matter: Sendable {
     var names: [String: String]
     /// What is found or fires now, as far as it is about these names.
     var cases: [Case]
+    /// For each case those of the names that it is about; all of them for an alert that the story does not know.
+    var present: [[String: String]]
     /// Of an alert: the story has its end.
     var isOver: Bool
     /// The worst that is found, of whatever kind.
@@ -39,7 +42,7 @@ struct RunbookView: Encodable {
     var names: [String: String]
     var blocks: [Runbook.Block]
 
-    init(_ runbook: Runbook, _ matter: Matter) {
+    init(_ runbook: Runbook, _ matter: Matter, standing: (RunbookStep) -> RunbookStep.Standing) {
         (code, title, names) = (runbook.code, runbook.title, matter.names)
         cases = Array(matter.cases.prefix(Self.casesMax))
         omitted = matter.cases.count - cases.count
@@ -49,6 +52,24 @@ struct RunbookView: Encodable {
             matter.cases.first?.severity != "critical"
         {
             (urgency, verdict, first) = ("now", "Yes: \(worst.text).", worst.code)
+        }
+        tick(runbook.changes, matter, standing)
+    }
+
+    /// One after the other: a step that takes an earlier one back is not done before that one is.
+    private mutating func tick(
+        _ changes: [(place: Int, words: [String])], _ matter: Matter,
+        _ standing: (RunbookStep) -> RunbookStep.Standing
+    ) {
+        var isReached = true
+        for (place, written) in changes {
+            guard let words = Self.filled(written, names), let step = RunbookStep(words) else {
+                continue
+            }
+            let isCalledFor = matter.present.contains { Self.filled(written, $0) != nil }
+            let view = isReached ? StepView(step, standing(step), isCalledFor: isCalledFor) : .later
+            isReached = view.state == "done"
+            (blocks[place].text, blocks[place].step) = (Self.line(words), view)
         }
     }
 
@@ -81,23 +102,30 @@ struct RunbookView: Encodable {
         }
     }
 
-    /// Only the diagnosis: elsewhere `NODE` may be the one that is to take over, and a wrong name would do harm.
+    /// Only the diagnosis and the steps: elsewhere `NODE` may be the one that is to take over, and a wrong name would do
+    /// harm.
     private static func filled(_ block: Runbook.Block, _ names: [String: String]) -> Runbook.Block {
-        guard var words = block.words else { return block }
         var block = block
-        for place in words.indices.dropFirst() {
-            let word = words[place]
-            guard word.allSatisfy({ $0.isUppercase }) else { continue }
-            let noun = word == "ID" ? words[place - 1] : word.lowercased()
+        block.words = block.words.flatMap { filled($0, names) }
+        if let words = block.words { block.text = line(words) }
+        return block
+    }
+
+    /// Nil where a name is lacking.
+    private static func filled(_ words: [String], _ names: [String: String]) -> [String]? {
+        var words = words
+        for place in words.indices.dropFirst() where words[place].allSatisfy(\.isUppercase) {
+            let noun = words[place] == "ID" ? words[place - 1] : words[place].lowercased()
             guard let name = names[["op", "show"].contains(noun) ? "operation" : noun] else {
-                block.words = nil
-                return block
+                return nil
             }
             words[place] = name
         }
-        block.words = words
-        block.text = (["kvctl"] + words.map(quoted)).joined(separator: " ")
-        return block
+        return words
+    }
+
+    private static func line(_ words: [String]) -> String {
+        (["kvctl"] + words.map(quoted)).joined(separator: " ")
     }
 
     /// For a shell.
@@ -112,8 +140,12 @@ extension ClusterViews {
     func matter(
         of code: String, about subject: StorySubject?, told: String, findings: [FindingView]
     ) -> Matter {
+        let decisions = controller.storedDecisions
+        // A page stays with its node when the last step has forgotten it.
+        let ofFormer = decisions.filter { $0.nodes.contains { controller.nodes[$0] == nil } }
         let named = Named(
-            nodes: Set(controller.nodes.elements.map(\.record.name)),
+            nodes: Set(controller.nodes.elements.map(\.record.name))
+                .union(StoryChanges(ofFormer, since: 0).names.values),
             tables: Set(controller.tables.elements.map(\.name)))
         var wanted = named.first(in: String(told.prefix(1_024)))
         switch subject {
@@ -134,7 +166,6 @@ extension ClusterViews {
         let all = findings.map {
             Matter.Case(code: $0.code, severity: $0.severity, text: $0.text, advice: $0.advice)
         }
-        let decisions = controller.storedDecisions
         let over = Set(decisions.filter { $0.kind == .relief }.map(\.cause))
         let alerts = decisions.filter {
             $0.kind == .alert && ($0.text.hasPrefix("\(code) (") || $0.text.hasPrefix("\(code):"))
@@ -145,9 +176,25 @@ extension ClusterViews {
             + alerts.reversed().filter { !over.contains($0.number) }.map {
                 Matter.Case(code: code, text: $0.text)
             }
-        let found = named.first(in: cases.first?.text ?? alerts.last?.text ?? "")
+        // Of a finding that is over, the last time that it was told of.
+        let last =
+            cases.first?.text ?? alerts.last?.text
+            ?? decisions.last {
+                $0.kind == .finding && $0.text.hasPrefix("\(code):") && isMeant($0.text)
+            }?.text
+        let names = wanted.merging(named.first(in: last ?? "")) { given, _ in given }
+        let isAlert = code.hasPrefix("KV")
+        let present = cases.map { one in
+            let all = named.all(in: one.text)
+            // Some alerts are about the whole cluster.
+            return names.filter { noun, name in
+                all.contains { $0 == (noun, name) } || isAlert && !all.contains { $0.noun == noun }
+            }
+        }
+        // Not everybody has Alertmanager tell the controllers.
+        let isUnheard = isAlert && alerts.isEmpty
         return Matter(
-            names: wanted.merging(found) { given, _ in given }, cases: cases,
+            names: names, cases: cases, present: isUnheard ? [names] : present,
             isOver: cases.isEmpty && !alerts.isEmpty, worst: all.first)
     }
 }
@@ -163,13 +210,22 @@ struct Named {
             while let last = word.last, ",:;)".contains(last) { word.removeLast() }
             return String(word)
         }
-        return zip([""] + words, words).compactMap { before, word -> (String, String)? in
-            if before == "table", tables.contains(word) { return (before, word) }
-            if ["group", "shard", "operation"].contains(before), UInt32(word) != nil {
-                return (before, word)
+        var (found, before) = ([(noun: String, name: String)](), "")
+        for word in words {
+            if before == "table", tables.contains(word) {
+                found.append((before, word))
+            } else if UInt32(word) != nil, ["group", "shard", "operation"].contains(before) {
+                found.append((before, word))
+            } else if UInt32(word) != nil, before == "operations" {
+                // More may follow.
+                found.append(("operation", word))
+                continue
+            } else if nodes.contains(word) {
+                found.append(("node", word))
             }
-            return nodes.contains(word) ? ("node", word) : nil
+            before = word
         }
+        return found
     }
 
     /// The first of each kind.

@@ -189,7 +189,7 @@ extension ClusterViews {
 
     /// Refuses what there is not, unless decisions or commands of another time tell of it.
     func checkKnown(
-        _ subject: StorySubject?, _ commands: [AuditedCommandView] = []
+        _ subject: StorySubject?, _ commands: [AuditedCommandView]
     ) throws(DatabaseError) {
         guard let subject, !controller.storedDecisions.contains(where: { isAbout(subject, $0) }),
             !commands.contains(where: {
@@ -253,9 +253,7 @@ extension ClusterViews {
         where isAsked: (UInt64) -> Bool
     ) -> [StoryEntry] {
         let groups = subject.flatMap(groupsOfTable) ?? []
-        return StoryEntry.list(
-            commands, controller.storedDecisions, steps: steps, now: wallClock, root: root
-        ).filter { entry in
+        return StoryEntry.list(annals(commands), steps: steps, root: root).filter { entry in
             guard isAsked(entry.at) || entry.decisions.contains(where: { isAsked($0.at) }) else {
                 return false
             }
@@ -304,14 +302,11 @@ extension ClusterViews {
 }
 
 extension StoryEntry {
-    /// Clocks of controllers may differ by so much, in milliseconds.
-    private static let tolerance: UInt64 = 60_000
-
-    /// In the order of time. `now`: the wall clock. `root`: the operation that one is part of.
+    /// In the order of time. `root`: the operation that one is part of.
     static func list(
-        _ commands: [AuditedCommandView], _ decisions: some Sequence<Decision>, steps: Bool,
-        now: UInt64, root: (OperationID) -> OperationID
+        _ annals: Annals, steps: Bool, root: (OperationID) -> OperationID
     ) -> [StoryEntry] {
+        let (commands, decisions) = (annals.commands, annals.decisions)
         var entries = commands.map { StoryEntry(command: $0, decisions: []) }
         // For look-up only.
         var ofCommand: [UInt64: Int] = [:]
@@ -343,18 +338,8 @@ extension StoryEntry {
                             ? .none : root(decision.operation)))
             }
         }
-        // What a wrong clock has dated ahead would stay the newest: it follows what came before it in its log.
-        var times: [(place: UInt64, at: UInt64)] = []
-        var last: UInt64 = 0
-        for (index, entry) in entries.enumerated() {
-            if index == commands.count { last = 0 }
-            let at = entry.at
-            if at <= now + tolerance { last = at }
-            times.append((last, at))
-        }
-        return entries.indices.sorted {
-            (times[$0].place, times[$0].at, $0) < (times[$1].place, times[$1].at, $1)
-        }
-        .map { entries[$0] }
+        let times = entries.map(\.at)
+        return entries.indices.sorted { (times[$0], $0) < (times[$1], $1) }
+            .map { entries[$0] }
     }
 }
