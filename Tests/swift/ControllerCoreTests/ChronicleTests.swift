@@ -55,6 +55,23 @@ import Testing
         #expect(suspect?.groups == [GroupID(1)] && suspect?.kind == .daemon)
     }
 
+    @Test(arguments: [Level.second, .third])
+    func theNextControllerTellsOfTheReturnOfALostNodeOnly(level: Level) throws {
+        var bench = try Self.bench(level)
+        Self.beat(bench, for: .seconds(6))
+        for wanted in [[[NodeID(1)]], []] {
+            let known = bench.store.durable.decisions.count
+            bench = try Bench(store: bench.store)
+            for node: UInt32 in 1...3 {
+                bench.register(
+                    UInt64(node),
+                    Bench.registration("node-\(node)", node: NodeID(node), cluster: 0xC1))
+            }
+            let told = bench.store.durable.decisions.dropFirst(known)
+            #expect(told.filter { $0.text.hasPrefix("admitted") }.map(\.nodes) == wanted)
+        }
+    }
+
     @Test func olderControllersCanReadWhatIsToldBelowLevelThree() throws {
         let bench = try Self.bench(.second)
         bench.step(.connectionClosed(ConnectionID(1)))

@@ -88,12 +88,29 @@ extension Controller {
             + "at \(admission.record.rpcAddress)" + (admission.record.isSpare ? " as a spare" : "")
             + (before.version.isEmpty || before.version == admission.version
                 ? "" : "; it runs \(admission.version) now, was \(before.version)")
-        // After a change of controllers all of them come: no news of any of them.
-        if admission.isNew || before.health == .down || (isRestart && before.incarnation != 0) {
+        // After a change of controllers all of them come: that is news only of those that were lost.
+        let isBack = before.incarnation == 0 ? isToldLost(before) : isRestart
+        if admission.isNew || before.health == .down || isBack {
             decide(text, kind: .daemon, nodes: [id], now: now, into: &effects)
         } else {
             effects.append(.decided(text))
         }
+    }
+
+    /// Whether the last that the log says of its heartbeats is that they stay away. Below level 3 it has only the words.
+    private func isToldLost(_ node: NodeStatus) -> Bool {
+        let (id, name) = (node.record.id, node.record.name)
+        for decision in log.decisions.reversed()
+        where decision.nodes.count == 1 && decision.nodes[0] == id {
+            let text = decision.text
+            if text.hasPrefix("admitted ") || text.hasPrefix("\(name) sends heartbeats again") {
+                return false
+            }
+            if text.hasPrefix("\(name) is down: ") || text.hasPrefix("\(name) is suspect: ") {
+                return true
+            }
+        }
+        return false
     }
 
     /// A refused node comes again and again: what it was told is noted once.
