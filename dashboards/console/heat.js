@@ -38,6 +38,9 @@ function rate({measure, heat}, amount) {
 /// What the row is called that has no table.
 const restOf = (heat) => heat.node || heat.by === 'slow' ? '(the rest)' : '(small tables)';
 
+/// A name may be that of a table that was dropped, and of another one since.
+const tableOf = (row, heat) => row.table === null ? restOf(heat) : row.table + (row.dropped ? ' (dropped)' : '');
+
 function nodeChoice(data, address) {
     const chosen = address.get('node');
     const names = new Set([...data.nodes?.nodes?.map((node) => node.name) ?? [], ...chosen ? [chosen] : []]);
@@ -68,7 +71,7 @@ const show = (data, view) => {
                 h('section', {class: 'card heatmap', 'data-key': 'map'},
                     h('div', {class: 'axis'}, [0, 1 / 3, 2 / 3, 1].map((share) => h('span', {}, moment(heat.columns[0].at + share * heat.columns.length * heat.stepSeconds * 1_000, false)))),
                     h('ol', {class: 'rows', 'aria-hidden': 'true'}, heat.rows.map((row, place) => h('li', {},
-                        place && heat.rows[place - 1].table === row.table ? [] : h('strong', {}, name(row.table ?? restOf(heat))),
+                        place && tableOf(heat.rows[place - 1], heat) === tableOf(row, heat) ? [] : h('strong', {}, name(tableOf(row, heat))),
                         h('span', {}, name(row.start || (row.end === null ? '(all keys)' : '(first)')))))),
                     canvas(map, cell),
                     h('p', {class: 'legend'}, h('span', {class: 'ramp'}), ` up to ${rate(map, map.most)}, each step half of it. `
@@ -116,7 +119,7 @@ function canvas(map, cell) {
         onclick: (event) => choose(at(event)),
         onpointermove: (event) => {
             const {row, column} = at(event);
-            event.currentTarget.title = `${heat.rows[row].table ?? restOf(heat)} from ${heat.rows[row].start || 'the first key'}, `
+            event.currentTarget.title = `${tableOf(heat.rows[row], heat)} from ${heat.rows[row].start || 'the first key'}, `
                 + `${moment(heat.columns[column].at, false)}: ${amountAt(map, row, column)}`;
         },
         onkeydown: (event) => {
@@ -157,7 +160,7 @@ function paint(target, {heat, most}, cell) {
     // Tables stand apart.
     context.fillStyle = styles.getPropertyValue('--card');
     heat.rows.forEach((row, line) => {
-        if (line && heat.rows[line - 1].table !== row.table) context.fillRect(0, y(line) - scale, width, 2 * scale);
+        if (line && tableOf(heat.rows[line - 1], heat) !== tableOf(row, heat)) context.fillRect(0, y(line) - scale, width, 2 * scale);
     });
     context.fillStyle = styles.getPropertyValue('--accent');
     for (const mark of heat.marks) {
@@ -193,10 +196,10 @@ function details(map, cell, top) {
     const {address} = view;
     const [row, column] = [heat.rows[cell.row], heat.columns[cell.column]];
     const end = column.at + heat.stepSeconds * 1_000;
-    const shard = top?.shards?.find((one) => isWithin(row, one));
+    const shard = row.dropped ? undefined : top?.shards?.find((one) => isWithin(row, one));
     const during = {since: column.at, until: end, span: undefined, table: row.table ?? undefined};
     return [
-        h('h2', {}, name(row.table ?? restOf(heat)), ': ', name(row.start || '(first)'), ' to ', name(row.end ?? '(last)')),
+        h('h2', {}, name(tableOf(row, heat)), ': ', name(row.start || '(first)'), ' to ', name(row.end ?? '(last)')),
         h('p', {}, `${moment(column.at)} to ${clock(end)}: `, h('strong', {}, amountAt(map, cell.row, cell.column))),
         shard ? h('p', {}, `Now the busiest part of it is shard ${shard.id} in group ${shard.group} with ${count(shard.reads + shard.writes)} requests/s. `, pattern(shard)) : [],
         h('p', {class: 'ways'},
@@ -205,7 +208,7 @@ function details(map, cell, top) {
             h('a', {href: address.to('who', during)}, 'slow requests then'),
             h('a', {href: address.story(during)}, 'what happened then'),
             h('a', {href: address.to('who', {table: row.table ?? undefined})}, 'who causes it'),
-            row.table ? h('button', {type: 'button', class: 'plain', onclick: () => offerSplit(row, shard, view)},
+            row.table && !row.dropped ? h('button', {type: 'button', class: 'plain', onclick: () => offerSplit(row, shard, view)},
                 shard?.median ? 'Plan a split here' : 'Plan a split') : []),
     ];
 }

@@ -114,7 +114,8 @@ struct HeatReport {
         let above = marksAbove
         if !above.isEmpty { lines.append(indent + palette.strong(above)) }
         for (place, row) in rows.enumerated() {
-            lines.append("\(labels[place])  \(picture(of: row, at: place, palette))")
+            let dropped = row["dropped"].bool == true ? "  (dropped)" : ""
+            lines.append("\(labels[place])  \(picture(of: row, at: place, palette))\(dropped)")
         }
         if rows.isEmpty {
             return lines + [nothing] + notes + told(palette)

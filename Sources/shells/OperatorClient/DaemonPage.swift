@@ -1,6 +1,7 @@
 // The same page of many daemons, and what is read from them together.
 
 import Glibc
+import ShardCore
 import Threads
 
 /// A page of JSON from a daemon's admin server.
@@ -72,6 +73,12 @@ public enum SlowRequests {
             .compactMap { $0.first?["at"].int }.max()
     }
 
+    /// Routers name none for plain keys.
+    public static func table(of request: JSONValue) -> String {
+        let name = request["table"].text
+        return name.isEmpty && !request["key"].text.isEmpty ? Table.ofNames : name
+    }
+
     /// What people know its client by.
     public static func client(of request: JSONValue) -> String? {
         ["client", "user", "address"].map { request[$0].text }.first { !$0.isEmpty }
@@ -93,7 +100,7 @@ public enum SlowRequests {
             router.slowRequests.compactMap { request -> JSONValue? in
                 guard case .object(var fields) = request,
                     UInt64(clamping: request["at"].int ?? 0) >= since,
-                    table == nil || request["table"].string == table
+                    table == nil || Self.table(of: request) == table
                 else { return nil }
                 fields["router"] = .string(router.name)
                 return .object(fields)

@@ -266,12 +266,15 @@ extension HeatHistory {
             HeatCount(
                 minute: 15, seconds: 60, cells: [Self.cell("", nil, table: 1, time: 1)],
                 tables: [old]))
-        #expect(history.table(named: "orders") == old)
+        #expect(history.tables(named: "orders") == [old])
         history.take(
             HeatCount(
                 minute: 16, seconds: 60, cells: [Self.cell("", nil, table: 2, time: 1)],
                 tables: [new]))
-        #expect(history.table(named: "orders") == new && history.table(old.id) == old)
+        #expect(history.tables(named: "orders") == [old, new] && history.table(old.id) == old)
+        let frame = HeatMap.Frame(
+            table: "orders", from: 15, until: 17, measure: .time, rows: 9, columns: 9)
+        #expect(HeatMap(history, frame).rows.map(\.table) == [old.id, new.id])
         for number in 2..<UInt32(HeatHistory.quartersMax + 2) {
             history.take(Self.record(number * 15, minutes: 15, seconds: 900))
         }

@@ -33,6 +33,14 @@ import Testing
         #expect(abs(Int64(at) - now) <= step)
     }
 
+    @Test func plainKeysAreOfTheirTable() {
+        let requests: JSONValue = [
+            ["table": "", "key": "k"], ["table": "", "key": ""], ["table": "a", "key": "k"],
+        ]
+        let page = DaemonPage(name: "router", page: ["requests": requests])
+        #expect(SlowRequests.list([page], since: 0, table: "_keys", limit: 9).count == 1)
+    }
+
     @Test func theSlowestPercentIsThatOfAllRouters() throws {
         let routers = [
             Self.router([980, 0, 0], errors: 2, at: 5), Self.router([0, 20, 0], errors: 1, at: 5),

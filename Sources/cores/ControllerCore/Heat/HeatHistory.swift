@@ -91,9 +91,9 @@ public struct HeatHistory: Sendable {
     var nodeColumns: [NodeColumn] { nodeEntries.map(\.column) }
     public func table(_ id: TableID) -> HeatTable? { tables[id]?.table }
 
-    /// The newest table of that name, for names are given again.
-    func table(named name: String) -> HeatTable? {
-        tables.elements.last { $0.table.name == name }?.table
+    /// The oldest first: names are given again.
+    func tables(named name: String) -> [HeatTable] {
+        tables.elements.map(\.table).filter { $0.name == name }
     }
 
     // MARK: Taking in

@@ -66,7 +66,7 @@ public struct HeatMap: Sendable {
 
     public init(_ history: HeatHistory, _ frame: Frame) {
         (step, columns, rows) = (1, [], [])
-        knowsTable = frame.table.map { history.table(named: $0) != nil } ?? true
+        knowsTable = frame.table.map { !history.tables(named: $0).isEmpty } ?? true
         let known = Self.sources(history, frame)
         guard let first = known.first?.start else { return }
         lay(from: first, least: known.contains { $0.minutes > 1 } ? HeatColumn.quarter : 1, frame)
@@ -76,7 +76,7 @@ public struct HeatMap: Sendable {
         }
         let names =
             frame.table.map { name in frame.among?.filter { $0 == name } ?? [name] } ?? frame.among
-        var asked = names?.compactMap { history.table(named: $0)?.id }
+        var asked = names?.flatMap { history.tables(named: $0).map(\.id) }
         // Where nodes are many, most of what one served stands together: it may be of any table.
         if frame.node != nil { asked?.append(.none) }
         let sheet = HeatSheet(

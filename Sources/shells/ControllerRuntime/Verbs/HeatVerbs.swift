@@ -16,6 +16,8 @@ struct HeatQuestion: Sendable {
     var client: String?
     /// What one has to know to read it right.
     var notes: [String] = []
+    /// The note about routers that do not answer.
+    var silence: String?
 }
 
 extension ControllerServer {
@@ -58,13 +60,12 @@ extension ControllerServer {
             WhoReport(routers: pages, nodes: [], tableNames: [:], limit: 0).use(ofClient: client)
         } then: { use, question throws(DatabaseError) in
             guard let use else {
+                let slow = ", and of those of their last \(SlowRequests.keptMax) slow requests"
                 throw DatabaseError(
                     .refused,
-                    "no router knows a client \(client): they tell of their busiest clients of the "
-                        + "last minute or two"
-                        + (question.by == HeatQuestion.slow
-                            ? ", and of those of their last \(SlowRequests.keptMax) slow requests"
-                            : ""))
+                    "no router knows a client \(client): they tell of their busiest clients of the last "
+                        + "minute or two\(question.by == HeatQuestion.slow ? slow : "")"
+                        + (question.silence.map { ". \($0)" } ?? ""))
             }
             try next(use, question)
         }
@@ -88,11 +89,15 @@ extension ControllerServer {
             until: UInt32(clamping: until / 60_000 + 1), measure: measure,
             rows: call.limit(unlessTold: 30, max: 1_000),
             columns: max(1, min(arguments.columns ?? 60, 3_000)))
+        // For the length of its name.
+        _ = try views.subject(arguments)
         if let name = arguments.node {
-            guard
-                let node = views.controller.nodes.elements.first(where: { $0.record.name == name })
-            else { throw DatabaseError(.refused, "there is no node named \(name)") }
-            frame.node = node.record.id
+            frame.node =
+                views.controller.nodes.elements.first { $0.record.name == name }?.record.id
+                ?? views.forgottenNodes.filter { $0.value == name }.keys.max()
+            guard frame.node != nil else {
+                throw DatabaseError(.refused, "there is no node named \(name)")
+            }
         }
         return HeatQuestion(by: word, frame: frame, node: arguments.node, client: arguments.name)
     }
@@ -110,7 +115,7 @@ extension ControllerServer {
             var question = question
             if let first = silent.first {
                 let more = silent.count > 1 ? " and \(silent.count - 1) more" : ""
-                question.notes.append("Without \(first.name)\(more): \(first.reason).")
+                question.silence = "Without \(first.name)\(more): \(first.reason)."
             }
             let value = digest(pages, &question)
             return (value, question)
@@ -167,9 +172,7 @@ extension ControllerServer {
         var requests: [HeatMap.SlowRequest] = []
         for request in routers.flatMap(\.slowRequests) {
             let key = KeyText.key(request["key"].text) ?? []
-            let name =
-                request["table"].text.isEmpty && !key.isEmpty
-                ? Table.ofNames : request["table"].text
+            let name = SlowRequests.table(of: request)
             guard question.frame.table == nil || question.frame.table == name,
                 question.node == nil || question.node == SlowRequests.holder(of: request),
                 question.client == nil || question.client == SlowRequests.client(of: request)
@@ -192,9 +195,11 @@ extension ControllerServer {
     private func show(_ map: HeatMap, _ question: HeatQuestion, _ call: AdminCall)
         throws(DatabaseError)
     {
-        guard let controller else { throw notActing }
-        if !map.knowsTable, let name = question.frame.table { _ = try find(name, controller) }
-        call.succeed(views(of: controller).heat(map, question))
+        let views = try views()
+        guard !map.knowsTable, let name = question.frame.table else {
+            return call.succeed(views.heat(map, question))
+        }
+        ifKnown(.table(name), call) { call.succeed($0.heat(map, question)) }
     }
 
     /// Of controllers among themselves.

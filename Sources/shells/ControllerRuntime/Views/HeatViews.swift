@@ -15,6 +15,8 @@ struct HeatView: Encodable {
     struct Row: Encodable {
         /// Written as null for the smaller tables together.
         var table: Nullable<String>
+        /// Only where it is true. Another table may have its name by now.
+        var dropped: Bool?
         var start: String
         /// Written as null when there is no end.
         var end: Nullable<String>
@@ -57,12 +59,13 @@ extension ClusterViews {
     private static let marksMax = 200
 
     func heat(_ map: HeatMap, _ question: HeatQuestion) -> HeatView {
-        let node = question.frame.node.map { StorySubject.node($0, nodeName($0)) }
+        let node = question.frame.node.map { StorySubject.node($0, question.node ?? "") }
         let (marks, omitted) = marks(
             in: map, about: question.frame.table.map { .table($0) } ?? node,
             among: question.frame.among)
         return HeatView(
-            by: question.by, node: question.node, client: question.client, notes: question.notes,
+            by: question.by, node: question.node, client: question.client,
+            notes: question.notes + (question.silence.map { [$0] } ?? []),
             stepSeconds: UInt64(map.step) * 60,
             columns: map.columns.map {
                 HeatView.Column(at: UInt64($0.start) * 60_000, seconds: $0.seconds)
@@ -73,6 +76,7 @@ extension ClusterViews {
                 return HeatView.Row(
                     table: Nullable(
                         row.table == .none ? nil : table?.name ?? "table \(row.table)"),
+                    dropped: row.table != .none && controller.tables[row.table] == nil ? true : nil,
                     start: KeyText.bound(row.range.start, of: partitioning),
                     end: Nullable(row.range.end.map { KeyText.bound($0, of: partitioning) }),
                     amounts: row.amounts)

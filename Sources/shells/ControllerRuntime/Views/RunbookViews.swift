@@ -142,10 +142,9 @@ extension ClusterViews {
     ) -> Matter {
         let decisions = controller.storedDecisions
         // A page stays with its node when the last step has forgotten it.
-        let ofFormer = decisions.filter { $0.nodes.contains { controller.nodes[$0] == nil } }
         let named = Named(
             nodes: Set(controller.nodes.elements.map(\.record.name))
-                .union(StoryChanges(ofFormer, since: 0).names.values),
+                .union(forgottenNodes.values),
             tables: Set(controller.tables.elements.map(\.name)))
         var wanted = named.first(in: String(told.prefix(1_024)))
         switch subject {

@@ -176,6 +176,14 @@ extension ClusterViews {
         return arguments.operation.map { .operation(OperationID($0)) }
     }
 
+    /// Their names, as far as the story still has them.
+    var forgottenNodes: [NodeID: String] {
+        let told = controller.storedDecisions.filter {
+            $0.nodes.contains { controller.nodes[$0] == nil }
+        }
+        return StoryChanges(told, since: 0).names
+    }
+
     /// It is looked for in thousands of texts, on the loop.
     private func checked(
         _ name: String, of thing: String, bytesMax: Int
