@@ -179,7 +179,7 @@ struct Playground {
     /// notices a daemon that dies at once.
     mutating func waitUntilReady(_ daemons: [DaemonPlan], seconds: Double) throws(Failure) {
         let deadline = Deadline(seconds: seconds)
-        var readiness = ReadinessCheck(self)
+        var readiness = ReadinessCheck(self, skipsForgotten: true)
         while let obstacle = try obstacle(to: daemons, &readiness) {
             if deadline.hasPassed {
                 throw Failure(
@@ -188,6 +188,9 @@ struct Playground {
                         + tail(of: obstacle.daemon))
             }
             try waitUnlessStopped(milliseconds: 50)
+        }
+        for name in readiness.forgotten?.sorted() ?? [] {
+            Terminal.say("\(name) is not waited for: it was removed from the cluster")
         }
     }
 

@@ -17,7 +17,11 @@ struct ReadinessCheck {
     private let all: [DaemonPlan]
     private let groups: Int
 
-    init(_ playground: Playground) {
+    /// Nodes that the cluster has forgotten, and so refuses; nil where these are waited for like others.
+    private(set) var forgotten: Set<String>?
+
+    init(_ playground: Playground, skipsForgotten: Bool = false) {
+        forgotten = skipsForgotten ? [] : nil
         all = playground.daemons
         groups = playground.state.plan.groups
         let plans = all.filter { $0.kind == .controller }
@@ -55,6 +59,7 @@ struct ReadinessCheck {
             states[name] = node["state"].string
         }
         for daemon in daemons where daemon.kind == .node {
+            if states[daemon.name] == nil, isSkipped(daemon.name) { continue }
             let state = states[daemon.name] ?? "not registered"
             // All but dead ones serve; on a busy machine every disk may answer late at first.
             guard ["up", "spare", "ill", "maintenance", "draining"].contains(state) else {
@@ -110,6 +115,21 @@ struct ReadinessCheck {
             }
         }
         return (nil, ids)
+    }
+
+    /// Of one that is not registered.
+    private mutating func isSkipped(_ name: String) -> Bool {
+        guard let forgotten else { return false }
+        if forgotten.contains(name) { return true }
+        let told = try? controllers.call(
+            "why", ["node": .string(name)], deadline: Deadline(seconds: 1))
+        let texts = told?["decisions"].elements.map { $0["text"].text } ?? []
+        // With an empty directory it may join anew.
+        guard let removal = texts.lastIndex(where: { $0.contains(") is forgotten: ") }),
+            !texts[removal...].contains(where: { $0.hasPrefix("admitted ") })
+        else { return false }
+        self.forgotten?.insert(name)
+        return true
     }
 
     /// The first level has tables only. A new cluster leaves it by itself, a moment after all its daemons run.
