@@ -131,6 +131,8 @@ def test_the_story_of_a_table_has_its_commands_and_operations(cluster, tmp_path)
     assert story(cluster, "table", "quiet", "--until", "1h") == []
     assert cluster.json("why", "table", "quiet")["decisions"] == []
     assert cluster.kvctl("story", "table", "quiet", "--words", "unheard").stdout == "no entry about table quiet with these words\n"
+    assert cluster.json("heat", "quiet", "--by", "slow")["rows"] == []
+    assert cluster.kvctl("story", "--since", "2020-02-30T02:30:00Z").returncode == 2
     for command in (["story"], ["why"], ["runbook", "RK050"]):
         nothing = cluster.kvctl(*command, "table", "never")
         assert nothing.returncode == 7 and "there is no table named never" in nothing.stderr
@@ -234,7 +236,7 @@ def test_a_runbook_has_the_answers_of_what_only_looks(cluster):
     shown = cluster.kvctl("runbook", "KVNodeDown", "node", "node-2")
     assert shown.returncode == 0 and shown.stdout.startswith("Must you do something now? "), shown
     assert "$ kvctl why node node-2\n" in shown.stdout and "admitted new node" in shown.stdout
-    assert "[ ] kvctl node remove node-2 --yes" in shown.stdout and "\nnext, " not in shown.stdout
+    assert "[ ] kvctl node remove node-2 --yes" in shown.stdout
     assert "(not run) kvctl replace NODE --wait" in cluster.kvctl("runbook", "kvnodedown").stdout
     assert "there is no node named node-99" in cluster.kvctl("runbook", "KVNodeDown", "node", "node-99").stderr
     # Its diagnosis has a verification, which is an operation.

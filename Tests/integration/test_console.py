@@ -321,6 +321,38 @@ def test_no_answer_stands_under_another_question(page):
     page.unroute_all(behavior="ignoreErrors")
 
 
+def test_a_forecast_that_is_lost_is_asked_for_again(page):
+    lost = {"ok": False, "code": "unreachable", "message": "the controller does not answer"}
+    asked = []
+
+    def lose_one(route):
+        if not asks(route.request, "forecast") or not route.request.post_data_json["arguments"]["question"]["load"]:
+            return route.fallback()
+        asked.append(route.request.post_data_json["arguments"]["question"]["load"])
+        return route.fulfill(json=lost if len(asked) == 1 else lost | {"code": "refused", "message": "the second"})
+
+    page.route("**/call", lose_one)
+    go(page, "whatif?load=a,c?d=2x,3x")
+    expect(page.locator("main .warning")).to_have_text("the second")
+    assert asked[1] == [{"table": "a,c?d", "percent": 200}, {"percent": 300}]
+    page.unroute_all(behavior="ignoreErrors")
+
+
+def test_what_is_no_number_is_said_to_be_none(page):
+    for place in ("story?group=abc", "story?op=-1", "whatif?add=1.5"):
+        go(page, place)
+        expect(page.locator("main .warning")).to_contain_text(re.compile("is a (whole )?number"))
+
+
+def test_the_next_page_of_the_story_leaves_nothing_out(page):
+    entries = [{"at": at, "kind": "decision", "text": "so", "nodes": [], "groups": []} for at in (5_000, 6_000)]
+    page.route("**/call", lambda route: route.fulfill(json={"ok": True, "result": {"entries": entries, "omitted": 1}})
+               if asks(route.request, "story") else route.fallback())
+    go(page, "story")
+    expect(page.get_by_role("link", name="show those before")).to_have_attribute("href", re.compile("until=5001"))
+    page.unroute_all(behavior="ignoreErrors")
+
+
 def test_a_held_time_does_not_hide_the_present_nor_a_controller_that_hangs(page):
     page.clock.install()
     go(page, "now?since=1000&until=2000")
@@ -423,6 +455,7 @@ def test_the_steps_of_a_runbook_are_done_one_by_one(page, cluster):
     expect(page.locator(".step.needless")).to_contain_text(f"not now: {lost} is up and well")
     cluster.kill(lost)
     wait_for(lambda: cluster.json("runbook", "RK020")["names"].get("node") == lost, what="the finding")
+    wait_for(lambda: cluster.kvctl("replace", lost, "--dry-run").returncode == 0, what="a spare that is well")
     go(page, "runbook?code=RK020")
     page.get_by_role("button", name="To that step").click()
     page.keyboard.press("Enter")
@@ -438,3 +471,7 @@ def test_the_steps_of_a_runbook_are_done_one_by_one(page, cluster):
     # The browser has kept nothing of it.
     page.reload()
     expect(page.locator(".verdict")).to_contain_text("2 of 2 steps done")
+    assert cluster.kvctl("heat", "--node", lost).returncode == 0
+    # The playground does not wait for it.
+    again = cluster.kvctl("playground", "up", "--detach")
+    assert again.returncode == 0 and f"{lost} is not waited for" in again.stderr, again.stderr

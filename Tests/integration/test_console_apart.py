@@ -73,7 +73,7 @@ class Held:
 
     def catch(self):
         if self.answer is None or self.answer.done():
-            self.answer = self.asker.submit(self.browser.call, "forecast", question=YEARS, lose=[], fill=[])
+            self.answer = self.asker.submit(self.browser.call, "forecast", question=YEARS, lose=[], fill=[], page=7)
         return next(filter(stop, children(self.parent)), None)
 
 
@@ -100,6 +100,12 @@ def test_a_forecast_that_dies_takes_nothing_along(whole):
     assert "a forecast failed" in (whole.directory / f"logs/{held.controller['name']}.log").read_text()
     nodes = held.browser.call("forecast", question=QUESTION, lose=["node-1"], fill=[])["result"]["nodes"]
     assert [one["name"] for one in nodes if one["state"] == "lost"] == ["node-1"]
+
+
+def test_the_next_question_of_a_page_ends_its_forecast(whole):
+    held = Held(whole)
+    assert Browser(held.controller["admin"], timeout=100).call("forecast", question=QUESTION, lose=["node-1"], fill=[], page=7)["ok"]
+    assert "has asked another question" in held.answer.result()["message"] and not is_alive(held.pid)
 
 
 @pytest.mark.long

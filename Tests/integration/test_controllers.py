@@ -242,7 +242,13 @@ def test_the_data_plane_serves_without_controllers(controllers):
     assert controllers.kvctl("table", "create", "t").returncode == 0
     with controllers.redis() as client:
         client.hset("t", "a", "1")
+
+    def of_a_node():
+        return run("kvctl", "status", "--nodes", controllers.info["nodes"][0]["rpc"]).stdout
+
+    wait_for(lambda: of_a_node().startswith("unknown: a controller acts"), what="what a node knows")
     controllers.kill(*NAMES)
+    wait_for(lambda: of_a_node().startswith("uncontrolled: no node hears"), what="that nodes miss them")
     with controllers.redis() as client:
         client.hset("t", "b", "2")
         assert client.hget("t", "a") == b"1"

@@ -224,3 +224,13 @@ def test_who_would_be_cut_off_is_named(fresh_cluster, tmp_path):
     assert anna.kvctl("security", "open", "--yes").returncode == 0
     notice = "whoever reaches a port of it may do everything"
     assert notice in run("kvctl", "status", "--controllers", anna.controllers).stdout
+
+    # A router that nobody gave a directory.
+    with subprocess.Popen([BINARIES / "kvrouter", "--name=homeless", f"--controllers={anna.controllers}", "--listen-resp=127.0.0.1:0",
+                           "--listen-admin=127.0.0.1:0"], stderr=subprocess.DEVNULL) as router:
+        try:
+            assert cluster.kvctl("security", "accept", "--no-wait").returncode == 0
+            wait_for(lambda: re.search(r"homeless: a router gets no certificate .* set security\.dir", cluster.kvctl("security", "status").stdout),
+                     what="what the router lacks")
+        finally:
+            router.kill()

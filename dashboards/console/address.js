@@ -16,9 +16,9 @@ const COMMON = ['span', 'since', 'until', ...SELECTION];
 
 export class Address {
     constructor(text) {
-        const [page, query] = text.replace(/^#/, '').split('?');
+        const [, page, query] = /^#?([^?]*)\??(.*)$/s.exec(text);
         this.page = page || 'now';
-        this.parameters = new URLSearchParams(query ?? '');
+        this.parameters = new URLSearchParams(query);
     }
 
     get(name) { return this.parameters.get(name) ?? undefined; }

@@ -33,7 +33,12 @@ async function post(path, body) {
     return answer.result;
 }
 
-export const call = (verb, given = {}) => post('call', {verb, arguments: given});
+export async function call(verb, given = {}) {
+    // Addresses are typed by hand too, and what is no number would be sent as none.
+    const wrong = ['group', 'shard', 'operation'].find((thing) => typeof given[thing] === 'number' && (given[thing] >>> 0 !== given[thing] || !given[thing]));
+    if (wrong) throw new Failure({code: 'invalidRequest', message: `${wrong} is a number from 1 on`});
+    return post('call', {verb, arguments: given});
+}
 
 /// Says who one is; logs in with `user` and `password`, out with `end`.
 export async function session(given = {}) {

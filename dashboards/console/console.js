@@ -81,7 +81,7 @@ async function load() {
         failure = new Failure({code: 'unreachable', message: 'the controller does not answer'});
         view.redraw();
     }, PATIENCE);
-    const errors = await ask(mine).finally(() => clearTimeout(watch));
+    const {errors, late = []} = await ask(mine).finally(() => clearTimeout(watch));
     if (mine !== round) return;
     // Without a session nothing else is shown that could say why.
     failure = errors.find((error) => error.isUnanswered || !me);
@@ -100,9 +100,14 @@ async function load() {
     // What lies in the past does not change.
     const isOver = page.isHistory && !isAlwaysNow() && address.time.until < present() - 60_000;
     schedule(failure || !me ? 2_000 : isOver || !me.role ? 0 : page.every);
+    const lost = (await Promise.all(late)).find((answer) => answer.isUnanswered);
+    if (!lost || mine !== round) return;
+    failure ??= lost;
+    view.redraw();
+    schedule(2_000);
 }
 
-/// Shows each answer as it comes, and returns the failures among them.
+/// Shows each answer as it comes, and returns the failures among them; `late`: the answers that are not waited for.
 async function ask(mine) {
     const outcome = (answer) => answer.catch((error) => {
         if (error instanceof Failure) return error;
@@ -110,22 +115,23 @@ async function ask(mine) {
     });
     if (!me) {
         const answer = await outcome(session());
-        if (answer instanceof Failure) return [answer];
+        if (answer instanceof Failure) return {errors: [answer]};
         me = answer;
     }
-    if (mine !== round || !me.role) return [];
+    if (mine !== round || !me.role) return {errors: []};
     if (!controllers.length) call('controller.list').then((answer) => { ({controllers} = answer); }, () => {});
+    const isPatient = (part) => page.patient?.includes(part);
     const answers = Object.entries(page.ask(view)).map(([part, answer]) => [part, outcome(answer).then((value) => {
         // What was known stays, beside the reason why it is old.
-        if (mine === round && !(value.isUnanswered && data[part])) {
+        if (mine === round && !(value.isUnanswered && (data[part] || isPatient(part)))) {
             data[part] = value;
             view.redraw();
         }
         return value;
     })]);
     // Nothing waits for what may take a minute.
-    const values = await Promise.all(answers.filter(([part]) => !page.patient?.includes(part)).map(([, answer]) => answer));
-    return values.filter((value) => value instanceof Failure);
+    const values = await Promise.all(answers.filter(([part]) => !isPatient(part)).map(([, answer]) => answer));
+    return {errors: values.filter((value) => value instanceof Failure), late: answers.filter(([part]) => isPatient(part)).map(([, answer]) => answer)};
 }
 
 /// Nobody looks at a hidden page.
@@ -176,7 +182,11 @@ function times() {
     const {since, end, isFixed} = address.time;
     const choose = (event) => {
         event.preventDefault();
-        const [from, to] = ['from', 'to'].map((field) => new Date(event.target.elements[field].value).getTime());
+        // A field has no seconds, nor which of two hours it is when summer time ends.
+        const [from, to] = [['from', since], ['to', end]].map(([which, shown]) => {
+            const {value} = event.target.elements[which];
+            return value === field(shown) ? Math.round(shown) : new Date(value).getTime();
+        });
         if (!(from < to)) return view.say('the end has to be behind the beginning', 'warning');
         event.target.closest('details').open = false;
         location.hash = address.to(address.page, {since: from, until: to, span: undefined});
@@ -187,7 +197,7 @@ function times() {
             'aria-current': !isFixed && word === address.span[0] ? 'true' : undefined,
         }, text)),
         h('details', {class: 'menu'},
-            h('summary', {'aria-current': isFixed ? 'true' : undefined}, isFixed ? `${moment(since, false)} to ${moment(end, false)}` : 'From ... to'),
+            h('summary', {'aria-current': isFixed ? 'true' : undefined}, isFixed ? [since, end].map((at) => moment(at, end - since < 300_000)).join(' to ') : 'From ... to'),
             h('form', {onsubmit: choose},
                 h('label', {}, 'From', h('input', {type: 'datetime-local', name: 'from', required: true, value: field(since)})),
                 h('label', {}, 'To', h('input', {type: 'datetime-local', name: 'to', required: true, value: field(end)})),

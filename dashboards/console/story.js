@@ -5,7 +5,7 @@ import {call} from './api.js';
 import {changeButton, undoButton} from './change.js';
 import {h, name, table} from './dom.js';
 import {runbook} from './runbook.js';
-import {clock, day, duration, field, moment, present, quoted, several, timeZone} from './words.js';
+import {before, clock, day, duration, field, moment, present, quoted, several, timeZone} from './words.js';
 
 const KINDS = {change: 'changes by people', operation: 'operations', command: 'commands', decision: 'decisions', leaders: 'leaders', daemon: 'daemons',
     finding: 'findings', relief: 'relief', alert: 'alerts'};
@@ -68,7 +68,7 @@ function list(data, view) {
             [...Map.groupBy(entries.toReversed(), (one) => day(one.at))].map(([one, some]) => h('section', {class: 'card story', 'data-key': one},
                 h('h2', {}, `${one}, ${timeZone(some[0].at)}`), some.map((entry) => line(entry, data, view)))),
             omitted ? h('p', {}, `${several(omitted, 'earlier entry', 'earlier entries')}: `,
-                h('a', {href: address.to('story', {until: entries[0].at, since: address.time.since, span: undefined})}, 'show those before')) : [],
+                h('a', {href: address.to('story', {until: before(entries[0].at, entries.at(-1).at), since: address.time.since, span: undefined})}, 'show those before')) : [],
         ]),
     ];
 }
@@ -163,10 +163,10 @@ export function setBack(entry, view) {
     if (entry.command?.verb !== 'config.set' || entry.command.outcome !== 'done') return [];
     const setting = given(entry.command).name;
     // The value before stands in the sentence, if it was another one.
-    const before = / now, was (.+?): set by /.exec(entry.text)?.[1];
-    if (!before) return [];
+    const former = / now, was (.+?): set by /.exec(entry.text)?.[1];
+    if (!former) return [];
     return changeButton(view, 'Change it back', {
-        verb: 'config.set', given: {name: setting, value: before}, title: `Change ${setting}`, text: `It was ${before} before.`,
+        verb: 'config.set', given: {name: setting, value: former}, title: `Change ${setting}`, text: `It was ${former} before.`,
         fields: [{name: 'value', label: 'Value'}],
     });
 }

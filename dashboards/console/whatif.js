@@ -13,9 +13,12 @@ const wrong = (message) => new Failure({code: 'invalidRequest', message});
 
 const words = (text) => (text ?? '').split(/[\s,]+/).filter(Boolean);
 
+/// Names of tables may have commas and spaces.
+const factors = (text) => (text ?? '').split(/(?<=\d[x%])[\s,]+/).map((word) => word.trim()).filter(Boolean);
+
 /// `2x`, `orders=+30%`: of one table or of all.
 function changesOf(text, what) {
-    return words(text).map((word) => {
+    return factors(text).map((word) => {
         const [, name, sign, number, unit] = /^(?:(.+)=)?([+-]?)(\d+(?:\.\d+)?)(x|%)$/.exec(word) ?? [];
         if (!number || (unit === '%') !== Boolean(sign)) throw wrong(`${what} is 2x, 0.5x, +30% or orders=3x, not ${word}`);
         const value = Number(number);
@@ -24,18 +27,22 @@ function changesOf(text, what) {
 }
 
 function questionOf(address) {
-    const [minutes, days] = ['for', 'days'].map((field) => Number(address.get(field)) || undefined);
+    const [minutes, days, added] = ['for', 'days', 'add'].map((field) => {
+        const text = address.get(field) ?? '';
+        if (!/^\d{0,7}$/.test(text)) throw wrong(`${field} is a whole number, not ${text}`);
+        return Number(text);
+    });
     return {
         lose: words(address.get('lose')), fill: words(address.get('fill')),
         question: {
-            nodes: [], controllers: [], full: [], added: Number(address.get('add')) || 0,
+            nodes: [], controllers: [], full: [], added,
             load: changesOf(address.get('load'), 'load'), data: changesOf(address.get('data'), 'records'),
             settings: words(address.get('set')).map((word) => {
                 const place = word.indexOf('=');
                 if (place < 1) throw wrong(`a setting is NAME=VALUE, not ${word}`);
                 return {name: word.slice(0, place), value: word.slice(place + 1)};
             }),
-            ...minutes ? {away: Math.round(minutes * 60)} : {}, ...days ? {seconds: Math.round(days * 86_400)} : {},
+            ...minutes ? {away: minutes * 60} : {}, ...days ? {seconds: days * 86_400} : {},
         },
     };
 }
@@ -48,7 +55,7 @@ function line(address) {
         const text = address.get(field);
         if (field === 'for') return [`--for ${quoted(`${text}m`)}`];
         if (field === 'days') return [`--until ${quoted(`${text}d`)}`];
-        return (['lose', 'fill'].includes(field) ? [words(text).join(',')] : words(text)).map((word) => `--${flags[field]} ${quoted(word)}`);
+        return (['lose', 'fill'].includes(field) ? [words(text).join(',')] : field === 'set' ? words(text) : factors(text)).map((word) => `--${flags[field]} ${quoted(word)}`);
     });
     return ['kvctl whatif', ...values].join(' ');
 }
@@ -57,12 +64,14 @@ function line(address) {
 const forecastOnce = askOnce();
 /// How often somebody has asked by the button.
 let asks = 0;
+/// By this the controller knows which forecast nobody waits for any more.
+const [PAGE] = crypto.getRandomValues(new Uint32Array(1));
 
 function ask({address}) {
     const names = {nodes: call('nodes'), controllers: call('controller.list')};
     if (!isAsked(address)) return names;
     const key = JSON.stringify([asks, FIELDS.map((field) => address.get(field))]);
-    return {...names, forecast: forecastOnce(key, async () => call('forecast', questionOf(address)))};
+    return {...names, forecast: forecastOnce(key, async () => call('forecast', {...questionOf(address), page: PAGE}))};
 }
 
 const show = (data, view) => {

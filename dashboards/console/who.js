@@ -3,7 +3,7 @@
 import {UNSELECTED} from './address.js';
 import {call} from './api.js';
 import {bar, h, name, table} from './dom.js';
-import {bytes, count, duration, list, moment, percent} from './words.js';
+import {before, bytes, count, duration, list, moment, percent} from './words.js';
 
 const SLOW = 100;
 /// Of tables and of clients, until somebody wants more: slow requests stand below them.
@@ -91,7 +91,7 @@ function slow(requests, view) {
                     h('a', {href: address.around('who', one.at, 1, {table: undefined, client: undefined})}, 'what else was slow in that second'),
                     h('a', {href: address.around('story', one.at, 60, {table: undefined})}, 'what happened then'),
                     one.table ? h('a', {href: address.around('heat', one.at, 1_800, {...UNSELECTED, table: one.table})}, 'its keys then') : [])))),
-        shown.length > SLOW ? h('p', {}, h('a', {href: address.to('who', {since, until: shown[SLOW].at + 1, span: undefined})}, 'Earlier ones')) : [],
+        shown.length > SLOW ? h('p', {}, h('a', {href: address.to('who', {since, until: before(shown[SLOW].at, shown[0].at), span: undefined})}, 'Earlier ones')) : [],
     ];
 }
 

@@ -72,6 +72,10 @@ export const several = (number, word, words = `${word}s`) => `${number} ${number
 export const list = (values, most = 5) =>
     values.slice(0, most).join(', ') + (values.length > most ? ` and ${values.length - most} more` : '');
 
+/// Up to when the next page of a list goes. Several things have the same millisecond, and this page may have only some of
+/// those of its `oldest`: they come again, unless it has no others.
+export const before = (oldest, newest) => oldest < newest ? oldest + 1 : oldest;
+
 /// The beginning of what may name hundreds of nodes.
 export const brief = (text, most = 240) => text.length > most ? `${text.slice(0, most)}…` : text;
 

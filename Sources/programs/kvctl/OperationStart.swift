@@ -71,7 +71,8 @@ extension Command {
         _ text: String, _ what: String, _ invocation: Invocation
     ) throws(Failure) -> JSONValue {
         guard let number = UInt32(text), number > 0 else {
-            throw invocation.usage("\(what) is a number, not '\(text)'")
+            throw invocation.usage(
+                "\(what) is a number\(UInt32(text) == 0 ? " from 1 on" : ""), not '\(text)'")
         }
         return .integer(Int64(number))
     }

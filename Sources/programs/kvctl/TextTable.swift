@@ -152,9 +152,10 @@ enum Quantity {
         return text
     }
 
-    /// `85 ms`, `1.3 s`.
+    /// `85 ms`, `1.3 s`, `3 min 20 s`.
     static func milliseconds(_ count: Int?) -> String {
         guard let count else { return "-" }
+        guard count < 120_000 else { return duration(seconds: Double(count) / 1000) }
         return count < 1000 ? "\(count) ms" : decimal(Double(count) / 1000) + " s"
     }
 

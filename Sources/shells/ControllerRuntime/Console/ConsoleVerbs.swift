@@ -6,6 +6,7 @@ import FleetCore
 import KVBase
 import OperatorClient
 import ShardCore
+import Synchronization
 import SystemdSupport
 import Trust
 import WireProtocol
@@ -113,9 +114,13 @@ extension ControllerServer {
         else { throw DatabaseError(.invalidRequest, "what if what?") }
         let (copy, census) = try clusterCopy()
         let (order, deadline) = (ForecastOrder(asked, census), loop.now + ForecastProcess.patience)
+        let (wish, page) = (ForecastWish(), call.arguments.page)
+        // Whoever has mistyped does not wait for the answer to that.
+        page.flatMap { desk.wishes[$0] }?.isWithdrawn.store(true, ordering: .relaxed)
         try desk.forecasts.run("forecast") { () throws(DatabaseError) -> Bytes in
-            try ForecastProcess.answer(order, until: deadline, about: copy)
-        } _: { [log] result in
+            try ForecastProcess.answer(order, for: wish, until: deadline, about: copy)
+        } _: { [log, weak desk] result in
+            if let page, desk?.wishes[page] === wish { desk?.wishes[page] = nil }
             switch result {
             case .success(let json): call.caller.answer(call.token, json)
             case .failure(let error):
@@ -126,6 +131,7 @@ extension ControllerServer {
                 call.fail(error)
             }
         }
+        if let page { desk.wishes[page] = wish }
     }
 
     var routerPlaces: [(name: String, admin: String)] {

@@ -50,6 +50,8 @@ final class ConsoleDesk {
     /// Asks other daemons. None of these is ever closed: whoever stops waits for nobody.
     let inquiries: ConsoleJobs
     let forecasts: ConsoleJobs
+    /// The newest of those that wait, by the page that has asked.
+    var wishes: [UInt32: ForecastWish] = [:]
     /// Each apart from the inquiries, which open pages keep busy while a daemon hangs.
     let heat: ConsoleJobs
     let runbooks: ConsoleJobs

@@ -6,6 +6,12 @@ import ControllerCore
 import EventLoop
 import Glibc
 import KVBase
+import Synchronization
+
+/// Whether anybody still waits for a forecast.
+final class ForecastWish: Sendable {
+    let isWithdrawn = Atomic(false)
+}
 
 enum ForecastProcess {
     /// From the question on, with the wait for others. Less than `ConsoleDesk.patience`, so that who asked hears why.
@@ -13,14 +19,17 @@ enum ForecastProcess {
     /// Of what the child says on its standard error.
     private static let complaintBytesMax = 300
 
+    /// So often it is looked whether somebody still waits.
+    private static let lookInterval = Nanoseconds.milliseconds(200)
+
     /// The whole answer, as JSON. Blocks, and leaves the calling thread at the lowest priority.
     static func answer(
-        _ order: ForecastOrder, until deadline: Instant,
+        _ order: ForecastOrder, for wish: ForecastWish, until deadline: Instant,
         about copy: () throws(DatabaseError) -> ClusterCopy
     ) throws(DatabaseError) -> Bytes {
         // Of this thread alone, and of the child, which inherits it: the loop, the logs and everybody else come first.
         _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 19)
-        guard EventLoop.monotonicNow() < deadline else { throw late }
+        try check(wish, deadline)
         var writer = ByteWriter()
         writer.write(AdminJSON.encode(order))
         writer.write(try copy().encode())
@@ -33,7 +42,7 @@ enum ForecastProcess {
         defer { for end in [child.input, child.output, child.error] { close(end) } }
         let said: (output: Bytes, complaint: Bytes)
         do throws(DatabaseError) {
-            said = try exchange(writer.take(), with: child, until: deadline)
+            said = try exchange(writer.take(), with: child, for: wish, until: deadline)
         } catch {
             kill(child.pid, SIGKILL)
             _ = end(of: child.pid)
@@ -53,8 +62,13 @@ enum ForecastProcess {
         return outcome.answer
     }
 
-    private static var late: DatabaseError {
-        failure("it was not ready after \(patience.count / 1_000_000_000) s")
+    private static func check(_ wish: ForecastWish, _ deadline: Instant) throws(DatabaseError) {
+        if wish.isWithdrawn.load(ordering: .relaxed) {
+            throw DatabaseError(.refused, "the same page has asked another question since")
+        }
+        guard EventLoop.monotonicNow() < deadline else {
+            throw failure("it was not ready after \(patience.count / 1_000_000_000) s")
+        }
     }
 
     private static func failure(_ reason: String) -> DatabaseError {
@@ -66,7 +80,8 @@ enum ForecastProcess {
 
     /// Feeds the child, and reads until it has closed its ends, which it does by ending.
     private static func exchange(
-        _ input: Bytes, with child: rangekeeper_child, until deadline: Instant
+        _ input: Bytes, with child: rangekeeper_child, for wish: ForecastWish,
+        until deadline: Instant
     ) throws(DatabaseError) -> (output: Bytes, complaint: Bytes) {
         // `poll` passes over negative descriptors.
         var pipes = [
@@ -83,9 +98,8 @@ enum ForecastProcess {
             return buffer[..<max(count, 0)]
         }
         while pipes[1].fd >= 0 || pipes[2].fd >= 0 {
-            let left = deadline - EventLoop.monotonicNow()
-            guard left > .zero else { throw late }
-            guard poll(&pipes, 3, Int32(left.millisecondsRoundedUp)) >= 0 else {
+            try check(wish, deadline)
+            guard poll(&pipes, 3, Int32(lookInterval.millisecondsRoundedUp)) >= 0 else {
                 if isPassing(errno) { continue }
                 throw failure("cannot wait for its process: \(String(cString: strerror(errno)))")
             }

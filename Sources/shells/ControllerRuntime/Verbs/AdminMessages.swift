@@ -53,6 +53,8 @@ struct AdminRequest: Decodable {
         var steps: Bool?
         /// Of the story: what each entry has to have. Of a runbook: the finding or alert that it is opened for.
         var words: String?
+        /// Of a forecast: a number that the page has drawn, whose earlier question it ends.
+        var page: UInt32?
         var address: String?
         /// Of work on a backup.
         var job: UInt64?
