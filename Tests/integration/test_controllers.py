@@ -256,6 +256,8 @@ def test_the_data_plane_serves_without_controllers(controllers):
     status = controllers.kvctl("status")
     assert status.returncode == 5 and status.stdout.startswith("uncontrolled: "), status
     assert controllers.kvctl("groups").returncode == 3
+    page = controllers.kvctl("runbook", "KVControllerNotServing")
+    assert page.returncode == 3 and "## Mitigation" in page.stdout, page
     # The leader of the table's group dies as well: its replicas elect by themselves.
     for name in ("node-1", "node-2"):
         controllers.kill(name)

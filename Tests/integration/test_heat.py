@@ -59,8 +59,14 @@ def test_the_picture_has_load_and_decisions():
     ]
 
 
+def test_decisions_at_one_place_have_one_letter():
+    mark = answer()["marks"][0]
+    lines, _ = drawn(answer(marks=[mark, mark]), "orders")
+    assert lines[2].strip() == "a" and [line[0] for line in lines if "22:17:05" in line] == ["a", "a"]
+
+
 @pytest.mark.parametrize("measure, words", [
-    ("bytes", "up to 512 B/s"), ("time", "up to 0.1 % of a node's time"), ("reads", "up to 512 reads/s")])
+    ("bytes", "up to 512 B/s"), ("time", "up to 0.05 % of a node's time"), ("reads", "up to 512 reads/s")])
 def test_amounts_have_their_unit(measure, words):
     lines, _ = drawn(answer(by=measure, marks=[]), "orders", "--by", measure)
     assert words in lines[-1]
@@ -82,7 +88,7 @@ def test_what_a_picture_is_confined_to_is_said():
     slow = answer(by="slow", node="node-4", client="cart", notes=["Only those of cart."], rows=rows, marks=[])
     lines, asked = drawn(slow, "orders", "--by", "slow", "--node", "node-4", "--client", "cart")
     assert asked == [("heat", {"table": "orders", "by": "slow", "node": "node-4", "name": "cart", "columns": 44})]
-    assert lines[0].startswith("slow requests of orders") and lines[2].startswith("(the rest)")
+    assert lines[0].startswith("slow requests of cart to orders") and lines[2].startswith("(the rest)")
     assert "up to 3 in a column" in lines[-2] and lines[-1] == "Only those of cart."
 
 

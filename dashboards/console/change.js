@@ -114,7 +114,7 @@ export function planned(plan) {
         h('ol', {}, plan.steps.map((step) => h('li', {}, step))),
         h('p', {}, plan.bytes ? `Copies ${bytes(plan.bytes)}, `
             + (plan.seconds === null ? 'for how long is not known yet. ' : `for about ${duration(plan.seconds * 1_000)}. `) : '',
-        `Clients: ${plan.pause}`),
+        `Pause for clients: ${plan.pause}`),
         plan.groups.length ? table([['group', (row) => row.group ?? 'new'], ...counted], plan.groups, {caption: 'Groups'}) : [],
         plan.nodes.length ? table([['node', (row) => row.node], ...counted], plan.nodes, {caption: 'Nodes'}) : [],
         plan.skipped.length ? h('details', {}, h('summary', {}, `${several(plan.skipped.length, 'place')} not taken`),

@@ -140,7 +140,7 @@ function line(entry, data, view) {
 /// Who wanted what, and what that changed.
 export function command({text, command: asked}) {
     return [h('strong', {}, asked.proven && !asked.proven.endsWith(` ${asked.caller}`) ? `${asked.proven} as ` : '', asked.caller, ': '), text || [
-        asked.outcome === 'refused' ? h('span', {class: 'warning'}, 'refused: ') : '', `${asked.verb} ${words(asked)}`]];
+        asked.outcome === 'refused' ? h('span', {class: 'warning'}, 'refused: ') : '', `${asked.verb.replaceAll('.', ' ')} ${words(asked)}`]];
 }
 
 /// As the audit log has them; of very long ones only the beginning is kept.

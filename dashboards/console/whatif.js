@@ -125,7 +125,8 @@ function answer(forecast, view) {
     const {course, outages, nodes, events, advice} = forecast;
     const copied = forecast.copiedBytes ? `; ${bytes(forecast.copiedBytes)} are copied` : '';
     const isLost = course.left > 0 && nodes.some((node) => !node.after);
-    const data = course.wholeAfter !== undefined ? `whole again after ${duration(course.wholeAfter)}` : isLost ? `${course.left} copies of what is lost stay lost` : 'is whole';
+    const data = course.wholeAfter !== undefined ? `whole again after ${duration(course.wholeAfter)}` : !isLost ? 'is whole'
+        : `${course.left} copies of what is lost stay lost in the time watched${forecast.question.seconds ? '' : '; if repair.after is longer, give a number of days'}`;
     const change = (paint) => (node) => {
         const [before, after] = [node.before, node.after].map((figures) => figures ? paint(figures) : '-');
         return before === after ? before : `${before} → ${after}`;

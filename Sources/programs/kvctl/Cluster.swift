@@ -116,6 +116,7 @@ enum ClusterAddress {
             """
             which cluster? Name one by --dir DIR (a playground), by \
             --controllers HOST:PORT,... or by KVCTL_CONTROLLERS in the environment.
+            Where it requires proof: kvctl login USER --controllers HOST:PORT,...
             To make one: kvctl playground up --dir DIR --detach
             """)
     }

@@ -36,13 +36,13 @@ struct ForecastReport {
     }
 
     private static func words(_ outage: Forecast.Outage) -> String {
-        var text = groups(outage.groups)
+        var text = "nobody serves " + groups(outage.groups)
         if !outage.tables.isEmpty {
             text += " (" + outage.tables.prefix(5).joined(separator: ", ")
             text += outage.tables.count > 5 ? " and more)" : ")"
         }
-        guard let time = outage.lasts else { return text + " nobody serves any more" }
-        return text + " nobody serves for " + Quantity.milliseconds(Int(time))
+        guard let time = outage.lasts else { return text + " any more" }
+        return text + " for " + Quantity.milliseconds(Int(time))
     }
 
     private var data: String {
@@ -54,10 +54,12 @@ struct ForecastReport {
             return "whole again after \(Quantity.duration(seconds: Double(whole) / 1_000))" + copied
         }
         let isLost = course.left > 0 && forecast.nodes.contains { $0.after == nil }
+        guard isLost else { return "is whole" + copied }
+        let further =
+            forecast.question.seconds == nil ? "; if repair.after is longer, give --until" : ""
         return
-            (isLost
-            ? "\(Quantity.of(course.left, "replica")) of what is lost stay lost" : "is whole")
-            + copied
+            "\(Quantity.of(course.left, "replica")) of what is lost stay lost in the time watched"
+            + further + copied
     }
 
     private var dangers: [String] {

@@ -72,7 +72,7 @@ struct HeatReport {
     private let table: String?
     private let columns: [JSONValue]
     private let rows: [JSONValue]
-    /// The newest, as many as there are letters.
+    /// The newest, as many as there are letters. Those at one place have the same.
     private let marks: [(letter: Character, mark: JSONValue)]
     /// Of any row in any column, per second.
     private let greatest: Double
@@ -83,8 +83,12 @@ struct HeatReport {
         self.table = table
         columns = answer["columns"].elements
         rows = answer["rows"].elements
-        marks = Array(zip(Self.letters, answer["marks"].elements.suffix(Self.letters.count)))
-            .map { (letter: $0, mark: $1) }
+        var places: [[Int?]] = []
+        marks = answer["marks"].elements.suffix(Self.letters.count).map { mark in
+            let place = [mark["row"].int, mark["column"].int]
+            if !places.contains(place) { places.append(place) }
+            return (Self.letters[places.firstIndex(of: place) ?? 0], mark)
+        }
         let seconds = columns.map { $0["seconds"].number ?? 0 }
         greatest =
             rows.flatMap { row in

@@ -29,6 +29,9 @@ struct Failure: Error {
         self.message = message
     }
 
+    /// Of a question to the controllers: none that acts has answered.
+    var isOfNoController: Bool { [.unreachable, .unhealthy, .timeout].contains(code) }
+
     init(_ error: ClientError) {
         message = error.message
         switch error.kind {

@@ -1,5 +1,7 @@
 // `runbook`: the page of a finding or an alert, with the answers of its diagnosis.
 
+import BuildInfo
+import FoundationEssentials
 import OperatorClient
 
 extension Command {
@@ -29,7 +31,19 @@ extension Command {
     private static func openRunbook(_ invocation: Invocation) throws(Failure) -> ExitCode {
         var arguments: [String: JSONValue] = ["name": .string(invocation.positionals[0])]
         try name(subjectOf: invocation, from: 1, in: &arguments)
-        let page = try Cluster(invocation).call("runbook", .object(arguments))
+        let page: JSONValue
+        do throws(Failure) {
+            page = try Cluster(invocation).call("runbook", .object(arguments))
+        } catch {
+            // Some pages are about just that.
+            guard error.isOfNoController, !invocation.wantsJSON,
+                let text = installedPage(invocation.positionals[0])
+            else { throw error }
+            Terminal.data(text)
+            throw Failure(
+                error.code,
+                "\(error.message)\nso this is the page of this machine, without names and answers")
+        }
         guard !invocation.wantsJSON else {
             Terminal.data(page.encoded(pretty: true))
             return .ok
@@ -50,6 +64,16 @@ extension Command {
             Terminal.data("\nnext, if what Mitigation says before it holds: \(line)")
         }
         return .ok
+    }
+
+    private static func installedPage(_ code: String) -> String? {
+        guard let folder = ShippedFiles.binaries.flatMap(ShippedFiles.runbooks),
+            let files = try? FileManager.default.contentsOfDirectory(atPath: folder),
+            let file = files.first(where: { $0.lowercased() == code.lowercased() + ".md" })
+        else { return nil }
+        return FileManager.default.contents(atPath: "\(folder)/\(file)").map {
+            String(decoding: $0, as: UTF8.self)
+        }
     }
 
     private static func line(ofStep block: JSONValue, _ palette: Palette) -> String {

@@ -77,7 +77,12 @@ extension Command {
         do throws(Failure) {
             return try cluster.call("status")
         } catch {
-            guard [.unreachable, .unhealthy, .timeout].contains(error.code) else { throw error }
+            guard error.isOfNoController else { throw error }
+            guard !cluster.knownNodes.isEmpty else {
+                throw Failure(
+                    error.code, error.message + "\nto ask the nodes: kvctl status --nodes HOST:PORT"
+                )
+            }
             let census = NodeCensus(
                 cluster.knownNodes, as: cluster.controllers.identity, timeout: cluster.timeout)
             guard let nodes = NodesStatus(census, "uncontrolled", reason: error.message) else {

@@ -458,6 +458,9 @@ enum PlaygroundHints {
             "          kvctl shards --dir \(directory)",
             "          kill -9 a node's pid, watch, then: kvctl playground start node-1 --dir \(directory)",
         ]
+        if let controller = playground.daemons.first(where: { $0.kind == .controller }) {
+            lines.append("console:  http://\(controller.admin)/console")
+        }
         if let prometheus = playground.daemons.first(where: { $0.kind == .prometheus }) {
             lines.append("metrics:  \(prometheus.url)")
         }
