@@ -261,6 +261,7 @@ def test_a_runbook_names_the_next_step_and_ticks_it(cluster, cause, page, step):
     change(cluster, step)
     after = cluster.kvctl("runbook", *page.split()).stdout
     assert f"[x] kvctl {step}  # done\n" in after and "\nnext, " not in after, after
+    change(cluster, "node weight node-4 10")
 
 
 def test_the_log_outlives_its_controller_and_can_be_checked_against_a_noted_head(cluster):

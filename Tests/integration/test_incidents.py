@@ -118,6 +118,7 @@ def test_a_leader_hangs(cluster, operator):
 
 def test_a_rack_is_lost(cluster, operator):
     lost = [node["name"] for node in cluster.json("nodes")["nodes"] if node["zone"] == "zone-2"]
+    holder = next(node["name"] for node in cluster.json("nodes")["nodes"] if node["name"] in lost and node["replicas"])
     cluster.kill(*lost)
     wait_for(lambda: cluster.kvctl("status").returncode == 5, what="the verdict")
     text = f"no node of zone zone-2 sends heartbeats: {', '.join(lost)}"
@@ -127,6 +128,7 @@ def test_a_rack_is_lost(cluster, operator):
     one.clicks_on(one.page.locator(".verdict").get_by_role("link", name="zone-2"))
     expect(one.page.locator(".zone").filter(has_text="zone-2").locator(".node.bad, .node.warn")).to_have_count(len(lost))
     assert text in one.types("doctor").splitlines()[1]
+    assert "# not now: its whole zone is silent" in cluster.kvctl("runbook", "RK020", "node", holder).stdout
     for name in lost:
         cluster.start(name)
     cluster.wait_until_healthy()

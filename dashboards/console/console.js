@@ -102,9 +102,15 @@ async function load() {
     schedule(failure || !me ? 2_000 : isOver || !me.role ? 0 : page.every);
     const lost = (await Promise.all(late)).find((answer) => answer.isUnanswered);
     if (!lost || mine !== round) return;
-    failure ??= lost;
+    // Where only this one is lost again and again, as behind a proxy that does not wait so long, it is too dear to go on.
+    if (!failure && (own.losses = (own.losses ?? 0) + 1) > 2) {
+        for (const part of page.patient) data[part] ??= lost;
+        own.losses = 0;
+    } else {
+        failure ??= lost;
+        schedule(2_000);
+    }
     view.redraw();
-    schedule(2_000);
 }
 
 /// Shows each answer as it comes, and returns the failures among them; `late`: the answers that are not waited for.

@@ -42,7 +42,9 @@ struct LocalTime {
         }
         if let date = try? Date(text, strategy: .iso8601) {
             // That takes the 30th of February for a day of March.
-            guard resolve(String(text.prefix(10)), now, isPast: isPast) != nil else { return nil }
+            guard resolve("\(text.prefix(10)) 23:00", now, isPast: isPast) != nil else {
+                return nil
+            }
             return moment(time_t(date.timeIntervalSince1970))
         }
         var words = text.split { $0 == " " || $0 == "T" }

@@ -78,7 +78,11 @@ import Testing
         #expect(second.map(\.verb) == [nil, "node.maintenance.end"])
         #expect(second[1].arguments?.node == "a'; b")
         // What is found now is about another node.
-        #expect(steps(.done, .due, present: [:]).map(\.state) == ["done", "needless"])
+        #expect(steps(.due, .due, present: [:]).map(\.state) == ["needless", "later"])
+        // No node is left in maintenance because that has ended the alert.
+        #expect(steps(.done, .due, present: [:]).map(\.state) == ["done", "next"])
+        let other = RunbookStep.replaceReplica(GroupID(1), node: "a")
+        #expect(StepView(other, .done, isCalledFor: false, isFound: true).state == "needless")
     }
 
     @Test func onlyKnownCommandsAreSteps() {

@@ -80,6 +80,23 @@ import Testing
         #expect(annals.decisions.map { now - $0.at } == [20, 25, 10, 10, 5])
     }
 
+    /// `acts`: the controller with that clock still does.
+    @Test(arguments: [false, true]) func aSlowClockLeavesTheTimesOfOthers(acts: Bool) {
+        let hour: UInt64 = 3_600_000
+        let hours: [UInt64] = Array(100..<124) + (acts ? [111] : [111, 125])
+        let annals = Annals(
+            hours.map { decision($0, at: $0 * hour) }, [], now: (acts ? 112 : 126) * hour)
+        let wanted: [UInt64] = Array(100..<124) + (acts ? [123] : [123, 125])
+        #expect(annals.decisions.map { $0.at / hour } == wanted)
+    }
+
+    @Test func belowLevelThreeLeadersAreKnownByTheirWords() {
+        var leaders = decision(2, at: 10)
+        leaders.text = "node-2 leads group 1 instead of node-1"
+        #expect(
+            Annals([decision(1, at: 20), leaders], [], now: 30).decisions.map(\.at) == [20, 10])
+    }
+
     @Test func stepsStandByThemselves() {
         let entries = list(steps: true)
         #expect(entries.count == 10)

@@ -124,10 +124,7 @@ struct ReadinessCheck {
         let told = try? controllers.call(
             "why", ["node": .string(name)], deadline: Deadline(seconds: 1))
         let texts = told?["decisions"].elements.map { $0["text"].text } ?? []
-        // With an empty directory it may join anew.
-        guard let removal = texts.lastIndex(where: { $0.contains(") is forgotten: ") }),
-            !texts[removal...].contains(where: { $0.hasPrefix("admitted ") })
-        else { return false }
+        guard texts.contains(where: { $0.contains(") is forgotten: ") }) else { return false }
         self.forgotten?.insert(name)
         return true
     }

@@ -4,52 +4,72 @@
 import ControllerCore
 
 struct Annals {
-    /// By so many milliseconds clocks that are kept may differ.
+    /// In milliseconds, as the next ones. Clocks that are kept may differ by so much.
     private static let tolerance: UInt64 = 60_000
-    /// A step back of more is taken for a clock that was never set, not for one before it that was fast.
+    /// Up to this it does little harm to blame the wrong clock for a step back.
+    private static let smallStep: UInt64 = 3_600_000
+    /// No clock is taken to have been faster from the beginning of a log on.
     private static let leadMax: UInt64 = 30 * 86_400_000
 
     /// In the order of their logs.
     let decisions: [Decision]
     let commands: [AuditedCommandView]
 
-    /// `now`: the wall clock, which is trusted.
+    /// `now`: the wall clock.
     init(_ dated: some Collection<Decision>, _ commands: [AuditedCommandView], now: UInt64) {
-        // Those about leaders are dated back on purpose.
-        decisions = Self.inOrder(Array(dated), by: \.at, now: now) { $0.kind != .leaders }
-        // No other command need follow one of a fast clock, but decisions do.
+        // Below level 3 only their words tell those about leaders.
+        decisions = Self.inOrder(Array(dated), by: \.at, now: now) {
+            $0.kind == .leaders || $0.text.contains(" leads group")
+        }
+        // No other command need follow one of a wrong clock, but decisions do.
         var ofCommand: [UInt64: UInt64] = [:]
-        var ended: UInt64 = 0
-        for (old, new) in zip(dated, decisions) where new.at < old.at {
-            ended = new.at
+        var ended: UInt64?
+        for (old, new) in zip(dated, decisions) where new.at != old.at {
+            if new.at < old.at { ended = new.at }
             if old.kind != .relief, ofCommand[old.cause] == nil { ofCommand[old.cause] = new.at }
         }
         var (commands, last) = (commands, UInt64(0))
         for (place, command) in commands.enumerated() {
-            let isAhead = command.at > now + Self.tolerance
-            let latest = ofCommand[command.number] ?? (isAhead ? max(ended, last) : .max)
-            last = min(command.at, latest == 0 ? now : latest)
-            commands[place].at = last
+            if let at = ofCommand[command.number] {
+                commands[place].at = at
+            } else if let ended, command.at > now + Self.tolerance {
+                commands[place].at = max(ended, last)
+            }
+            last = commands[place].at
         }
-        self.commands = Self.inOrder(commands, by: \.at, now: now) { _ in true }
+        self.commands = Self.inOrder(commands, by: \.at, now: now) { _ in false }
     }
 
-    /// Nothing has happened later than now, or than what follows it in its log and `isPunctual`.
+    /// Where time steps back, either the clock before was fast or the one behind is slow. A fast one has left a gap where
+    /// it began, and what it wrote gets the time of what follows; what a slow one wrote gets that of what came before.
+    /// `isBackdated`: on purpose.
     private static func inOrder<Entry>(
         _ log: [Entry], by time: WritableKeyPath<Entry, UInt64>, now: UInt64,
-        isPunctual: (Entry) -> Bool
+        isBackdated: (Entry) -> Bool
     ) -> [Entry] {
-        var times = log.map { $0[keyPath: time] }
-        var before: UInt64 = 0
-        for place in times.indices where times[place] <= now {
-            if times[place] + leadMax < before { times[place] = before }
-            before = times[place]
-        }
-        var (log, next) = (log, now)
-        for place in log.indices.reversed() {
-            let at = min(next, times[place])
-            log[place][keyPath: time] = at
-            if isPunctual(log[place]) { next = at }
+        var log = log
+        // The latest time up to each entry.
+        var reached: [UInt64] = []
+        for place in 0...log.count {
+            let isEntry = place < log.count
+            let (at, before) = (isEntry ? log[place][keyPath: time] : now, reached.last ?? 0)
+            let step = before - min(before, at)
+            if step == 0 || step <= smallStep && isEntry && isBackdated(log[place]) {
+                reached.append(max(at, before))
+                continue
+            }
+            let first = reached.lastIndex { $0 <= at }.map { $0 + 1 } ?? 0
+            let gap = first == 0 ? leadMax : reached[first] - reached[first - 1]
+            guard step <= max(gap, smallStep) else {
+                if isEntry { log[place][keyPath: time] = before }
+                reached.append(before)
+                continue
+            }
+            for ahead in first..<place {
+                log[ahead][keyPath: time] = min(log[ahead][keyPath: time], at)
+                reached[ahead] = at
+            }
+            reached.append(at)
         }
         return log
     }

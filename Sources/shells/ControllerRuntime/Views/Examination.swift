@@ -278,7 +278,7 @@ extension ClusterViews {
     }
 
     /// Zones of several nodes that are lost as a whole, with the names of these.
-    private var silentZones: [(zone: String, names: String)] {
+    var silentZones: [(zone: String, names: String)] {
         let nodes = controller.nodes.elements.filter { !$0.record.name.contains("~") }
         let zones = Dictionary(grouping: nodes, by: \.record.zone)
         guard zones.count > 1 else { return [] }

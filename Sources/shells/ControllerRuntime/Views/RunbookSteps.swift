@@ -92,8 +92,18 @@ struct StepView: Encodable, Sendable {
     var verb: String?
     var arguments: AdminRequest.Arguments?
 
-    /// Of the first one that is not known to be done. `isCalledFor`: what is found or fires now is about its names.
-    init(_ step: RunbookStep, _ standing: RunbookStep.Standing, isCalledFor: Bool) {
+    /// Of one behind none but those that are done. `isCalledFor`: what is found or fires now is about its names.
+    /// `isFound`: something is.
+    init(_ step: RunbookStep, _ standing: RunbookStep.Standing, isCalledFor: Bool, isFound: Bool) {
+        var (standing, isCalledFor) = (standing, isCalledFor)
+        switch step {
+        // It takes back a step, after which the alert usually ends.
+        case .endMaintenance: isCalledFor = true
+        // The node need never have had one.
+        case .replaceReplica where standing == .done && isFound && !isCalledFor:
+            standing = .needless("what is found now is not about that node")
+        default: break
+        }
         switch standing {
         case .done: state = "done"
         case .running(let id): (state, operation) = ("running", id.rawValue)
@@ -117,7 +127,7 @@ extension ClusterViews {
             guard let node = node(named: name), node.replicas > 0 else { return .done }
             // An alert may be about one that only Prometheus has lost.
             let isWell = node.isLive && !node.isIll
-            return emptying(node) ?? (isWell ? .needless("\(name) is up and well") : .due)
+            return emptying(node) ?? (isWell ? .needless("\(name) is up and well") : ofLost(node))
         case .replaceReplica(let id, let name): return standing(ofReplicaOf: id, on: name)
         case .drain(let name):
             guard let node = node(named: name),
@@ -138,6 +148,18 @@ extension ClusterViews {
         }
     }
 
+    private func ofLost(_ node: NodeStatus) -> RunbookStep.Standing {
+        guard silentZones.contains(where: { $0.zone == node.record.zone }) else { return .due }
+        return .needless("its whole zone is silent; look first for what its machines share")
+    }
+
+    private func standing(whileOpen record: OperationRecord) -> RunbookStep.Standing {
+        if record.step == .proposed { return .needless("operation \(record.id) is only proposed") }
+        return record.isPaused
+            ? .needless("operation \(record.id) is paused; see: kvctl runbook RK041")
+            : .running(record.id)
+    }
+
     private func node(named name: String) -> NodeStatus? {
         controller.nodes.elements.first { $0.record.name == name }
     }
@@ -153,7 +175,7 @@ extension ClusterViews {
         guard let record = controller.storedOperation(id)?.record else {
             return .needless("operation \(id) is not kept any more")
         }
-        guard record.isFinished else { return isDue(record) ? .due : .running(id) }
+        guard record.isFinished else { return isDue(record) ? .due : standing(whileOpen: record) }
         return record.step == .done ? .done : .needless("operation \(id) is \(record.step.words)")
     }
 
@@ -163,7 +185,7 @@ extension ClusterViews {
             $0.old.node == node.record.id && $0.step != .proposed
         }
         let whole = moving.first { $0.kind == .replaceNode || $0.kind == .drain }
-        return (whole ?? moving.first { $0.kind == .replaceReplica }).map { .running($0.id) }
+        return (whole ?? moving.first { $0.kind == .replaceReplica }).map(standing(whileOpen:))
     }
 
     private func standing(ofReplicaOf id: GroupID, on name: String) -> RunbookStep.Standing {
@@ -172,13 +194,13 @@ extension ClusterViews {
         else { return .done }
         let place = group.record.placements[index]
         if let record = controller.mending([place.replica], of: id), record.step != .proposed {
-            return .running(record.id)
+            return standing(whileOpen: record)
         }
         guard !controller.isLagging(place.replica) else { return .due }
         return switch state(group.reports[index], place) {
         case "active": .needless("its replica on \(name) is active")
         case "lagging", "restoring": .needless("its replica on \(name) is catching up")
-        default: .due
+        default: controller.nodes[place.node].map(ofLost) ?? .due
         }
     }
 }

@@ -67,7 +67,11 @@ struct RunbookView: Encodable {
                 continue
             }
             let isCalledFor = matter.present.contains { Self.filled(written, $0) != nil }
-            let view = isReached ? StepView(step, standing(step), isCalledFor: isCalledFor) : .later
+            let view =
+                isReached
+                ? StepView(
+                    step, standing(step), isCalledFor: isCalledFor, isFound: !matter.cases.isEmpty)
+                : .later
             isReached = view.state == "done"
             (blocks[place].text, blocks[place].step) = (Self.line(words), view)
         }
