@@ -15,10 +15,18 @@ public struct DaemonPage: Sendable {
     private static let leadMin = 5_000
 
     /// `clock`: when it came, in milliseconds since 1970.
-    init(name: String, page: JSONValue, clock: Int = time(nil) * 1_000) {
+    init(name: String, page: JSONValue, clock: Int = DaemonPage.wallClock) {
         (self.name, self.page) = (name, page)
         let lead = max(0, page["now"].int ?? clock) - clock
-        self.lead = lead.magnitude < Self.leadMin ? 0 : lead
+        // In whole seconds, or the same request would have another time in each answer.
+        self.lead =
+            lead.magnitude < Self.leadMin ? 0 : Int((Double(lead / 100) / 10).rounded()) &* 1_000
+    }
+
+    private static var wallClock: Int {
+        var now = timespec()
+        clock_gettime(CLOCK_REALTIME, &now)
+        return now.tv_sec * 1_000 + now.tv_nsec / 1_000_000
     }
 
     /// Those of a router, oldest first, and dated by this machine's clock.

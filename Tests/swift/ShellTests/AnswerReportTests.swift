@@ -26,7 +26,7 @@ import Testing
             page: [
                 "now": .integer(now + lead), "requests": [["at": .integer(now + lead - 900)]],
                 "answers": ["commands": 1, "troubles": [trouble]],
-            ], clock: Int(now))
+            ], clock: Int(now) + 30)
         let slow = SlowRequests.list([page], since: UInt64(now - 1_000), table: nil, limit: 9)
         #expect(slow.map { $0["at"].int } == [Int(now) - 900])
         let at = try #require(AnswerReport([page])?.troubles.first?.at)

@@ -193,9 +193,11 @@ extension ClusterViews {
             let index = group.record.placements.firstIndex(where: { nodeName($0.node) == name })
         else { return .done }
         let place = group.record.placements[index]
-        if let record = controller.mending([place.replica], of: id), record.step != .proposed {
-            return standing(whileOpen: record)
+        let replacing = openOperations.map(\.record).first {
+            $0.kind == .replaceReplica && $0.group == id && $0.old.replica == place.replica
+                && $0.step != .proposed
         }
+        if let replacing { return standing(whileOpen: replacing) }
         guard !controller.isLagging(place.replica) else { return .due }
         return switch state(group.reports[index], place) {
         case "active": .needless("its replica on \(name) is active")
