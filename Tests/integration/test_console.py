@@ -169,7 +169,8 @@ def test_slow_answers_stand_at_their_keys_and_nodes(page, cluster):
     keys = {"a": ("", "f"), "z": ("m", None), "": ("", None)}[slow["key"][:1]]
     node = max(slow["tried"] or [slow], key=lambda stay: stay["took_ms"])["node"]
     assert ("orders", *keys) in found("--client", CLIENT, *(["--node", node] if node else []))
-    assert found("--client", "nobody") == []
+    unknown = cluster.kvctl("heat", "--by", "slow", "--client", "nobody")
+    assert unknown.returncode == 7 and "no router knows a client nobody" in unknown.stderr
 
     go(page, "heat?by=slow")
     expect(page.locator(".heatmap .legend")).to_contain_text("slow answer")
@@ -187,6 +188,8 @@ def test_of_a_client_its_tables_are_shown_and_that_is_said(page, cluster):
     page.get_by_role("row").filter(has_text=CLIENT).get_by_role("link", name="its tables").click()
     expect(page.locator(".about")).to_contain_text(f"tables that {CLIENT} used most")
     expect(page.locator(".about")).to_contain_text("(orders), with the load of all their clients")
+    expect(page.locator("h1")).to_contain_text(f"all clients of the tables that {CLIENT} uses")
+    assert f"This is not the load of {CLIENT} alone" in cluster.kvctl("heat", "--client", CLIENT).stdout
     assert page.locator("img").count() == 0
 
 
@@ -318,6 +321,38 @@ def test_no_answer_stands_under_another_question(page):
     page.unroute_all(behavior="ignoreErrors")
 
 
+def test_a_forecast_that_is_lost_is_asked_for_again(page):
+    lost = {"ok": False, "code": "unreachable", "message": "the controller does not answer"}
+    asked = []
+
+    def lose_one(route):
+        if not asks(route.request, "forecast") or not route.request.post_data_json["arguments"]["question"]["load"]:
+            return route.fallback()
+        asked.append(route.request.post_data_json["arguments"]["question"]["load"])
+        return route.fulfill(json=lost if len(asked) == 1 else lost | {"code": "refused", "message": "the second"})
+
+    page.route("**/call", lose_one)
+    go(page, "whatif?load=a,c?d=2x,3x")
+    expect(page.locator("main .warning")).to_have_text("the second")
+    assert asked[1] == [{"table": "a,c?d", "percent": 200}, {"percent": 300}]
+    page.unroute_all(behavior="ignoreErrors")
+
+
+def test_what_is_no_number_is_said_to_be_none(page):
+    for place in ("story?group=abc", "story?op=-1", "whatif?add=1.5"):
+        go(page, place)
+        expect(page.locator("main .warning")).to_contain_text(re.compile("is a (whole )?number"))
+
+
+def test_the_next_page_of_the_story_leaves_nothing_out(page):
+    entries = [{"at": at, "kind": "decision", "text": "so", "nodes": [], "groups": []} for at in (5_000, 6_000)]
+    page.route("**/call", lambda route: route.fulfill(json={"ok": True, "result": {"entries": entries, "omitted": 1}})
+               if asks(route.request, "story") else route.fallback())
+    go(page, "story")
+    expect(page.get_by_role("link", name="show those before")).to_have_attribute("href", re.compile("until=5001"))
+    page.unroute_all(behavior="ignoreErrors")
+
+
 def test_a_held_time_does_not_hide_the_present_nor_a_controller_that_hangs(page):
     page.clock.install()
     go(page, "now?since=1000&until=2000")
@@ -405,6 +440,41 @@ def test_the_runbooks_of_alerts_only_look(page):
     page.evaluate("location.hash = 'runbook/KVBackupDamaged.md'")
     expect(page.locator(".step").filter(has_text="kvctl backup verify").first).to_contain_text("not run here")
     go(page, f"runbook?code=KVNodeDown&node={MARKUP}")
-    expect(page.locator(".step .warning")).to_contain_text(f"there is no node named {MARKUP}")
+    expect(page.locator(".runbook > .warning")).to_contain_text(f"there is no node named {MARKUP}")
+    go(page, "runbook?code=KVNodeDown&node=node-1")
     expect(page.locator(".step td").filter(has_text="node-1").first).to_be_visible()
     assert page.locator("img").count() == 0 and not verbs & {"backup.verify", "replace", "node.remove"}
+
+
+# Last in this file: a node is gone afterwards.
+def test_the_steps_of_a_runbook_are_done_one_by_one(page, cluster):
+    assert cluster.kvctl("config", "set", "repair", "off").returncode == 0
+    cluster.wait_until_healthy()
+    lost = max(cluster.json("nodes")["nodes"], key=lambda node: node["replicas"])["name"]
+    go(page, f"runbook?code=KVNodeDown&node={lost}")
+    expect(page.locator(".step.needless")).to_contain_text(f"not now: {lost} is up and well")
+    cluster.kill(lost)
+    wait_for(lambda: cluster.json("runbook", "RK020")["names"].get("node") == lost, what="the finding")
+    wait_for(lambda: cluster.kvctl("replace", lost, "--dry-run").returncode == 0, what="a spare that is well")
+    go(page, "runbook?code=RK020")
+    button = page.get_by_role("button", name=f"Move the replicas of {lost}")
+    expect(button).to_be_attached()
+    page.get_by_role("button", name="To that step").click()
+    expect(button).to_be_in_viewport()
+    button.click()
+    expect(page.locator("dialog code.line")).to_have_text(f"kvctl replace {lost}")
+    expect(page.locator("dialog .plan")).to_be_visible()
+    page.get_by_role("button", name="Do it").click()
+    expect(page.locator(".step.done")).to_contain_text(f"kvctl replace {lost}")
+    assert cluster.kvctl("runbook", "RK020", "node", lost).stdout.endswith(f": kvctl node remove {lost}\n")
+    page.get_by_role("button", name=f"Forget {lost}").click()
+    page.get_by_label(f"Type {lost}").fill(lost)
+    page.get_by_role("button", name="Do it").click()
+    expect(page.locator(".step.done")).to_have_count(2)
+    # The browser has kept nothing of it.
+    page.reload()
+    expect(page.locator(".verdict")).to_contain_text("2 of 2 steps done")
+    assert cluster.kvctl("heat", "--node", lost).returncode == 0
+    # The playground does not wait for it.
+    again = cluster.kvctl("playground", "up", "--detach")
+    assert again.returncode == 0 and f"{lost} is not waited for" in again.stderr, again.stderr

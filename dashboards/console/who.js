@@ -3,13 +3,16 @@
 import {UNSELECTED} from './address.js';
 import {call} from './api.js';
 import {bar, h, name, table} from './dom.js';
-import {bytes, count, duration, list, moment, percent} from './words.js';
+import {before, bytes, count, duration, list, moment, percent} from './words.js';
 
 const SLOW = 100;
 /// Of tables and of clients, until somebody wants more: slow requests stand below them.
 const BUSIEST = 10;
 /// Commands that answer all keys or values of a table.
 const WHOLE = ['hgetall', 'hkeys', 'hvals'];
+
+/// The line of tables whose names nobody knows any more.
+export const DROPPED = '(dropped tables)';
 
 function ask({address}) {
     const {since, until} = address.time;
@@ -46,7 +49,7 @@ const show = (data, view) => {
                 busiest('Tables', [
                     ['table', (one) => h('a', {href: address.to('who', {table: one.name})}, name(one.name))],
                     share('time of nodes', 'nodesPercent'), share('of routers', 'routersPercent'), ...figures,
-                    ['', (one) => h('a', {href: address.to('heat', {table: one.name, client: undefined})}, 'which keys')],
+                    ['', (one) => one.name === DROPPED ? '' : h('a', {href: address.to('heat', {table: one.name, client: undefined})}, 'which keys')],
                 ], tables, (one) => one.name),
                 busiest('Clients', [
                     ['client', (one) => h('a', {href: address.to('who', {client: clientOf(one)})}, name(one.name || '(no name)'))],
@@ -88,7 +91,7 @@ function slow(requests, view) {
                     h('a', {href: address.around('who', one.at, 1, {table: undefined, client: undefined})}, 'what else was slow in that second'),
                     h('a', {href: address.around('story', one.at, 60, {table: undefined})}, 'what happened then'),
                     one.table ? h('a', {href: address.around('heat', one.at, 1_800, {...UNSELECTED, table: one.table})}, 'its keys then') : [])))),
-        shown.length > SLOW ? h('p', {}, h('a', {href: address.to('who', {since, until: shown[SLOW].at + 1, span: undefined})}, 'Earlier ones')) : [],
+        shown.length > SLOW ? h('p', {}, h('a', {href: address.to('who', {since, until: before(shown[SLOW].at, shown[0].at), span: undefined})}, 'Earlier ones')) : [],
     ];
 }
 

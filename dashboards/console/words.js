@@ -30,7 +30,9 @@ export const field = (at) => `${day(at)}T${clock(at, false)}`;
 export const moment = (at, seconds = true) =>
     (day(at) === day(present()) ? '' : `${day(at)} `) + clock(at, seconds);
 
-const decimals = (value) => value >= 100 || Number.isInteger(value) ? value.toFixed(0) : value >= 10 ? value.toFixed(1) : value.toFixed(2);
+/// What is little does not look like nothing.
+const decimals = (value) => value.toFixed(value >= 100 || Number.isInteger(value) ? 0 : value >= 10 ? 1
+    : Math.min(12, Math.max(2, Math.ceil(-Math.log10(Math.abs(value))))));
 
 export function count(value) {
     if (value === undefined || value === null) return '-';
@@ -69,6 +71,10 @@ export const several = (number, word, words = `${word}s`) => `${number} ${number
 /// The first few of many.
 export const list = (values, most = 5) =>
     values.slice(0, most).join(', ') + (values.length > most ? ` and ${values.length - most} more` : '');
+
+/// Up to when the next page of a list goes. Several things have the same millisecond, and this page may have only some of
+/// those of its `oldest`: they come again, unless it has no others.
+export const before = (oldest, newest) => oldest < newest ? oldest + 1 : oldest;
 
 /// The beginning of what may name hundreds of nodes.
 export const brief = (text, most = 240) => text.length > most ? `${text.slice(0, most)}…` : text;

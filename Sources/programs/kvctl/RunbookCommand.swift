@@ -1,5 +1,7 @@
 // `runbook`: the page of a finding or an alert, with the answers of its diagnosis.
 
+import BuildInfo
+import FoundationEssentials
 import OperatorClient
 
 extension Command {
@@ -8,7 +10,8 @@ extension Command {
         details: """
             Shows its page. The commands of the diagnosis get the names of what is found at present, or
             the one that is given. Those that only look are run, and their answers stand below them;
-            nothing is changed. With -o json none is run.
+            nothing is changed. With -o json none is run. Steps that the cluster shows to be done are
+            ticked, and the last line names the next one.
             """,
         positionals: [Positional(name: "CODE")] + subjects,
         examples: [
@@ -28,7 +31,19 @@ extension Command {
     private static func openRunbook(_ invocation: Invocation) throws(Failure) -> ExitCode {
         var arguments: [String: JSONValue] = ["name": .string(invocation.positionals[0])]
         try name(subjectOf: invocation, from: 1, in: &arguments)
-        let page = try Cluster(invocation).call("runbook", .object(arguments))
+        let page: JSONValue
+        do throws(Failure) {
+            page = try Cluster(invocation).call("runbook", .object(arguments))
+        } catch {
+            // Some pages are about just that.
+            guard error.isOfNoController, !invocation.wantsJSON,
+                let text = installedPage(invocation.positionals[0])
+            else { throw error }
+            Terminal.data(text)
+            throw Failure(
+                error.code,
+                "\(error.message)\nso this is the page of this machine, without names and answers")
+        }
         guard !invocation.wantsJSON else {
             Terminal.data(page.encoded(pretty: true))
             return .ok
@@ -38,11 +53,38 @@ extension Command {
         for block in page["blocks"].elements {
             switch block["kind"].text {
             case "heading": Terminal.data("\n" + palette.strong(block["text"].text))
+            case "command" where block["step"] != .null:
+                Terminal.data(line(ofStep: block, palette))
             case "command": tell(command: block, invocation, palette)
             default: Terminal.data(block["text"].text)
             }
         }
+        if let next = page["blocks"].elements.first(where: { $0["step"]["state"].text == "next" }) {
+            let line = palette.strong(TextTable.plain(next["text"].text))
+            Terminal.data("\nnext, if what Mitigation says before it holds: \(line)")
+        }
         return .ok
+    }
+
+    private static func installedPage(_ code: String) -> String? {
+        guard let folder = ShippedFiles.binaries.flatMap(ShippedFiles.runbooks),
+            let files = try? FileManager.default.contentsOfDirectory(atPath: folder),
+            let file = files.first(where: { $0.lowercased() == code.lowercased() + ".md" })
+        else { return nil }
+        return FileManager.default.contents(atPath: "\(folder)/\(file)").map {
+            String(decoding: $0, as: UTF8.self)
+        }
+    }
+
+    private static func line(ofStep block: JSONValue, _ palette: Palette) -> String {
+        let (step, line) = (block["step"], TextTable.plain(block["text"].text))
+        return switch step["state"].text {
+        case "done": palette.good("[x] \(line)") + "  # done"
+        case "running": "[.] \(line)  # under way: kvctl ops show \(step["operation"].text)"
+        case "next": palette.strong("[ ] \(line)") + "  # next"
+        case "needless": "[ ] \(line)  # not now: \(TextTable.plain(step["reason"].text))"
+        default: "[ ] \(line)"
+        }
     }
 
     private static func head(of page: JSONValue, _ palette: Palette) -> [String] {

@@ -152,9 +152,10 @@ enum Quantity {
         return text
     }
 
-    /// `85 ms`, `1.3 s`.
+    /// `85 ms`, `1.3 s`, `3 min 20 s`.
     static func milliseconds(_ count: Int?) -> String {
         guard let count else { return "-" }
+        guard count < 120_000 else { return duration(seconds: Double(count) / 1000) }
         return count < 1000 ? "\(count) ms" : decimal(Double(count) / 1000) + " s"
     }
 
@@ -180,6 +181,19 @@ enum Quantity {
     /// `3 nodes`, `1 node`.
     static func of(_ count: Int, _ noun: String) -> String {
         "\(count) \(noun)\(count == 1 ? "" : "s")"
+    }
+
+    /// As `decimal`, but what is little does not look like nothing: `0.004`.
+    static func fine(_ value: Double) -> String {
+        guard value > 0, value < 0.095 else { return decimal(value) }
+        var (zeros, scaled) = ("", value * 10)
+        while scaled < 0.95 { (zeros, scaled) = (zeros + "0", scaled * 10) }
+        return "0.\(zeros)\(Int(scaled.rounded()))"
+    }
+
+    /// Of something a second: as `count`, below 1 as `fine`.
+    static func rate(_ value: Double) -> String {
+        value > 0 && value < 1 ? fine(value) : count(Int(min(value, 1e15).rounded()))
     }
 
     /// One digit behind the point.

@@ -1,6 +1,7 @@
 // The same page of many daemons, and what is read from them together.
 
 import Glibc
+import ShardCore
 import Threads
 
 /// A page of JSON from a daemon's admin server.
@@ -14,10 +15,18 @@ public struct DaemonPage: Sendable {
     private static let leadMin = 5_000
 
     /// `clock`: when it came, in milliseconds since 1970.
-    init(name: String, page: JSONValue, clock: Int = time(nil) * 1_000) {
+    init(name: String, page: JSONValue, clock: Int = DaemonPage.wallClock) {
         (self.name, self.page) = (name, page)
         let lead = max(0, page["now"].int ?? clock) - clock
-        self.lead = lead.magnitude < Self.leadMin ? 0 : lead
+        // In whole seconds, or the same request would have another time in each answer.
+        self.lead =
+            lead.magnitude < Self.leadMin ? 0 : Int((Double(lead / 100) / 10).rounded()) &* 1_000
+    }
+
+    private static var wallClock: Int {
+        var now = timespec()
+        clock_gettime(CLOCK_REALTIME, &now)
+        return now.tv_sec * 1_000 + now.tv_nsec / 1_000_000
     }
 
     /// Those of a router, oldest first, and dated by this machine's clock.
@@ -72,6 +81,12 @@ public enum SlowRequests {
             .compactMap { $0.first?["at"].int }.max()
     }
 
+    /// Routers name none for plain keys.
+    public static func table(of request: JSONValue) -> String {
+        let name = request["table"].text
+        return name.isEmpty && !request["key"].text.isEmpty ? Table.ofNames : name
+    }
+
     /// What people know its client by.
     public static func client(of request: JSONValue) -> String? {
         ["client", "user", "address"].map { request[$0].text }.first { !$0.isEmpty }
@@ -93,7 +108,7 @@ public enum SlowRequests {
             router.slowRequests.compactMap { request -> JSONValue? in
                 guard case .object(var fields) = request,
                     UInt64(clamping: request["at"].int ?? 0) >= since,
-                    table == nil || request["table"].string == table
+                    table == nil || Self.table(of: request) == table
                 else { return nil }
                 fields["router"] = .string(router.name)
                 return .object(fields)

@@ -26,11 +26,19 @@ import Testing
             page: [
                 "now": .integer(now + lead), "requests": [["at": .integer(now + lead - 900)]],
                 "answers": ["commands": 1, "troubles": [trouble]],
-            ], clock: Int(now))
+            ], clock: Int(now) + 30)
         let slow = SlowRequests.list([page], since: UInt64(now - 1_000), table: nil, limit: 9)
         #expect(slow.map { $0["at"].int } == [Int(now) - 900])
         let at = try #require(AnswerReport([page])?.troubles.first?.at)
         #expect(abs(Int64(at) - now) <= step)
+    }
+
+    @Test func plainKeysAreOfTheirTable() {
+        let requests: JSONValue = [
+            ["table": "", "key": "k"], ["table": "", "key": ""], ["table": "a", "key": "k"],
+        ]
+        let page = DaemonPage(name: "router", page: ["requests": requests])
+        #expect(SlowRequests.list([page], since: 0, table: "_keys", limit: 9).count == 1)
     }
 
     @Test func theSlowestPercentIsThatOfAllRouters() throws {

@@ -16,6 +16,8 @@ struct HeatQuestion: Sendable {
     var client: String?
     /// What one has to know to read it right.
     var notes: [String] = []
+    /// The note about routers that do not answer.
+    var silence: String?
 }
 
 extension ControllerServer {
@@ -27,24 +29,45 @@ extension ControllerServer {
             question.notes.append("Only what \(node) served. That is known of the last day.")
         }
         guard let client = question.client else { return showLoad(question, call) }
-        try askRouters("/debug/who", question, call) { pages, _ in
-            WhoReport(routers: pages, nodes: [], tableNames: [:], limit: 0).tables(ofClient: client)
-        } then: { [unowned self] tables, question throws(DatabaseError) in
-            guard !tables.isEmpty else {
-                throw DatabaseError(
-                    .refused,
-                    "no router knows tables of a client \(client): they tell of their busiest clients "
-                        + "of the last minute or two"
-                )
+        try findClient(client, question, call) {
+            [unowned self] use, question throws(DatabaseError) in
+            guard !use.tables.isEmpty else {
+                throw DatabaseError(.refused, "the tables that \(client) used lately are gone")
             }
             var question = question
-            question.frame.among = tables
-            let more = tables.count > 5 ? " and \(tables.count - 5) more" : ""
-            let names = tables.prefix(5).joined(separator: ", ") + more
-            question.notes.append(
-                "The history does not know clients. These are the tables that \(client) used most "
-                    + "in the last minute or two (\(names)), with the load of all their clients.")
+            question.frame.among = use.tables
+            let more = use.tables.count > 5 ? " and \(use.tables.count - 5) more" : ""
+            let names = use.tables.prefix(5).joined(separator: ", ") + more
+            let share = use.percent.map {
+                $0 < 1 ? "less than 1" : "\(Int($0.rounded()))"
+            }
+            question.notes.insert(
+                "This is not the load of \(client) alone: the history does not know clients. These are "
+                    + "the tables that \(client) used most in the last minute or two (\(names)), with "
+                    + "the load of all their clients."
+                    + (share.map { " In that time it made \($0) % of the requests to them." } ?? ""),
+                at: 0)
             showLoad(question, call)
+        }
+    }
+
+    /// Refuses one that no router tells of: a name that was mistyped is no good news.
+    private func findClient(
+        _ client: String, _ question: HeatQuestion, _ call: AdminCall,
+        then next: @escaping (WhoReport.Use, HeatQuestion) throws(DatabaseError) -> Void
+    ) throws(DatabaseError) {
+        try askRouters("/debug/who", question, call) { pages, _ in
+            WhoReport(routers: pages, nodes: [], tableNames: [:], limit: 0).use(ofClient: client)
+        } then: { use, question throws(DatabaseError) in
+            guard let use else {
+                let slow = ", and of those of their last \(SlowRequests.keptMax) slow requests"
+                throw DatabaseError(
+                    .refused,
+                    "no router knows a client \(client): they tell of their busiest clients of the last "
+                        + "minute or two\(question.by == HeatQuestion.slow ? slow : "")"
+                        + (question.silence.map { ". \($0)" } ?? ""))
+            }
+            try next(use, question)
         }
     }
 
@@ -66,11 +89,15 @@ extension ControllerServer {
             until: UInt32(clamping: until / 60_000 + 1), measure: measure,
             rows: call.limit(unlessTold: 30, max: 1_000),
             columns: max(1, min(arguments.columns ?? 60, 3_000)))
+        // For the length of its name.
+        _ = try views.subject(arguments)
         if let name = arguments.node {
-            guard
-                let node = views.controller.nodes.elements.first(where: { $0.record.name == name })
-            else { throw DatabaseError(.refused, "there is no node named \(name)") }
-            frame.node = node.record.id
+            frame.node =
+                views.controller.nodes.elements.first { $0.record.name == name }?.record.id
+                ?? views.forgottenNodes.filter { $0.value == name }.keys.max()
+            guard frame.node != nil else {
+                throw DatabaseError(.refused, "there is no node named \(name)")
+            }
         }
         return HeatQuestion(by: word, frame: frame, node: arguments.node, client: arguments.name)
     }
@@ -88,7 +115,7 @@ extension ControllerServer {
             var question = question
             if let first = silent.first {
                 let more = silent.count > 1 ? " and \(silent.count - 1) more" : ""
-                question.notes.append("Without \(first.name)\(more): \(first.reason).")
+                question.silence = "Without \(first.name)\(more): \(first.reason)."
             }
             let value = digest(pages, &question)
             return (value, question)
@@ -118,9 +145,18 @@ extension ControllerServer {
         let (tables, shards) = (controller.tables.elements, controller.shards.elements)
         try askRouters("/debug/slow", question, call) { pages, question in
             let requests = Self.slowRequests(pages, tables, &question)
-            return HeatMap(requests, shards: shards, question.frame)
-        } then: { [unowned self] map, question throws(DatabaseError) in
-            try show(map, question, call)
+            let clients = pages.flatMap(\.slowRequests).map(SlowRequests.client)
+            return (
+                map: HeatMap(requests, shards: shards, question.frame),
+                knowsClient: question.client == nil || clients.contains(question.client)
+            )
+        } then: { [unowned self] found, question throws(DatabaseError) in
+            guard !found.knowsClient, let client = question.client else {
+                return try show(found.map, question, call)
+            }
+            try findClient(client, question, call) { [unowned self] _, _ throws(DatabaseError) in
+                try show(found.map, question, call)
+            }
         }
     }
 
@@ -136,9 +172,7 @@ extension ControllerServer {
         var requests: [HeatMap.SlowRequest] = []
         for request in routers.flatMap(\.slowRequests) {
             let key = KeyText.key(request["key"].text) ?? []
-            let name =
-                request["table"].text.isEmpty && !key.isEmpty
-                ? Table.ofNames : request["table"].text
+            let name = SlowRequests.table(of: request)
             guard question.frame.table == nil || question.frame.table == name,
                 question.node == nil || question.node == SlowRequests.holder(of: request),
                 question.client == nil || question.client == SlowRequests.client(of: request)
@@ -161,9 +195,11 @@ extension ControllerServer {
     private func show(_ map: HeatMap, _ question: HeatQuestion, _ call: AdminCall)
         throws(DatabaseError)
     {
-        guard let controller else { throw notActing }
-        if !map.knowsTable, let name = question.frame.table { _ = try find(name, controller) }
-        call.succeed(views(of: controller).heat(map, question))
+        let views = try views()
+        guard !map.knowsTable, let name = question.frame.table else {
+            return call.succeed(views.heat(map, question))
+        }
+        ifKnown(.table(name), call) { call.succeed($0.heat(map, question)) }
     }
 
     /// Of controllers among themselves.
