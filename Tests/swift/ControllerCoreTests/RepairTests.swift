@@ -279,6 +279,42 @@ import Testing
         #expect(placed(simulation, on: victim) == [], "\(operations(simulation))")
     }
 
+    /// The leader dies before it has logged the swap.
+    @Test func aReplacementThatIsPausedWhileItSwapsKeepsNothingBack() throws {
+        let simulation = cluster(seed: 4, nodes: 5, spares: 3)
+        let group = try #require(simulation.controller?.groups.elements.first)
+        let leader = index(simulation, of: group.leader.node)
+        let old = try #require(group.record.placements.first { $0.node != group.leader.node })
+        let name = simulation.nodes[index(simulation, of: old.node)].name
+        simulation.operate(1, .replace(node: name, group: group.record.id, with: "node-6"))
+        var record: OperationRecord? { simulation.controller?.storedOperations.first?.record }
+        for _ in 0..<50_000 where record?.step != .swapping {
+            simulation.run(for: .microseconds(100))
+        }
+        simulation.crash(node: leader)
+        simulation.operate(2, .pause(try #require(record?.id)))
+        simulation.run(for: .milliseconds(100))
+        try #require(record?.step == .swapping && record?.isPaused == true)
+        simulation.run(for: .seconds(60))
+        #expect(placed(simulation, on: leader) == [], "\(operations(simulation))")
+    }
+
+    /// A node of weight 0 keeps its replicas, until it is drained too.
+    @Test func twoDrainsDoNotCountOnOneFreeNode() throws {
+        let simulation = cluster(seed: 5, nodes: 4)
+        let group = try #require(simulation.controller?.groups.elements.first?.record)
+        let names = group.placements.map { simulation.nodes[index(simulation, of: $0.node)].name }
+        simulation.operate(1, .setWeight(node: names[1], weight: 0))
+        simulation.run(for: .milliseconds(100))
+        simulation.operate(2, .drain(node: names[0]))
+        simulation.operate(3, .drain(node: names[1]))
+        simulation.run(for: .seconds(120))
+        let open = simulation.controller?.storedOperations.filter { !$0.record.isFinished }
+        #expect(open?.isEmpty == true, "\(operations(simulation))")
+        let answer = try #require(simulation.operationAnswers[RequestID(3)])
+        #expect(throws: DatabaseError.self) { try answer.get() }
+    }
+
     /// Repair waits for its turn; who replaces the node meanwhile says where its replicas go.
     @Test func anOperatorReplacesWhatRepairHasYetToBegin() throws {
         let simulation = cluster(seed: 17, nodes: 6, spares: 4) {

@@ -53,17 +53,20 @@ extension Controller {
     /// Each of several nodes may find places for its replicas, and yet too few be left for all of them.
     private func checkOthersCanEnd(without node: NodeStatus) throws(DatabaseError) {
         func stays(_ one: NodeStatus) -> Bool {
-            one.isLive && !one.isHeld && one.weight > 0 && operations.emptying(one.record.id) == nil
+            one.isLive && !one.isHeld && operations.emptying(one.record.id) == nil
         }
+        // To replace what is lost goes before the others.
         guard stays(node) else { return }
-        let left = nodes.elements.count(where: stays) - 1
+        let id = node.record.id
+        let left = nodes.elements.count { stays($0) && $0.weight > 0 && $0.record.id != id }
         for other in nodes.elements {
             guard let running = operations.emptying(other.record.id)?.record.id else { continue }
             for group in other.groups {
                 // Who has the weight 0 keeps what it holds.
                 let wanted =
                     groups[group]?.record.placements.count { place in
-                        nodes[place.node]?.weight != 0 || operations.emptying(place.node) != nil
+                        nodes[place.node]?.weight != 0 || place.node == id
+                            || operations.emptying(place.node) != nil
                     } ?? 0
                 guard wanted > left else { continue }
                 throw DatabaseError(

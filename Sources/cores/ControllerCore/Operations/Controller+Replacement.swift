@@ -54,7 +54,8 @@ extension Controller {
         if let view, isSwapped(record, view.report.members) {
             return settle(record, group, now: now, into: &effects)
         }
-        if record.step != .retracting, operations.isHeldBack(record) {
+        // A swap cannot be taken back, and repair waits for it: it does not rest.
+        if record.step != .retracting, record.step != .swapping, operations.isHeldBack(record) {
             operations.rest(record.id, now: now)
             return
         }
