@@ -8,9 +8,9 @@ public struct Forecaster {
     /// Steps of the controller in one forecast: about a minute of work.
     private static let stepsMax = 4_000_000
     public static let secondsMax: UInt64 = 5 * 366 * 86_400
-    /// Without a time in the question it ends when nothing has happened for so long, after all that rules wait for, and
+    /// Without a time in the question it ends when nothing has happened for so long, or for longer than rules wait, and
     /// after so long in any case.
-    private static let quiet = Nanoseconds.seconds(900)
+    private static let quietMin = Nanoseconds.seconds(900)
     private static let openEnd = Nanoseconds.seconds(86_400)
     /// A step is at most a twentieth of the time since something happened last, so times are off by that at most.
     private static let precision: UInt64 = 20
@@ -178,6 +178,8 @@ public struct Forecaster {
 
     /// Lets time pass. Returns why it ended before anybody wanted that.
     private mutating func watch(until end: Instant) -> String? {
+        // A tenth more, since rules look now and then, and steps are coarse by then.
+        let quiet = max(Self.quietMin, Nanoseconds(fleet.controller.longestWait.count / 10 * 11))
         while fleet.now < end, fleet.failure == nil {
             guard fleet.stepCount < Self.stepsMax else {
                 return
@@ -185,7 +187,7 @@ public struct Forecaster {
             }
             noteHappenings()
             let rest = fleet.now - happenedAt
-            if question.seconds == nil, rest >= Self.quiet, fleet.copiesEnd.isEmpty,
+            if question.seconds == nil, rest >= quiet, fleet.copiesEnd.isEmpty,
                 returnsAt == .distantFuture
             {
                 return nil

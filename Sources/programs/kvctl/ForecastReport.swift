@@ -55,11 +55,9 @@ struct ForecastReport {
         }
         let isLost = course.left > 0 && forecast.nodes.contains { $0.after == nil }
         guard isLost else { return "is whole" + copied }
-        let further =
-            forecast.question.seconds == nil ? "; if repair.after is longer, give --until" : ""
         return
             "\(Quantity.of(course.left, "replica")) of what is lost stay lost in the time watched"
-            + further + copied
+            + copied
     }
 
     private var dangers: [String] {

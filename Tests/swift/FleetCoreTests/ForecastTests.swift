@@ -214,6 +214,15 @@ import Testing
         #expect(node.after?.leaders == 0)
     }
 
+    @Test func watchesForAsLongAsRepairWaits() throws {
+        let forecast = try ask(SampleCluster.copy(of: SampleCluster.fleet())) { question in
+            question.nodes = ["node-1"]
+            question.settings = [.init(name: "repair.after", value: "20m")]
+        }
+        #expect(forecast.course.replaced > 0 && forecast.course.left == 0)
+        #expect(forecast.course.wholeAfter ?? 0 > 20 * 60_000)
+    }
+
     @Test func settingsAreThoseOfTheController() throws {
         let copy = SampleCluster.copy(of: SampleCluster.fleet())
         let forecast = try ask(copy) { question in

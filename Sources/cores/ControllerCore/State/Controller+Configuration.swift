@@ -10,6 +10,14 @@ extension Controller {
     /// How far back the backup of the data is to go.
     public var dataBackupKeep: Nanoseconds { runtime.time(.dataBackupKeep) }
 
+    /// For so long at most a rule waits before it answers a failure or a load.
+    public var longestWait: Nanoseconds {
+        max(
+            runtime.time(.repairAfter), runtime.time(.lagAfter),
+            runtime.time(.splitSustain) + runtime.time(.splitQuiet),
+            runtime.time(.rebalanceSustain) + runtime.time(.rebalanceQuiet))
+    }
+
     public func mode(of rule: RuleName) -> RuleMode { runtime.mode(rule) }
 
     /// `value` is `default` to go back to the default.
