@@ -273,6 +273,20 @@ def test_wait_tells_on_how_many_replicas_every_write_is(client, table):
     assert client.execute_command("WAITAOF", 1, 1, 0) == [1, wanted]
 
 
+def test_the_wait_for_a_new_table_is_a_part_of_a_command(tmp_path):
+    fake = FakeCluster()
+    create = fake.add_table
+    fake.add_table = lambda *arguments: (time.sleep(0.2), create(*arguments))[1]
+    router = Router(fake, tmp_path / "router.log", "--slow-request=1us")
+    try:
+        client = router.redis()
+        client.hset("fresh", "k", "v")
+        assert [entry["duration"] >= 200_000 for entry in client.slowlog_get()] == [True]
+    finally:
+        router.stop()
+        fake.close()
+
+
 def test_slow_commands_are_listed(tmp_path):
     fake = FakeCluster()
     router = Router(fake, tmp_path / "router.log", "--slow-request=1us")

@@ -147,6 +147,8 @@ final class ClientSession {
     /// The table that it waited for last, and how often.
     private var awaitedTable: Bytes = []
     private var deferredAttempts = 0
+    /// Since when the command that is kept waits for its table: its client has waited for that too.
+    private var tableAwaitedAt: Instant?
     /// The deferred command that is executed again may trust what the map does not contain.
     private(set) var isMapConfirmed = false
     /// Its first name, which no table has, is that of a hash.
@@ -236,6 +238,7 @@ final class ClientSession {
     /// Keeps the command for later. Nothing more is read until then.
     func postpone(_ command: ParsedCommand, _ mode: Mode) {
         self.mode = mode
+        if mode == .waitingForTable, tableAwaitedAt == nil { tableAwaitedAt = router.now }
         // A part of EXEC, which is kept and begins anew.
         guard collecting == nil else { return takeBack() }
         deferred = []
@@ -469,6 +472,7 @@ final class ClientSession {
                 isMapConfirmed = false
                 isHashFound = false
             }
+            if deferred.isEmpty { tableAwaitedAt = nil }
             if mode == .open {
                 deferredAttempts = 0
                 try reader.resume { take($0) }
@@ -536,7 +540,8 @@ final class ClientSession {
         let hasValues = hasValues || id.operationClass == .get || id.answersFormerValue
         let values = hasValues ? parts * valueBytes : 0
         return ring.open(
-            kind: id.rawValue, remaining: parts, weight: commandBytes + values, now: router.now)
+            kind: id.rawValue, remaining: parts, weight: commandBytes + values,
+            now: tableAwaitedAt ?? router.now)
     }
 
     private var hasRoom: Bool { ring.count <= Self.slotsLow && ring.weight <= Self.weightMax / 2 }
