@@ -88,7 +88,7 @@ public struct SecurityDirectory: Sendable {
         var content = Content()
         let anew =
             "put it back from a copy; or remove \(File.key.rawValue) and \(File.certificate.rawValue) there, and "
-            + "let this daemon join anew (kvctl join-token)"
+            + "let this daemon join again (kvctl join-token)"
         if let bytes = try bytes(of: .key, in: directory) {
             content.key = PrivateKey(pem: bytes)
             guard content.key != nil else { throw damage(.key, directory, anew) }

@@ -81,7 +81,7 @@ public enum ControllerMain {
         Setting(
             "repair", .choice(["off", "auto"]), default: "auto",
             help: "auto: replicas of nodes that stay down are replaced. `kvctl config set repair`"
-                + " counts more, and knows `propose` too."),
+                + " overrides it, and also takes `propose`."),
         Setting(
             "repair.after", .duration(.milliseconds(0)...(.seconds(86_400))), default: "5s",
             help: "How long a node is down before its replicas are replaced."),

@@ -77,7 +77,8 @@ public enum NodeMain {
         Setting(
             "data-backup.spool", .bytes(0...1 << 44), default: "8GiB",
             help: "Most bytes in the first data directory of changes that wait while data-backup.to"
-                + " cannot be reached. Beyond it the backup has a gap, and copies the groups anew."),
+                + " cannot be reached. Beyond it the backup has a gap, and copies the groups again."
+        ),
     ]
 
     /// Runs the daemon; never returns.

@@ -156,7 +156,7 @@ extension Applicant: ConnectionSecurity {
             .refused,
             "the certificate of \(hello.name) "
                 + (isEarly ? "does not count yet" : "has ended")
-                + " by this machine's clock: set the clock, or start the controller anew if that is right"
+                + " by this machine's clock: set the clock, or, if it is right, restart that controller"
         )
     }
 }

@@ -39,7 +39,7 @@ extension MetadataRecovery {
                 "users and revocations are those that nodes know, with the passwords of the older state"
                     + (withoutPassword.isEmpty
                         ? ""
-                        : "; to be set anew (kvctl user password): "
+                        : "; to be set again (kvctl user password): "
                             + withoutPassword.joined(separator: ", "))
                     + (operators.isEmpty ? "" : "; operators: " + operators.joined(separator: ", "))
             )

@@ -176,7 +176,7 @@ extension Controller {
             }
             groups.update(group) { $0.reports[index] = nil }
             if status.leader.node == id {
-                loseLeader(group, isLost: true, because: "its process started anew", now: now)
+                loseLeader(group, isLost: true, because: "its process restarted", now: now)
                 consider(group, now: now, into: &effects)
             }
         }

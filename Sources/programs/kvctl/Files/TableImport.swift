@@ -292,7 +292,7 @@ struct TableImport {
         guard let file = note, written.records > 0 else { return }
         let content = ImportNote(cluster: cluster, table: connection.number, mark: written)
         guard !file.write(content) else { return }
-        Terminal.say("cannot write \(file.path): if this run breaks off, the next one begins anew")
+        Terminal.say("cannot write \(file.path): if this run breaks off, the next one starts over")
         note = nil
     }
 

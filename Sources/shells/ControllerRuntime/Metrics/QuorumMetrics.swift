@@ -26,7 +26,7 @@ struct QuorumMetrics: Sendable {
         }
         term = registry.gauge(
             "kvcontroller_metadata_term",
-            "Term of the metadata group's elections; not the controller term, which is told as TERM "
+            "Term of the metadata group's elections; not the controller term, which is shown as TERM "
                 + "by kvctl controller list.")
         commit = registry.gauge(
             "kvcontroller_metadata_commit_index", "Entries known to be on a majority.")

@@ -151,7 +151,7 @@ extension ClusterViews {
             return (
                 "whoever reaches a port may do everything", "kvctl security accept"
             )
-        case .require: return ("nobody is heard who does not prove who it is", nil)
+        case .require: return ("only those who prove who they are may connect", nil)
         case .accept where obstacles > 0:
             return (
                 "connections with and without proof are taken; not ready yet: "

@@ -88,7 +88,7 @@ extension NodeServer {
     /// A replica that stopped makes room for its successor on this node.
     func giveWay(_ replica: GroupReplica) {
         guard replica.disk.failure != nil else {
-            return remove(replica.group, replica.id, because: "it is made anew", .noOne)
+            return remove(replica.group, replica.id, because: "it is created again", .noOne)
         }
         // Should its disk come back after a restart.
         replicas.remove(replica.group)
