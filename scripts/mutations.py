@@ -127,18 +127,15 @@ def build(texts: dict[str, str]) -> Path:
 
 def look(program: Path, fault: int, seconds: int) -> Finding | None:
     """What the first machine finds. All look at once: most faults take one of them a second, and the others never."""
-
-    def limit() -> None:
-        resource.setrlimit(resource.RLIMIT_CPU, (seconds, seconds + 5))
-
     with contextlib.ExitStack() as stack:
         looking = {}
         for machine, arguments in MACHINES.items():
             output = stack.enter_context(tempfile.TemporaryFile("w+", errors="replace"))
             process = stack.enter_context(subprocess.Popen(
                 [program, *arguments], env={**os.environ, SWITCH: str(fault), "SWIFT_BACKTRACE": "enable=no"},
-                preexec_fn=limit, stdout=output, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL))
+                stdout=output, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL))
             stack.callback(process.kill)
+            resource.prlimit(process.pid, resource.RLIMIT_CPU, (seconds, seconds + 5))
             looking[process.pid] = (machine, output, process)
         while looking:
             pid, status, usage = os.wait4(-1, 0)
