@@ -55,9 +55,10 @@ class BackedUp(Cluster):
             time.sleep(0.002)
 
     def load(self, seed, tables, seconds):
-        end = time.monotonic() + seconds
+        """For so long, and on a machine that stalls until there is a new moment."""
+        end, known = time.monotonic() + seconds, len(self.moments)
         with self.redis(timeout=30) as client:
-            while time.monotonic() < end:
+            while time.monotonic() < end or len(self.moments) == known:
                 self.change(client, seed, seed.choice(tables))
 
     def work(self, *words, **options):
