@@ -1,5 +1,5 @@
-// The rules that a single replica must keep. Breaking one harms clients only when several faults meet, which may take
-// millions of runs; the breach itself shows at once.
+// The rules that a single replica must keep. Breaking one harms clients only when several faults meet, which few runs
+// have; the breach itself shows at once.
 
 import KVBase
 import ReplicationCore
