@@ -13,7 +13,7 @@ import time
 HELLO, REQUESTS, RESPONSES = 1, 2, 3
 WATCH_MAP, MAP_UPDATE, UNREACHABLE, GOODBYE = 12, 13, 16, 17
 TABLE_REQUEST, TABLE_RESPONSE = 18, 19
-STANDING, PING, PONG = 40, 43, 44
+STANDING, PING, PONG, CLIENT_HEAT = 40, 43, 44, 58
 GET, PUT, DELETE, LIST = 1, 2, 3, 4
 UPDATE, UPDATE_NAME, LOOK, TRANSACT = 5, 6, 7, 8
 CONDITIONAL, WANTS_PREVIOUS, QUORUM, WITHOUT_VALUE, NUMBERED = 1, 2, 4, 8, 64
@@ -328,6 +328,8 @@ class FakeCluster:
         self.next_id = 1
         self.counter = 0
         self.unreachable = []
+        #: Of the frames that the controller got.
+        self.kinds = set()
         #: Names of routers of which nothing arrives at the nodes.
         self.cut_off = set()
         self.table_requests = 0
@@ -575,6 +577,7 @@ class FakeCluster:
                 writer.write(frame(STANDING, b"\1" + blob("controller-1") + blob("") + levels))
             while True:
                 kind, body = await read_frame(reader)
+                self.kinds.add(kind)
                 if kind == WATCH_MAP:
                     self.watchers.add(writer)
                     writer.write(self.map_update())

@@ -170,7 +170,7 @@ def test_slow_answers_stand_at_their_keys_and_nodes(page, cluster):
     node = max(slow["tried"] or [slow], key=lambda stay: stay["took_ms"])["node"]
     assert ("orders", *keys) in found("--client", CLIENT, *(["--node", node] if node else []))
     unknown = cluster.kvctl("heat", "--by", "slow", "--client", "nobody")
-    assert unknown.returncode == 7 and "no router knows a client nobody" in unknown.stderr
+    assert unknown.returncode == 7 and "no load of a client nobody is known" in unknown.stderr
 
     go(page, "heat?by=slow")
     expect(page.locator(".heatmap .legend")).to_contain_text("slow answer")
@@ -180,16 +180,18 @@ def test_slow_answers_stand_at_their_keys_and_nodes(page, cluster):
     expect(page.locator(".about")).to_contain_text("Only what node-1 served")
 
 
-def test_of_a_client_its_tables_are_shown_and_that_is_said(page, cluster):
+def test_from_a_client_to_its_own_keys(page, cluster):
     client = cluster.redis(client_name=CLIENT)
     client.hget("orders", "a1")
     wait_for(lambda: any(one["name"] == CLIENT and one["tables"] == ["orders"] for one in cluster.json("who")["clients"]), what="its table")
-    go(page, "who")
-    page.get_by_role("row").filter(has_text=CLIENT).get_by_role("link", name="its tables").click()
-    expect(page.locator(".about")).to_contain_text(f"tables that {CLIENT} used most")
-    expect(page.locator(".about")).to_contain_text("(orders), with the load of all their clients")
-    expect(page.locator("h1")).to_contain_text(f"all clients of the tables that {CLIENT} uses")
-    assert f"This is not the load of {CLIENT} alone" in cluster.kvctl("heat", "--client", CLIENT).stdout
+    wait_for(lambda: cluster.json("heat", "--client", CLIENT)["rows"], 60, "its load")
+    go(page, "who?node=node-1")
+    page.get_by_role("row").filter(has_text=CLIENT).get_by_role("link", name="which keys").click()
+    expect(page.locator(".about")).to_contain_text(f"Only what {CLIENT} asked for")
+    expect(page.locator("h1")).to_contain_text(f"only {CLIENT}")
+    expect(page.locator(".heatmap .rows")).to_contain_text("orders")
+    expect(page.locator(".chip.idle")).to_contain_text("node-1")
+    assert cluster.kvctl("heat", "--client", CLIENT).stdout.startswith(f"requests of {CLIENT} to all tables")
     assert page.locator("img").count() == 0
 
 

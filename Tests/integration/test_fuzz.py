@@ -115,6 +115,7 @@ def controller_bodies():
     yield HEARTBEAT, heartbeat(5, MOST)
     yield OUTCOMES, wire.sequence([struct.pack("<QQB", 1, 1, 0)])
     yield wire.UNREACHABLE, struct.pack("<I", 1)
+    yield wire.CLIENT_HEAT, wire.blob("cart") + wire.sequence([struct.pack("<IIIQQ", 1, 5, 5, MOST, MOST)])
     yield wire.WATCH_MAP, struct.pack("<Q", 0)
     yield wire.WATCH_MAP, struct.pack("<Q", MOST)
     yield wire.TABLE_REQUEST, (

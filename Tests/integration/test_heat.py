@@ -104,7 +104,7 @@ def columns_with_load(address):
     found, mark, more = {}, None, True
     while more:
         with AdminClient(address) as client:
-            copy = client.call("heat.copy", mark=mark, by="node")["result"]
+            copy = client.call("heat.copy", mark=mark, by="node", kind="client")["result"]
         mark, more = copy["mark"], copy["more"]
         records = base64.b64decode(copy["records"])
         while records:
@@ -112,7 +112,7 @@ def columns_with_load(address):
                 length = struct.unpack_from("<I", records, 5)[0]
                 records = records[9 + length + 2:]
                 continue
-            head = struct.Struct({2: "<BI8xI", 3: "<BI5xI"}[records[0]])
+            head = struct.Struct({2: "<BI8xI", 3: "<BI5xI", 4: "<BI5xI"}[records[0]])
             kind, start, length = head.unpack_from(records)
             if length:
                 found[kind, start] = records[head.size:head.size + length]
@@ -128,6 +128,14 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
         client = cluster.redis(client_name="cart")
         client.hset("orders", mapping={f"a{number}": "v" * 100 for number in range(300)})
         client.hset("orders", mapping={f"z{number}": "v" * 100 for number in range(100)})
+        reader = cluster.redis()
+        assert reader.hget("orders", "a1")
+        reader.client_setname("report")
+        assert all(reader.hget("orders", "z1") for _ in range(7))
+        cluster.redis(client_name="other").hset("events", "a", "b")
+        assert client.execute_command("KV.CREATE", "spread", "PARTITION", "HASH")
+        client.hset("spread", mapping={f"k{number}": "v" * 100 for number in range(400)})
+        assert len(cluster.redis(client_name="lister").hgetall("spread")) == 400
 
         def rows(measure, *words):
             shown = cluster.json("heat", "orders", "--by", measure, *words)["rows"]
@@ -143,9 +151,16 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
         served = by_node()
         assert [sum(one.get(start, 0) for one in served.values()) for start in ("", "m")] == [300, 100]
         assert sum(map(bool, served.values())) < len(served), "only leaders serve"
-        # A router tells of its clients every few seconds, and forgets those that are silent.
-        wait_for(lambda: client.hget("orders", "a1") and rows("writes", "--client", "cart") == {"": 300, "m": 100},
-                 what="the tables of the client")
+        # Routers tell of their clients every five seconds.
+        wait_for(lambda: rows("writes", "--client", "cart") == {"": 300, "m": 100}, what="the writes of the client")
+        wait_for(lambda: rows("reads", "--client", "report") == {"m": 7}, what="only the reads of another one")
+        assert rows("bytes", "--client", "report")["m"] == 7 * 102
+        assert rows("requests", "--client", "default") == {"": 1}, "one without a name goes by its user"
+        listed = wait_for(lambda: cluster.json("heat", "--by", "bytes", "--client", "lister")["rows"], what="a list")
+        amounts = [sum(row["amounts"]) for row in listed]
+        assert sum(amounts) > 400 * 100 and max(amounts) < sum(amounts) / 10, "it is of all shards"
+        both = cluster.kvctl("heat", "--client", "cart", "--node", "node-1")
+        assert both.returncode != 0 and "not by both" in both.stderr
         for flag in ("--node", "--client"):
             assert cluster.kvctl("heat", flag, "never").returncode == 7
 
@@ -154,9 +169,8 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
         mark = wait_for(lambda: [one for one in cluster.json("heat", "orders")["marks"]
                                  if one["kind"] == "operation"], what="the split in the picture")[-1]
         assert mark["row"] == 0 and mark["show"] == f"kvctl story op {mark['operation']}"
-        other = cluster.redis(client_name="other")
-        shown = wait_for(lambda: other.hset("events", "a", "b") >= 0 and cluster.json("heat", "--client", "other"),
-                         what="the picture of a client of another table")
+        shown = wait_for(lambda: cluster.json("heat", "--client", "other"), what="the picture of a client of another table")
+        assert [row["table"] for row in shown["rows"]] == ["events"]
         assert not [one for one in shown["marks"] if one["kind"] == "operation"]
         assert cluster.kvctl(*mark["undo"].split()[1:], "--wait").returncode == 0
 
@@ -170,6 +184,7 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
                              if one["name"] != acting["name"]), what="the next acting controller")
         wait_for(lambda: rows("writes") == {"": 300, "m": 100}, what="the history there")
         assert by_node() == served
+        assert rows("writes", "--client", "cart") == {"": 300, "m": 100}
         unknown = cluster.kvctl("heat", "never")
         assert unknown.returncode == 7 and "there is no table named never" in unknown.stderr
     finally:

@@ -285,6 +285,15 @@ def test_a_write_whose_connection_dies_is_unknown_and_not_repeated(fake, router)
     wait_for(lambda: 1 in fake.unreachable, what="the report to the controller")
 
 
+def test_a_controller_that_does_not_ask_for_the_load_of_clients_is_not_told(fake, router):
+    """It would end the connection for a frame that it does not know."""
+    client = router.redis()
+    client.hset("t", "k", "v")
+    wait_for(lambda: json.loads(router.get("/debug/who")[1])["clients"], what="the end of a round")
+    assert client.hget("missing", "k") is None, "the controller has read what came before"
+    assert fake_cluster.TABLE_REQUEST in fake.kinds and fake_cluster.CLIENT_HEAT not in fake.kinds
+
+
 def test_a_read_whose_connection_dies_is_repeated(fake, router):
     fake.add_table("t")
     fake.publish()

@@ -18,10 +18,13 @@ const RAMPS = {
 
 const measureOf = (address) => MEASURES[address.get('by')] ? address.get('by') : 'time';
 
+/// Load is kept by node and by client; only slow requests are known by both.
+const takesNode = (address) => address.get('client') === undefined || measureOf(address) === 'slow';
+
 function ask({address}) {
     const {since, until} = address.time;
-    const heat = call('heat', {since, until, table: address.get('table'), node: address.get('node'), name: address.get('client'),
-        by: measureOf(address), limit: ROWS, columns: COLUMNS});
+    const heat = call('heat', {since, until, table: address.get('table'), node: takesNode(address) ? address.get('node') : undefined,
+        name: address.get('client'), by: measureOf(address), limit: ROWS, columns: COLUMNS});
     // The picture does not need these, and would wait behind them.
     const later = (verb, given) => heat.catch(() => {}).then(() => call(verb, given));
     return {heat, top: later('top', {limit: 200}), nodes: later('nodes')};
@@ -36,7 +39,7 @@ function rate({measure, heat}, amount) {
 }
 
 /// What the row is called that has no table.
-const restOf = (heat) => heat.node || heat.by === 'slow' ? '(the rest)' : '(small tables)';
+const restOf = (heat) => heat.node || heat.client || heat.by === 'slow' ? '(the rest)' : '(small tables)';
 
 /// A name may be that of a table that was dropped, and of another one since.
 const tableOf = (row, heat) => row.table === null ? restOf(heat) : row.table + (row.dropped ? ' (dropped)' : '');
@@ -51,16 +54,15 @@ function nodeChoice(data, address) {
 const show = (data, view) => {
     const {address, own} = view;
     const measure = measureOf(address);
-    // Only slow requests are kept with their clients.
-    const isOfOthers = address.get('client') !== undefined && measure !== 'slow';
+    const client = address.get('client');
     return [
-        h('h1', {}, 'Which keys, and when', isOfOthers ? [': ', h('span', {class: 'warn'}, 'all clients'), ' of the tables that ', name(address.get('client')), ' uses'] : []),
+        h('h1', {}, 'Which keys, and when', client === undefined ? [] : [': only ', name(client)]),
         h('div', {class: 'tools'}, h('span', {role: 'group', 'aria-label': 'Colour shows'},
             Object.entries(MEASURES).map(([word, text]) => h('a', {
                 href: address.to('heat', {by: word}), 'aria-current': word === measure ? 'true' : undefined,
-            }, text))), nodeChoice(data, address)),
+            }, text))), takesNode(address) ? nodeChoice(data, address) : []),
         view.part(data.heat, (heat) => {
-            const notes = heat.notes.length ? h('p', {class: isOfOthers ? 'about others' : 'about'}, heat.notes.join(' ')) : [];
+            const notes = heat.notes.length ? h('p', {class: 'about'}, heat.notes.join(' ')) : [];
             if (!heat.rows.length) {
                 return [notes, h('p', {}, measure === 'slow' ? 'Nothing took long in this time.' : 'Nobody asked for anything in this time, or nothing was counted.')];
             }
@@ -242,4 +244,4 @@ const decisions = ({heat, view}) => heat.marks.length ? h('section', {class: 'ca
         h('a', {href: mark.operation ? view.address.story({op: mark.operation}) : view.address.around('story', mark.at, 60)}, 'more'), ' ',
         undoButton(view, {id: mark.operation, undo: mark.undo}))))) : [];
 
-export default {title: 'Heat', uses: () => ['table', 'node', 'client'], isHistory: true, every: 30_000, ask, view: show};
+export default {title: 'Heat', uses: (address) => ['table', ...takesNode(address) ? ['node'] : [], 'client'], isHistory: true, every: 30_000, ask, view: show};

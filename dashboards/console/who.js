@@ -55,7 +55,7 @@ const show = (data, view) => {
                     ['client', (one) => h('a', {href: address.to('who', {client: clientOf(one)})}, name(one.name || '(no name)'))],
                     ['user', (one) => name(one.user || '-')], ['address', (one) => name(one.address)],
                     share('time of routers', 'routersPercent'), ...figures,
-                    ['', (one) => one.tables.length ? h('a', {href: address.to('heat', {client: clientOf(one), table: undefined}), title: list(one.tables)}, 'its tables') : ''],
+                    ['', (one) => one.tables.length ? h('a', {href: address.to('heat', {client: clientOf(one), table: undefined}), title: list(one.tables)}, 'which keys') : ''],
                 ], clients, (one) => `${one.name} ${one.user} ${one.address}`),
             ];
         }),

@@ -156,6 +156,7 @@ public struct Controller: Sendable {
             observe(outcomes, on: connection, now: now, into: &effects)
         case .unreachable(let connection, let node):
             observeUnreachable(node, by: connection, now: now, into: &effects)
+        case .clientHeat(let clients): observe(clients)
         case .connectionClosed(let connection): closed(connection, now: now, into: &effects)
         case .tableRequest(let request, let body):
             handle(request, body, now: now, into: &effects)

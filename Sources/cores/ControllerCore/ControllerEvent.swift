@@ -46,6 +46,8 @@ public enum ControllerEvent: Sendable {
     case outcomes(ConnectionID, [CommandOutcome])
     /// The node on this connection was refused or reset by `node`.
     case unreachable(ConnectionID, node: NodeID)
+    /// What a router's clients have asked for in the last seconds.
+    case clientHeat([ClientHeat])
     case connectionClosed(ConnectionID)
     case tableRequest(RequestID, TableRequest)
     case operationRequest(RequestID, OperationRequest)

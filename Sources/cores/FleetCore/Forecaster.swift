@@ -103,7 +103,7 @@ public struct Forecaster {
         begunAt = fleet.now
         happenedAt = fleet.now
         try happen(controllers)
-        let openEnd = Self.openEnd + .seconds(question.away ?? 0)
+        let openEnd = max(Self.openEnd, quiet + quiet) + .seconds(question.away ?? 0)
         let limit = watch(until: begunAt + (question.seconds.map { .seconds($0) } ?? openEnd))
         try checkFleet()
         let after = figures()
@@ -176,10 +176,15 @@ public struct Forecaster {
         if !fleet.isControlled { actAnew() }
     }
 
+    /// After so long without a decision none follows: a tenth more than a rule waits, since rules look now and then, and
+    /// steps are coarse by then.
+    private var quiet: Nanoseconds {
+        max(Self.quietMin, Nanoseconds(fleet.controller.longestWait.count / 10 * 11))
+    }
+
     /// Lets time pass. Returns why it ended before anybody wanted that.
     private mutating func watch(until end: Instant) -> String? {
-        // A tenth more, since rules look now and then, and steps are coarse by then.
-        let quiet = max(Self.quietMin, Nanoseconds(fleet.controller.longestWait.count / 10 * 11))
+        let quiet = quiet
         while fleet.now < end, fleet.failure == nil {
             guard fleet.stepCount < Self.stepsMax else {
                 return

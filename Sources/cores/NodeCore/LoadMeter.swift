@@ -90,13 +90,7 @@ public struct LoadMeter: Sendable {
 
         /// Of the window that runs.
         var heat: Heat {
-            var usage = Usage()
-            usage.operations = reads.current + writes.current
-            usage.records = usage.operations &+ listed
-            usage.receivedBytes = bytes
-            return Heat(
-                reads: reads.current, writes: writes.current, bytes: bytes,
-                time: usage.effort / 1_000)
+            Heat(reads: reads.current, writes: writes.current, bytes: bytes, listed: listed)
         }
 
         mutating func turn() {

@@ -79,7 +79,8 @@ public struct ListWalk: Sendable {
     private var partitioning = Partitioning.range
     private var table = TableID.none
     private var sources: [Source] = []
-    /// RANGE: where the asked shard ends.
+    /// RANGE: the asked shard, and where it ends.
+    private var shard = ShardID.none
     private var shardEnd: Bytes?
 
     /// `previous`: the walk before of the same command, of which pages may still come.
@@ -129,6 +130,11 @@ public struct ListWalk: Sendable {
             ? receiveShard(page, map) : receiveSource(Int(source), page)
     }
 
+    /// That a page is asked of, until it is received.
+    public func shards(of source: UInt32) -> [ShardID] {
+        partitioning == .range ? [shard] : sources[Int(source)].parts.map(\.shard)
+    }
+
     /// The records of a walk that is over, which it has no more.
     public mutating func takeRecords() -> [ListedRecord] {
         defer { records = [] }
@@ -139,7 +145,7 @@ public struct ListWalk: Sendable {
 
     private mutating func askShard(_ named: ClusterMap.NamedTable) -> Request {
         let (location, end) = cursor.withUnsafeBytes { named.index.locateWithEnd($0) }
-        shardEnd = end
+        (shard, shardEnd) = (location.shard, end)
         asked = 1
         let parts = [ListRequest.Part(shard: location.shard, epoch: location.epoch)]
         return Request(

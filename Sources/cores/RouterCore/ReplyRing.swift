@@ -20,8 +20,9 @@ public struct ReplyRing: Sendable {
         public var tally: UInt32 = 0
         /// When the command was taken.
         public var opened: Instant
-        /// That an operation of it is on.
+        /// That its last operation is on.
         public fileprivate(set) var table = TableID.none
+        public fileprivate(set) var shard = ShardID.none
         /// Of what nodes have answered.
         public fileprivate(set) var answeredBytes = 0
         /// About the bytes that it takes up, in its request or its reply.
@@ -68,9 +69,11 @@ public struct ReplyRing: Sendable {
         serial &- head < UInt32(count) && !slots[place(serial)].isStashed
     }
 
-    /// An operation of the slot's command goes to that table.
-    public mutating func note(_ table: TableID, in serial: UInt32) {
-        slots[place(serial)].table = table
+    /// An operation of the slot's command goes there.
+    public mutating func note(_ table: TableID, _ shard: ShardID, in serial: UInt32) {
+        let place = place(serial)
+        slots[place].table = table
+        slots[place].shard = shard
     }
 
     /// A node has answered an operation with so many bytes; returns its table.

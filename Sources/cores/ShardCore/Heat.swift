@@ -1,4 +1,4 @@
-// What requests to some keys take up: told by nodes for each shard, kept by controllers by keys and time.
+// What requests to some keys take up: told by nodes and routers for each shard, kept by controllers by keys and time.
 
 import KVBase
 
@@ -15,6 +15,15 @@ public struct Heat: Hashable, Sendable {
         self.writes = writes
         self.bytes = bytes
         self.time = time
+    }
+
+    /// With the time that this takes. `listed`: records that lists have brought.
+    public init(reads: UInt64, writes: UInt64, bytes: UInt64, listed: UInt64) {
+        var usage = Usage()
+        usage.operations = reads &+ writes
+        usage.records = usage.operations &+ listed
+        usage.receivedBytes = bytes
+        self.init(reads: reads, writes: writes, bytes: bytes, time: usage.effort / 1_000)
     }
 
     public var isNothing: Bool { self == Heat() }
@@ -48,7 +57,7 @@ public struct Heat: Hashable, Sendable {
     }
 }
 
-/// Of one shard, in the ten seconds that its node counted last.
+/// Of one shard, in the seconds that a node or a router counted last.
 public struct ShardHeat: Hashable, Sendable {
     static let byteCount = 28
 
@@ -73,5 +82,30 @@ public struct ShardHeat: Hashable, Sendable {
         heat = Heat(
             reads: UInt64(try reader.readUInt32()), writes: UInt64(try reader.readUInt32()),
             bytes: try reader.readAmount(), time: try reader.readAmount())
+    }
+}
+
+/// What one client has asked of a router since that told it last.
+public struct ClientHeat: Hashable, Sendable {
+    /// Its name, or else its user.
+    public var name: String
+    /// Of shard `.none`: what there was no room for.
+    public var shards: [ShardHeat]
+
+    public init(name: String, shards: [ShardHeat]) {
+        self.name = name
+        self.shards = shards
+    }
+
+    public func encode(into writer: inout ByteWriter) {
+        writer.write(name)
+        writer.write(list: shards) { writer, shard in shard.encode(into: &writer) }
+    }
+
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        name = try reader.readString()
+        shards = try reader.readList(elementBytesMin: ShardHeat.byteCount) {
+            (reader) throws(DatabaseError) in try ShardHeat(from: &reader)
+        }
     }
 }

@@ -10,6 +10,8 @@ public struct ControllerStanding: Hashable, Sendable {
     public var address: String
     /// Of one that acts, to those who know of levels.
     public var levels: Levels?
+    /// Routers are to send `clientHeat`. It stands behind the levels, and is false where it is missing.
+    public var takesClientHeat = false
 
     public struct Levels: Hashable, Sendable {
         /// Of the controller: what one of an earlier term says does not count any more.
@@ -41,6 +43,7 @@ public struct ControllerStanding: Hashable, Sendable {
         writer.write(levels.term)
         writer.write(levels.inForce.rawValue)
         writer.write(levels.closing)
+        writer.write(takesClientHeat)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -52,6 +55,7 @@ public struct ControllerStanding: Hashable, Sendable {
                 term: try reader.read(), inForce: try reader.readEnum(),
                 closing: try reader.readUInt64())
         }
+        if !reader.isAtEnd { takesClientHeat = try reader.readBool() }
     }
 }
 

@@ -89,6 +89,8 @@ public enum FrameKind: UInt8, Sendable {
     /// answers (`QuorumAnswer`), on the same connection. Each a sequence, in any order.
     case quorumRequests = 56
     case quorumAnswers = 57
+    /// Router to a controller whose `standing` asks for it: what clients have asked of shards, a sequence of `ClientHeat`.
+    case clientHeat = 58
 }
 
 /// A frame is a header of 12 bytes (body length 4, CRC32C of the rest of header and body 4, kind 1,

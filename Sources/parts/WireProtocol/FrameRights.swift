@@ -27,7 +27,7 @@ public enum FrameRights {
         case .watchMap, .unreachable:
             receiver == .controller && (sender == .node || sender == .router)
         case .mapUpdate: sender == .controller && (receiver == .node || receiver == .router)
-        case .tableRequest: way == (.router, .controller)
+        case .tableRequest, .clientHeat: way == (.router, .controller)
         case .tableResponse: way == (.controller, .router)
         case .standing, .security: sender == .controller && receiver.isDaemon
         case .introduction, .introduced: way == (.controller, .controller)

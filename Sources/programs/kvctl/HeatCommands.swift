@@ -22,7 +22,7 @@ extension Command {
                 .option("node", "NODE", "only what this node served, within the last day"),
                 .option(
                     "client", "NAME",
-                    "the tables that it uses now, with everybody's load; with --by slow only its requests"
+                    "only what this client asked for, within the last day; one without a name goes by its user"
                 ),
                 sinceFlag, .option("until", "TIME", "only what was before then"),
                 .option("limit", "N", "how many rows at most; default: 30"),
@@ -30,7 +30,7 @@ extension Command {
             examples: [
                 "heat --dir /tmp/rk", "heat orders --since yesterday --by time --dir /tmp/rk",
                 "heat orders --since 18:00 --until 19:00 --dir /tmp/rk -o json",
-                "heat --node node-1 --dir /tmp/rk", "heat --by slow --client cart --dir /tmp/rk",
+                "heat --node node-1 --dir /tmp/rk", "heat --client cart --by bytes --dir /tmp/rk",
             ],
             run: heat)
     ]
@@ -152,14 +152,8 @@ struct HeatReport {
 
     private var title: String {
         let first = columns.first.map { time($0).day } ?? ""
-        let what =
-            if let client, isOfSlow {
-                "slow requests of \(client) to \(table ?? "all tables")"
-            } else if let client {
-                "\(answer["by"].text) of ALL clients of \(table ?? "the tables that \(client) uses")"
-            } else {
-                "\(isOfSlow ? "slow requests" : answer["by"].text) of \(table ?? "all tables")"
-            }
+        let measure = isOfSlow ? "slow requests" : answer["by"].text
+        let what = "\(measure) of \(client.map { "\($0) to " } ?? "")\(table ?? "all tables")"
         let step = Quantity.duration(seconds: Double(stepMinutes * 60))
         return "\(what), a column is \(step); from \(first)"
     }
@@ -181,7 +175,8 @@ struct HeatReport {
     // MARK: Rows
 
     private var labels: [String] {
-        let rest = isOfSlow || answer["node"].string != nil ? "(the rest)" : "(small tables)"
+        let isOfPart = client != nil || answer["node"].string != nil
+        let rest = isOfSlow || isOfPart ? "(the rest)" : "(small tables)"
         let cells = rows.map { row -> [String] in
             if table != nil, row["table"].string == nil { return [rest, ""] }
             let start = row["start"].text

@@ -83,6 +83,10 @@ final class ControllerSession: RPCConnectionDelegate {
             server.step(.outcomes(id, outcomes))
         case .unreachable:
             server.step(.unreachable(id, node: try reader.read()))
+        case .clientHeat:
+            var clients: [ClientHeat] = []
+            while !reader.isAtEnd { clients.append(try ClientHeat(from: &reader)) }
+            server.step(.clientHeat(clients))
         case .watchMap:
             let revision: Revision = try reader.read()
             server.watchMap(self, from: revision, reader.isAtEnd ? .whole : try reader.readEnum())
@@ -131,6 +135,7 @@ final class ControllerSession: RPCConnectionDelegate {
         guard let role = connection.peer?.role, role == .node || role == .router else { return }
         var standing = standing
         if !knowsLevels { standing.levels = nil }
+        standing.takesClientHeat = role == .router
         if !standing.isActing {
             (followsMap, waitsForMap) = (false, false)
             for (_, token) in takeHeld() { answer(token, server.notActing) }

@@ -16,17 +16,8 @@ public struct WhoReport {
         public var tables: Set<String> = []
     }
 
-    /// The tables that a client uses most.
-    public struct Use: Sendable {
-        public var tables: [String]
-        /// Of the requests to them so many are its own; nil where that cannot be told.
-        public var percent: Double?
-    }
-
     /// The line of tables that were dropped before a router had noted their names.
     static let dropped = "(dropped tables)"
-    /// That a router tells of.
-    private static let tablesOfClientMax = 16
 
     public let limit: Int
     /// That the figures cover.
@@ -81,20 +72,6 @@ public struct WhoReport {
         }
         self.tables = Self.sorted(tables)
         self.clients = Self.sorted(clients)
-    }
-
-    /// Nil for one that no router tells of. `name`: of the client, or else its user, or else its address.
-    public func use(ofClient name: String) -> Use? {
-        let own = clients.filter { $0.name.first { !$0.isEmpty } == name }
-        guard !own.isEmpty else { return nil }
-        let used = Set(own.flatMap(\.tables))
-        let lines = tables.filter { used.contains($0.name[0]) }
-        let (part, all) = (
-            own.reduce(0) { $0 + $1.operations }, lines.reduce(0) { $0 + $1.operations }
-        )
-        // Routers tell of the busiest tables only, and of a client's busiest.
-        let isWhole = lines.count == used.count && used.count < Self.tablesOfClientMax && all > 0
-        return Use(tables: used.sorted(), percent: isWhole ? min(100, 100 * part / all) : nil)
     }
 
     private static func seconds(_ page: JSONValue) -> Double {

@@ -79,6 +79,14 @@ final class ControllerLink {
         for end in ends { end.connection?.send(.unreachable) { $0.write(node) } }
     }
 
+    /// For the history of load, which has a gap while no controller acts.
+    func tell(_ clients: [ClientHeat]) {
+        guard !clients.isEmpty, let acting, ends[acting].takesClientHeat else { return }
+        ends[acting].connection?.send(.clientHeat) { writer in
+            for client in clients { client.encode(into: &writer) }
+        }
+    }
+
     /// Compares clocks with the acting controller.
     func ping() {
         guard let acting else { return }
@@ -132,6 +140,7 @@ final class ControllerLink {
         case .standing:
             let standing = try ControllerStanding(from: &reader)
             if let levels = standing.levels { router.hear(levels) }
+            ends[place].takesClientHeat = standing.takesClientHeat
             guard standing.isActing else {
                 ends[place].isWatched = false
                 ends[place].term = .none
@@ -299,6 +308,7 @@ private final class ControllerEnd: RPCConnectionDelegate {
     var isBehind = false
     /// It was asked for the map, and has not said since that it does not act.
     var isWatched = false
+    var takesClientHeat = false
     /// In which it acts, as it said; none when it did not.
     var term = Term.none
     private(set) var lastError: DatabaseError?
@@ -344,7 +354,7 @@ private final class ControllerEnd: RPCConnectionDelegate {
     }
 
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
-        isWatched = false
+        (isWatched, takesClientHeat) = (false, false)
         term = .none
         // What repeats with every attempt is said once.
         if let reason, reason != lastError, !isClosed {

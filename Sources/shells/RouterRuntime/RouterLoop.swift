@@ -58,6 +58,7 @@ final class RouterLoop: LoopService {
     var statistics = RouterStatistics()
     var slowLog = SlowLog()
     var usage: UsageBooks
+    var meter = ClientMeter()
     /// The time of the event that is being handled.
     private(set) var now: Instant
     let startTime: Instant

@@ -69,6 +69,15 @@ extension HeatHistory {
     fileprivate mutating func take(_ record: HeatRecord) { take(record, now: 0) }
 }
 
+extension HeatCount {
+    /// Of one node.
+    fileprivate init(minute: UInt32, seconds: UInt32, cells: [HeatCell], tables: [HeatTable]) {
+        self.init(
+            minute: minute, seconds: seconds, parts: [Part(part: .node(NodeID(1)), cells: cells)],
+            tables: tables)
+    }
+}
+
 @Suite struct HeatTests {
     private static let day: UInt32 = 24 * 60
 
@@ -393,26 +402,31 @@ extension HeatHistory {
         #expect(map("never").rows.isEmpty)
     }
 
-    // MARK: Nodes
+    // MARK: Nodes and clients
 
     private static let orders = HeatTable(id: TableID(1), name: "orders", partitioning: .range)
 
-    private static func count(_ minute: UInt32, _ told: [(node: UInt32, cell: HeatCell)])
+    private static func part(_ kind: HeatPart.Kind, _ number: UInt32) -> HeatPart {
+        kind == .nodes ? .node(NodeID(number)) : .client("client-\(number)")
+    }
+
+    private static func count(_ minute: UInt32, _ told: [(part: HeatPart, cell: HeatCell)])
         -> HeatCount
     {
         HeatCount(
-            minute: minute, seconds: 60, cells: told.map(\.cell),
-            nodes: told.map { NodeID($0.node) },
+            minute: minute, seconds: 60,
+            parts: Dictionary(grouping: told, by: \.part)
+                .map { HeatCount.Part(part: $0.key, cells: $0.value.map(\.cell)) }
+                .sorted { compareBytes($0.part.bytes, $1.part.bytes) < 0 },
             tables: [orders, HeatTable(id: TableID(2), name: "events", partitioning: .range)])
     }
 
     private static func frame(
-        node: UInt32? = nil, among: [String]? = nil, table: String? = nil, until: UInt32,
-        rows: Int = 9
+        _ part: HeatPart? = nil, table: String? = nil, until: UInt32, rows: Int = 9
     ) -> HeatMap.Frame {
         var frame = HeatMap.Frame(
             table: table, from: 0, until: until, measure: .time, rows: rows, columns: 3_000)
-        (frame.node, frame.among) = (node.map { NodeID($0) }, among)
+        frame.part = part
         return frame
     }
 
@@ -432,11 +446,12 @@ extension HeatHistory {
             }
             if let count { history.take(count) }
             for (node, shard, time) in reports {
-                minute.add(Heat(time: time), to: shard, of: NodeID(node))
+                minute.add(Heat(time: time), to: shard, of: .node(NodeID(node)))
             }
         }
         func amounts(_ node: UInt32?) -> [[UInt64]] {
-            HeatMap(history, Self.frame(node: node, until: 4)).rows.map(\.amounts)
+            HeatMap(history, Self.frame(node.map { .node(NodeID($0)) }, until: 4)).rows.map(
+                \.amounts)
         }
         #expect(amounts(nil) == [[10, 7, 9], [5, 5, 0]])
         #expect(amounts(1) == [[10, 3, 0]])
@@ -444,45 +459,56 @@ extension HeatHistory {
         #expect(amounts(3).isEmpty)
     }
 
-    /// Each node keeps its sum, or is not known: never is it shown with less.
-    @Test(arguments: [3, 200, 300] as [UInt32])
-    func whatNodesServedIsBounded(nodes: UInt32) {
+    /// Each keeps its sum, or is not known: never is it shown with less.
+    @Test(arguments: HeatPart.Kind.allCases, [3, 200, 300] as [UInt32])
+    func theLoadOfPartsIsBounded(kind: HeatPart.Kind, parts: UInt32) {
         let told = (0..<UInt32(3_000)).map { number in
             (
-                node: number % nodes + 1,
+                part: Self.part(kind, number % parts + 1),
                 cell: Self.cell(
                     "k\(10_000 + number)", "k\(10_001 + number)", table: number % 2 + 1,
                     reads: 1 << 20, time: 1 << 20 + UInt64(number))
             )
         }
-        let column = NodeColumn(Self.count(1, told))
+        let column = PartsColumn(kind, of: Self.count(1, told))
         var writer = ByteWriter()
         column.encode(into: &writer)
-        #expect(writer.count <= NodeColumn.bytesMax + 13)
+        #expect(writer.count <= PartsColumn.bytesMax + 13)
         var known = 0
-        for node in 1...nodes {
-            guard let cells = column.cells(of: NodeID(node))?.cells else { continue }
+        for part in (1...parts).map({ Self.part(kind, $0) }) {
+            guard let cells = column.cells(of: part)?.cells else { continue }
             known += 1
-            #expect(cells.sum == told.filter { $0.node == node }.map(\.cell).sum)
+            #expect(cells.sum == told.filter { $0.part == part }.map(\.cell).sum)
         }
-        #expect(known == min(Int(nodes), NodeColumn.nodesMax))
+        #expect(known == min(Int(parts), kind.countMax))
     }
 
-    @Test func nodesAreKeptForADay() {
+    @Test func longNamesLeaveRoomForTheBusiest() {
+        let parts = (1...64).map { HeatPart.client("\($0)" + String(repeating: "é", count: 200)) }
+        let told = parts.enumerated().map { ($1, Self.cell("", nil, time: UInt64(100 - $0))) }
+        let column = PartsColumn(.clients, of: Self.count(1, told))
+        let times = parts.map { column.cells(of: $0)?.cells.sum.time }
+        #expect(times == (86...100).reversed() + [UInt64?](repeating: nil, count: 49))
+    }
+
+    @Test(arguments: HeatPart.Kind.allCases)
+    func partsAreKeptForADay(kind: HeatPart.Kind) {
         var history = HeatHistory()
+        let told = [(Self.part(kind, 1), Self.cell("", nil, time: 1))]
         for minute in 1...Self.day + 5 {
-            history.take(.nodes(NodeColumn(Self.count(minute, [(1, Self.cell("", nil, time: 1))]))))
+            history.take(.parts(PartsColumn(kind, of: Self.count(minute, told))))
         }
-        history.take(.nodes(NodeColumn(Self.count(2, []))), now: Self.day + 5)
-        #expect(history.nodeColumns.map(\.start) == Array(6...Self.day + 5))
+        history.take(.parts(PartsColumn(kind, of: Self.count(2, []))), now: Self.day + 5)
+        #expect(history.columns(of: kind).map(\.start) == Array(6...Self.day + 5))
     }
 
-    @Test func damagedColumnsOfNodesDoNoHarm() {
+    @Test(arguments: HeatPart.Kind.allCases)
+    func damagedColumnsOfPartsDoNoHarm(kind: HeatPart.Kind) {
         var world = HeatWorld(seed: 1, tables: 2)
         for _ in 0..<10 { world.change() }
         var writer = ByteWriter()
-        let told = world.cells().enumerated().map { (node: UInt32($0 % 2 + 1), cell: $1) }
-        HeatRecord.nodes(NodeColumn(Self.count(15, told))).encode(into: &writer)
+        let told = world.cells().enumerated().map { (Self.part(kind, UInt32($0 % 2 + 1)), $1) }
+        HeatRecord.parts(PartsColumn(kind, of: Self.count(15, told))).encode(into: &writer)
         var refused = 0
         for _ in 0..<2_000 {
             var bytes = writer.bytes
@@ -492,23 +518,48 @@ extension HeatHistory {
             }
             var history = HeatHistory()
             if let read { history.take(read) } else { refused += 1 }
-            #expect(HeatMap(history, Self.frame(node: 1, until: 20, rows: 3)).rows.count <= 3)
+            let frame = Self.frame(Self.part(kind, 1), until: 20, rows: 3)
+            #expect(HeatMap(history, frame).rows.count <= 3)
         }
         #expect(refused > 0)
     }
 
-    @Test func onlyTheTablesOfAClientAreShown() {
-        var history = HeatHistory()
-        history.take(
-            Self.count(0, [1, 2].map { (1, Self.cell("", nil, table: $0, time: UInt64($0))) }))
-        func amounts(_ among: [String], _ table: String? = nil) -> [[UInt64]] {
-            HeatMap(history, Self.frame(among: among, table: table, until: 1)).rows.map(\.amounts)
+    @Test func aClientIsShownWithItsOwnLoadAndCountsOnceInThatOfAll() throws {
+        var minute = HeatMinute()
+        _ = minute.advance(to: 60_000, now: .origin) { _ in nil }
+        let (lower, upper) = (Self.shard(1, "a", "m"), Self.shard(2, "m", nil))
+        for (time, shard, part) in [
+            (10, lower, .node(NodeID(1))), (5, upper, .node(NodeID(1))),
+            (4, lower, .client("cart")), (5, upper, .client("cart")),
+            (6, lower, .client("anna")), (2, nil, .client("anna")),
+        ] as [(UInt64, Shard?, HeatPart)] {
+            minute.add(Heat(time: time), to: shard, of: part)
         }
-        #expect(
-            amounts(["events", "gone"]) == [[2]] && amounts(["events", "orders"]) == [[1], [2]])
-        #expect(
-            amounts(["events", "orders"], "orders") == [[1]]
-                && amounts(["events"], "orders").isEmpty)
+        let count = minute.advance(to: 120_000, now: .origin + .seconds(60)) { _ in Self.orders }
+        var history = HeatHistory()
+        history.take(try #require(count))
+        func amounts(_ client: String?, _ table: String? = nil) -> [[UInt64]] {
+            HeatMap(history, Self.frame(client.map { .client($0) }, table: table, until: 2)).rows
+                .map(\.amounts)
+        }
+        #expect(amounts(nil) == [[10], [5]] && amounts("cart") == [[4], [5]])
+        #expect(amounts("anna") == [[2], [6]], "with what was of a shard that is gone")
+        #expect(amounts("cart", "events").isEmpty && amounts("nobody").isEmpty)
+        #expect(history.knows(client: "anna") && !history.knows(client: "ann"))
+    }
+
+    /// One that stood in no column, and one that a controller has read from its file long after its last column.
+    @Test(arguments: [false, true])
+    func aTableIsForgottenWithItsTime(hasColumn: Bool) {
+        var history = HeatHistory()
+        history.take(.table(Self.orders), now: hasColumn ? 40_000 : 15)
+        let cells = hasColumn ? [Self.cell("", nil, time: 1)] : []
+        history.take(.column(HeatColumn(start: 15, minutes: 15, seconds: 900, cells)), now: 30)
+        for quarter in 2...UInt32(HeatHistory.quartersMax + 1) {
+            #expect(history.table(Self.orders.id) == Self.orders)
+            history.take(.column(HeatColumn(start: quarter * 15, minutes: 15, seconds: 900, [])))
+        }
+        #expect(history.table(Self.orders.id) == nil)
     }
 
     // MARK: Slow requests
@@ -551,13 +602,13 @@ extension HeatHistory {
         var minute = HeatMinute()
         _ = minute.advance(to: 60_000, now: .origin) { _ in nil }
         for id in 1...UInt32(HeatMinute.shardsMax) {
-            minute.add(Heat(time: 1), to: Self.shard(id, "a", "b"), of: NodeID(1))
+            minute.add(Heat(time: 1), to: Self.shard(id, "a", "b"), of: .node(NodeID(1)))
         }
-        minute.add(Heat(time: 7), to: Self.shard(1 << 20, "b", nil), of: NodeID(2))
+        minute.add(Heat(time: 7), to: Self.shard(1 << 20, "b", nil), of: .node(NodeID(2)))
         let told = minute.advance(to: 75_000, now: .origin) { _ in nil }
         let count = try #require(told)
         #expect(
-            count.nodes.last == NodeID(2)
+            count.parts.last?.part == .node(NodeID(2))
                 && count.cells.last == Self.cell("", nil, table: 0, time: 7))
     }
 
@@ -570,14 +621,14 @@ extension HeatHistory {
             ) { $0 == table.id ? table : nil }
         }
         #expect(told(at: 1) == nil)
-        minute.add(Heat(reads: 5), to: Self.shard(3, "a", "z"), of: NodeID(1))
+        minute.add(Heat(reads: 5), to: Self.shard(3, "a", "z"), of: .node(NodeID(1)))
         #expect(told(at: 14) == nil)
         let first = try #require(told(at: 15))
         #expect(first.minute == 100 && first.seconds == 14 && first.tables == [table])
         #expect(first.cells == [Self.cell("a", "z", reads: 5, time: 0)])
         #expect(told(at: 16) == nil)
         // It was cut meanwhile.
-        minute.add(Heat(reads: 2), to: Self.shard(3, "a", "m"), of: NodeID(1))
+        minute.add(Heat(reads: 2), to: Self.shard(3, "a", "m"), of: .node(NodeID(1)))
         #expect(told(at: 31)?.cells == [Self.cell("a", "m", reads: 7, time: 0)])
         #expect(told(at: 46)?.seconds == 45)
         let last = try #require(told(at: 60))

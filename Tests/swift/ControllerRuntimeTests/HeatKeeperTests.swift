@@ -15,17 +15,19 @@ import Testing
 
 @Suite struct HeatKeeperTests {
     private static func count(_ minute: UInt32, reads: UInt64) -> HeatCount {
-        HeatCount(
+        let cell = HeatCell(table: TableID(1), range: .all, heat: Heat(reads: reads, time: 1))
+        return HeatCount(
             minute: minute, seconds: 60,
-            cells: [HeatCell(table: TableID(1), range: .all, heat: Heat(reads: reads, time: 1))],
-            nodes: [NodeID(4)],
+            parts: [HeatPart.node(NodeID(4)), .client("cart")].map {
+                HeatCount.Part(part: $0, cells: [cell])
+            },
             tables: [HeatTable(id: TableID(1), name: "orders", partitioning: .range)])
     }
 
     private static let records: [HeatRecord] = {
         var history = HeatHistory()
         for minute in 100..<UInt32(110) { history.take(count(minute, reads: UInt64(minute))) }
-        return history.records().records.filter { !$0.isOfNodes }
+        return history.records().records.filter { $0.partsKind == nil }
     }()
 
     @Test func theFileHasWhatWasWritten() throws {
@@ -49,7 +51,7 @@ import Testing
         return writer.bytes
     }()
 
-    /// Both ways, and the same between controllers: one of before does not come to see a record of nodes.
+    /// Both ways, and the same between controllers: one of before does not come to see a record of nodes or clients.
     @Test func formerVersionsShareTheFileAndTheCopies() throws {
         let directory = TemporaryDirectory()
         let file = HeatFile(path: directory.path + "/heat", cluster: 7)
@@ -82,9 +84,11 @@ import Testing
         let told = try ByteReader.decode(copied) { (reader) throws(DatabaseError) in
             try [HeatRecord](from: &reader)
         }
-        #expect(told.count == 3 && !told.contains { $0.isOfNodes })
+        #expect(told.count == 3 && told.allSatisfy { $0.partsKind == nil })
         #expect(try file.read() == told)
-        #expect(try file.ofNodes.read().map(\.isOfNodes) == [true])
+        for kind in HeatPart.Kind.allCases {
+            #expect(try file.of(kind).read().map(\.partsKind) == [kind])
+        }
     }
 
     @Test func damageIsToldFromALaterVersion() throws {
@@ -108,8 +112,8 @@ import Testing
     }
 
     /// One controller acts, the next one has asked it before, and the first one starts again.
-    @Test(arguments: [nil, NodeID(4)])
-    func historyGoesFromOneControllerToTheNext(node: NodeID?) throws {
+    @Test(arguments: [nil, HeatPart.node(NodeID(4)), .client("cart")])
+    func historyGoesFromOneControllerToTheNext(part: HeatPart?) throws {
         let directories = (TemporaryDirectory(), TemporaryDirectory())
         let loop = try EventLoop()
         let log = Log(program: "test", descriptor: open("/dev/null", O_WRONLY)).component("test")
@@ -120,7 +124,7 @@ import Testing
         }
         var frame = HeatMap.Frame(
             table: "orders", from: 0, until: 200, measure: .reads, rows: 1, columns: 200)
-        frame.node = node
+        frame.part = part
         /// Goes on once the first minutes in the copy of `keeper` have so many reads.
         func wait(
             for reads: [UInt64], in keeper: HeatKeeper, then next: @escaping () -> Void

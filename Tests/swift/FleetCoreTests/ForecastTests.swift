@@ -214,13 +214,14 @@ import Testing
         #expect(node.after?.leaders == 0)
     }
 
-    @Test func watchesForAsLongAsRepairWaits() throws {
+    @Test(arguments: [20, 24 * 60] as [UInt64])
+    func watchesForAsLongAsRepairWaits(minutes: UInt64) throws {
         let forecast = try ask(SampleCluster.copy(of: SampleCluster.fleet())) { question in
             question.nodes = ["node-1"]
-            question.settings = [.init(name: "repair.after", value: "20m")]
+            question.settings = [.init(name: "repair.after", value: "\(minutes)m")]
         }
         #expect(forecast.course.replaced > 0 && forecast.course.left == 0)
-        #expect(forecast.course.wholeAfter ?? 0 > 20 * 60_000)
+        #expect(forecast.course.wholeAfter ?? 0 > minutes * 60_000)
     }
 
     @Test func settingsAreThoseOfTheController() throws {

@@ -106,7 +106,7 @@ private final class Talker: RPCConnectionDelegate {
             .node, .controller,
             [.register, .nodeHeartbeat, .commandOutcomes, .unreachable, .watchMap, .admission]
         ),
-        (.router, .controller, [.watchMap, .unreachable, .tableRequest, .admission]),
+        (.router, .controller, [.watchMap, .unreachable, .tableRequest, .clientHeat, .admission]),
         (
             .controller, .node,
             [.registered, .nodeCommands, .mapUpdate, .standing, .security, .admitted]

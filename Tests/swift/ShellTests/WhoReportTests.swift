@@ -37,17 +37,11 @@ import Testing
         #expect(report.tables.map(\.name) == [["a"], [WhoReport.dropped], ["b"]])
     }
 
-    @Test func aClientHasItsPartOfTheRequestsToItsTables() {
-        let router = page(
-            [["table": "a", "operations": 40], ["table": "b", "operations": 900]],
-            clients: [
-                ["name": "cart", "operations": 10, "tables": ["a"]],
-                ["name": "", "user": "anna", "operations": 10, "tables": ["a", "small"]],
-            ])
-        let report = WhoReport(routers: [router], nodes: [], tableNames: [:], limit: 0)
-        #expect(report.use(ofClient: "cart")?.percent?.rounded() == 25)
-        #expect(report.use(ofClient: "anna")?.tables == ["a", "small"])
-        #expect(report.use(ofClient: "anna")?.percent == nil)
-        #expect(report.use(ofClient: "nobody") == nil)
+    @Test func aClientHasTheTablesThatItUsesAtAnyRouter() {
+        let routers = [["a"], ["a", "small"]].map { (tables: [String]) in
+            page([], clients: [["name": "cart", "tables": .array(tables.map { .string($0) })]])
+        }
+        let report = WhoReport(routers: routers, nodes: [], tableNames: [:], limit: 9)
+        #expect(report.clients.map(\.tables) == [["a", "small"]])
     }
 }

@@ -114,6 +114,13 @@ import WireProtocol
             try ControllerStanding(from: &reader)
         }
         #expect(decoded == standing)
+        standing.takesClientHeat = true
+        for (bytes, takes) in [(encoded(standing), true), (encoded(standing).dropLast(), false)] {
+            let read = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
+                try ControllerStanding(from: &reader)
+            }
+            #expect(read.takesClientHeat == takes && read.levels == standing.levels)
+        }
     }
 
     @Test func messagesComeBackAndCutsThrow() throws {

@@ -23,10 +23,12 @@ public struct HeatTable: Hashable, Sendable {
 public enum HeatRecord: Hashable, Sendable {
     case table(HeatTable)
     case column(HeatColumn)
-    /// Not for controllers of before level 5, nor for the file that they read.
-    case nodes(NodeColumn)
+    /// Only for controllers that ask for its kind, and in a file of that kind.
+    case parts(PartsColumn)
 
-    public var isOfNodes: Bool { if case .nodes = self { true } else { false } }
+    public var partsKind: HeatPart.Kind? {
+        if case .parts(let column) = self { column.kind } else { nil }
+    }
 
     public func encode(into writer: inout ByteWriter) {
         switch self {
@@ -38,8 +40,8 @@ public enum HeatRecord: Hashable, Sendable {
         case .column(let column):
             writer.write(UInt8(2))
             column.encode(into: &writer)
-        case .nodes(let column):
-            writer.write(UInt8(3))
+        case .parts(let column):
+            writer.write(column.kind.rawValue)
             column.encode(into: &writer)
         }
     }
@@ -52,14 +54,16 @@ public enum HeatRecord: Hashable, Sendable {
                     id: try reader.read(), name: try reader.readString(),
                     partitioning: try Partitioning(from: &reader)))
         case 2: self = .column(try HeatColumn(from: &reader))
-        case 3: self = .nodes(try NodeColumn(from: &reader))
         case let other:
-            throw DatabaseError(.malformed, "record \(other) of the history of load")
+            guard let kind = HeatPart.Kind(rawValue: other) else {
+                throw DatabaseError(.malformed, "record \(other) of the history of load")
+            }
+            self = .parts(try PartsColumn(kind, from: &reader))
         }
     }
 }
 
-/// At most `minutesMax` columns of 4 KiB and `quartersMax` of 2 KiB, and `minutesMax` of nodes of 8 KiB, whatever the number of shards.
+/// At most `minutesMax` columns of 4 KiB and `quartersMax` of 2 KiB, and `minutesMax` of nodes and of clients of 8 KiB, whatever the number of shards.
 public struct HeatHistory: Sendable {
     static let minutesMax = 24 * 60
     /// A month of 31 days, with the day that is kept in minutes.
@@ -73,14 +77,18 @@ public struct HeatHistory: Sendable {
     private struct KnownTable {
         var table: HeatTable
         var change: UInt64
-        /// The newest column that names it; 0 for none so far.
-        var lastSeen: UInt32 = 0
+        /// When this copy heard of it.
+        var heardAt: UInt32
+        /// The newest column that names it, or count; nil for none so far. A small table may stand in no column.
+        var lastSeen: UInt32?
+
+        mutating func see(at minute: UInt32) { lastSeen = max(lastSeen ?? 0, minute) }
     }
 
     /// In the order of time; none overlaps another.
     private var entries: [Entry] = []
-    /// In the order of time.
-    private var nodeEntries: [(column: NodeColumn, change: UInt64)] = []
+    /// Each kind in the order of time.
+    private var partEntries: [HeatPart.Kind: [(column: PartsColumn, change: UInt64)]] = [:]
     private var tables = SortedRecords<TableID, KnownTable>()
     /// Rises with each change of this copy.
     public private(set) var newestChange: UInt64 = 0
@@ -88,7 +96,7 @@ public struct HeatHistory: Sendable {
     public init() {}
 
     public var columns: [HeatColumn] { entries.map(\.column) }
-    var nodeColumns: [NodeColumn] { nodeEntries.map(\.column) }
+    func columns(of kind: HeatPart.Kind) -> [PartsColumn] { partEntries[kind]?.map(\.column) ?? [] }
     public func table(_ id: TableID) -> HeatTable? { tables[id]?.table }
 
     /// The oldest first: names are given again.
@@ -96,12 +104,22 @@ public struct HeatHistory: Sendable {
         tables.elements.map(\.table).filter { $0.name == name }
     }
 
+    /// Whether any column has load of that client.
+    public func knows(client: String) -> Bool {
+        columns(of: .clients).reversed().contains {
+            $0.cells(of: .client(client))?.bytes.isEmpty == false
+        }
+    }
+
     // MARK: Taking in
 
     public mutating func take(_ count: HeatCount) {
-        for table in count.tables { take(.table(table), now: count.minute) }
+        for table in count.tables {
+            take(.table(table), now: count.minute)
+            tables.update(table.id) { $0.see(at: count.minute) }
+        }
         take(.column(HeatColumn(count)), now: count.minute)
-        take(.nodes(NodeColumn(count)), now: count.minute)
+        for kind in HeatPart.Kind.allCases { take(PartsColumn(kind, of: count), now: count.minute) }
     }
 
     /// `now`: in minutes since 1970.
@@ -110,25 +128,28 @@ public struct HeatHistory: Sendable {
         case .table(let table):
             guard tables[table.id]?.table != table else { return }
             newestChange += 1
-            let lastSeen = tables[table.id]?.lastSeen ?? 0
+            let lastSeen = tables[table.id]?.lastSeen
             tables.set(
-                KnownTable(table: table, change: newestChange, lastSeen: lastSeen), for: table.id)
+                KnownTable(table: table, change: newestChange, heardAt: now, lastSeen: lastSeen),
+                for: table.id)
         case .column(let column): take(column, now: now)
-        case .nodes(let column): take(column, now: now)
+        case .parts(let column): take(column, now: now)
         }
     }
 
-    private mutating func take(_ column: NodeColumn, now: UInt32) {
-        let place = nodeEntries.partitioningPlace { $0.column.start >= column.start }
-        let known = nodeEntries[place...].prefix { $0.column.start == column.start }
-        guard known.allSatisfy({ column.isFuller(than: $0.column) }) else { return }
-        let places = known.indices
+    private mutating func take(_ column: PartsColumn, now: UInt32) {
+        // Taken out, so that it is changed and not copied.
+        var entries = partEntries.removeValue(forKey: column.kind) ?? []
+        defer { partEntries[column.kind] = entries }
+        let place = entries.partitioningPlace { $0.column.start >= column.start }
+        let places = entries[place...].prefix { $0.column.start == column.start }.indices
+        guard entries[places].allSatisfy({ column.isFuller(than: $0.column) }) else { return }
         newestChange += 1
-        nodeEntries.replaceSubrange(places, with: [(column, newestChange)])
-        guard nodeEntries.count > Self.minutesMax else { return }
-        let (first, last) = (nodeEntries[0].column, nodeEntries[Self.minutesMax].column)
+        entries.replaceSubrange(places, with: [(column, newestChange)])
+        guard entries.count > Self.minutesMax else { return }
+        let (first, last) = (entries[0].column, entries[Self.minutesMax].column)
         let isLast = Self.isFurther(last.start, than: first.start, from: max(column.start, now))
-        nodeEntries.remove(at: isLast ? Self.minutesMax : 0)
+        entries.remove(at: isLast ? Self.minutesMax : 0)
     }
 
     private mutating func take(_ column: HeatColumn, now: UInt32) {
@@ -147,7 +168,7 @@ public struct HeatHistory: Sendable {
         entries.replaceSubrange(
             known.indices, with: [Entry(column: column, change: newestChange)])
         for table in Set(column.cells.map(\.table)) {
-            tables.update(table) { $0.lastSeen = max($0.lastSeen, column.start) }
+            tables.update(table) { $0.see(at: column.start) }
         }
         // A controller that was away brings old columns; one whose clock is behind hears of later ones.
         thinOut(around: max(column.start, now))
@@ -207,7 +228,7 @@ public struct HeatHistory: Sendable {
     /// Those that no column names any more.
     private mutating func forgetTables() {
         guard let oldest = entries.first?.column.start else { return }
-        for known in tables.elements where known.lastSeen != 0 && known.lastSeen < oldest {
+        for known in tables.elements where known.lastSeen ?? known.heardAt < oldest {
             tables.remove(known.table.id)
         }
     }
@@ -224,8 +245,10 @@ public struct HeatHistory: Sendable {
         for entry in entries where entry.change > change {
             changed.append((entry.change, .column(entry.column)))
         }
-        for entry in nodeEntries where entry.change > change {
-            changed.append((entry.change, .nodes(entry.column)))
+        for kind in HeatPart.Kind.allCases {
+            for entry in partEntries[kind] ?? [] where entry.change > change {
+                changed.append((entry.change, .parts(entry.column)))
+            }
         }
         changed.sort { $0.change < $1.change }
         var records: [HeatRecord] = []

@@ -15,10 +15,8 @@ public struct HeatMap: Sendable {
         /// At most so many, and at least one.
         public var rows: Int
         public var columns: Int
-        /// Only what this one served.
-        public var node: NodeID?
-        /// Only tables of these names.
-        public var among: [String]?
+        /// Only the load of this one.
+        public var part: HeatPart?
 
         public init(
             table: String?, from: UInt32, until: UInt32, measure: HeatMeasure, rows: Int,
@@ -74,11 +72,9 @@ public struct HeatMap: Sendable {
             let place = place(of: one.start)
             columns[place].seconds += one.seconds
         }
-        let names =
-            frame.table.map { name in frame.among?.filter { $0 == name } ?? [name] } ?? frame.among
-        var asked = names?.flatMap { history.tables(named: $0).map(\.id) }
-        // Where nodes are many, most of what one served stands together: it may be of any table.
-        if frame.node != nil { asked?.append(.none) }
+        var asked = frame.table.map { history.tables(named: $0).map(\.id) }
+        // Where parts are many, most of the load of one stands together: it may be of any table.
+        if frame.part != nil { asked?.append(.none) }
         let sheet = HeatSheet(
             known.map { (place(of: $0.start), $0.cells) }, by: frame.measure, tables: asked)
         fill(from: sheet, frame)
@@ -89,12 +85,13 @@ public struct HeatMap: Sendable {
 
     private static func sources(_ history: HeatHistory, _ frame: Frame) -> [Source] {
         func isAsked(_ start: UInt32) -> Bool { start >= frame.from && start < frame.until }
-        guard let node = frame.node else {
+        guard let part = frame.part else {
             return history.columns.filter { isAsked($0.start) }
                 .map { ($0.start, $0.minutes, $0.seconds, $0.body) }
         }
-        return history.nodeColumns.filter { isAsked($0.start) }.compactMap { column -> Source? in
-            column.cells(of: node).map { (column.start, 1, column.seconds, $0) }
+        return history.columns(of: part.kind).filter { isAsked($0.start) }.compactMap {
+            column -> Source? in
+            column.cells(of: part).map { (column.start, 1, column.seconds, $0) }
         }
     }
 

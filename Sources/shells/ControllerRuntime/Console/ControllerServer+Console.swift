@@ -59,7 +59,7 @@ final class ConsoleDesk {
     init(_ loop: EventLoop) {
         inquiries = ConsoleJobs(loop, instead: "kvctl who and kvctl slow ask by themselves")
         forecasts = ConsoleJobs(loop, instead: "kvctl whatif makes its own")
-        heat = ConsoleJobs(loop, instead: "pictures of the load of all clients need not wait")
+        heat = ConsoleJobs(loop, instead: "pictures of the load need not wait")
         runbooks = ConsoleJobs(loop, instead: "the pages are at /runbooks/")
     }
 }

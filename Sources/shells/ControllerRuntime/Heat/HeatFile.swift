@@ -1,4 +1,4 @@
-// The files `heat` and `heat-nodes` in a controller's data directory: its copy of the history of load.
+// The files `heat`, `heat-nodes` and `heat-clients` in a controller's data directory: its copy of the history of load.
 
 import Checksum
 import ControllerCore
@@ -12,11 +12,19 @@ struct HeatFile: Sendable {
     /// Far above what a history can have.
     private static let bytesMax = 64 << 20
 
+    static let kinds: [HeatPart.Kind?] = [nil] + HeatPart.Kind.allCases
+
     let path: String
     let cluster: UInt64
 
-    /// For what nodes served: controllers of before level 5 would take such records for damage.
-    var ofNodes: HeatFile { HeatFile(path: path + "-nodes", cluster: cluster) }
+    /// Each kind has a file of its own: controllers that do not know it would take its records for damage.
+    func of(_ kind: HeatPart.Kind?) -> HeatFile {
+        switch kind {
+        case nil: self
+        case .nodes: HeatFile(path: path + "-nodes", cluster: cluster)
+        case .clients: HeatFile(path: path + "-clients", cluster: cluster)
+        }
+    }
 
     /// None when there is no file yet, or that of another cluster. Throws `.newer` when a later version wrote it, and
     /// `.damaged` when it is that.

@@ -28,8 +28,9 @@ final class HeatKeeper {
     /// Questions that wait; beyond it they are refused.
     private static let waitingMax = 16
 
-    /// Said by a controller that can read what nodes served.
+    /// Said by a controller that can read what nodes served, and what clients asked for.
     private static let byNode = "node"
+    private static let clientKind = "client"
 
     /// Another controller, as far as its copy goes.
     private struct Peer {
@@ -77,10 +78,10 @@ final class HeatKeeper {
         }
 
         func read(_ file: HeatFile) throws(DatabaseError) {
-            // One that is damaged does not cost the other one, and is written anew.
+            // One that is damaged does not cost the others, and is written anew.
             var damage: DatabaseError?
-            for part in [file, file.ofNodes] {
-                do throws(DatabaseError) { take(try part.read()) } catch {
+            for kind in HeatFile.kinds {
+                do throws(DatabaseError) { take(try file.of(kind).read()) } catch {
                     guard error.fault == .damaged else { throw error }
                     damage = error
                 }
@@ -99,11 +100,12 @@ final class HeatKeeper {
                 return (file, state.history.records().records)
             }
             guard let due else { return }
-            try due.file.write(due.records.filter { !$0.isOfNodes })
-            try due.file.ofNodes.write(due.records.filter(\.isOfNodes))
+            for kind in HeatFile.kinds {
+                try due.file.of(kind).write(due.records.filter { $0.partsKind == kind })
+            }
         }
 
-        func copy(after mark: String?, withNodes: Bool, bytesMax: Int) -> HeatCopy {
+        func copy(after mark: String?, kinds: [HeatPart.Kind], bytesMax: Int) -> HeatCopy {
             let parts = (mark ?? "").split(separator: ".")
             let isOwn = parts.count == 2 && UInt64(hex: parts[0]) == name
             let after = isOwn ? UInt64(parts[1]) ?? 0 : 0
@@ -112,7 +114,7 @@ final class HeatKeeper {
                 return (records, through, state.history.newestChange)
             }
             var writer = ByteWriter()
-            records.filter { withNodes || !$0.isOfNodes }.encode(into: &writer)
+            records.filter { $0.partsKind.map(kinds.contains) ?? true }.encode(into: &writer)
             var text: Bytes = []
             Base64.append(writer.bytes, to: &text)
             return HeatCopy(
@@ -186,13 +188,20 @@ final class HeatKeeper {
         ask({ history in HeatMap(history.value, frame) }, completion)
     }
 
+    func knows(client: String, _ completion: @escaping (Result<Bool, DatabaseError>) -> Void) {
+        ask({ $0.value.knows(client: client) }, completion)
+    }
+
     /// For another controller, which has everything up to the mark of its question.
     func copy(
         for question: AdminRequest.Arguments,
         _ completion: @escaping (Result<HeatCopy, DatabaseError>) -> Void
     ) {
-        let (mark, withNodes) = (question.mark, question.by == Self.byNode)
-        ask({ $0.copy(after: mark, withNodes: withNodes, bytesMax: Self.copyBytesMax) }, completion)
+        let mark = question.mark
+        let kinds: [HeatPart.Kind] =
+            (question.by == Self.byNode ? [.nodes] : [])
+            + (question.kind == Self.clientKind ? [.clients] : [])
+        ask({ $0.copy(after: mark, kinds: kinds, bytesMax: Self.copyBytesMax) }, completion)
     }
 
     private func ask<Value: Sendable>(
@@ -222,7 +231,7 @@ final class HeatKeeper {
         peers[name] = Peer(mark: peer?.mark, askedAt: loop.now, isAsked: true)
         var arguments = AdminRequest.Arguments()
         arguments.mark = peer?.mark
-        arguments.by = Self.byNode
+        (arguments.by, arguments.kind) = (Self.byNode, Self.clientKind)
         return arguments
     }
 

@@ -21,7 +21,7 @@ struct HeatQuestion: Sendable {
 }
 
 extension ControllerServer {
-    /// `name`: of a client, or else its user, or else its address.
+    /// `name`: of a client, or else its user.
     func showHeat(_ call: AdminCall) throws(DatabaseError) {
         var question = try heatQuestion(call)
         if question.by == HeatQuestion.slow { return try showSlowHeat(question, call) }
@@ -29,45 +29,35 @@ extension ControllerServer {
             question.notes.append("Only what \(node) served. That is known of the last day.")
         }
         guard let client = question.client else { return showLoad(question, call) }
-        try findClient(client, question, call) {
-            [unowned self] use, question throws(DatabaseError) in
-            guard !use.tables.isEmpty else {
-                throw DatabaseError(.refused, "the tables that \(client) used lately are gone")
-            }
-            var question = question
-            question.frame.among = use.tables
-            let more = use.tables.count > 5 ? " and \(use.tables.count - 5) more" : ""
-            let names = use.tables.prefix(5).joined(separator: ", ") + more
-            let share = use.percent.map {
-                $0 < 1 ? "less than 1" : "\(Int($0.rounded()))"
-            }
-            question.notes.insert(
-                "This is not the load of \(client) alone: the history does not know clients. These are "
-                    + "the tables that \(client) used most in the last minute or two (\(names)), with "
-                    + "the load of all their clients."
-                    + (share.map { " In that time it made \($0) % of the requests to them." } ?? ""),
-                at: 0)
-            showLoad(question, call)
+        guard question.node == nil else {
+            throw DatabaseError(
+                .invalidRequest,
+                "load is kept by node and by client, not by both: ask for one of them")
         }
+        question.frame.part = .client(client)
+        question.notes.append("Only what \(client) asked for. That is known of the last day.")
+        ifKnown(client: client, call) { [unowned self, question] in showLoad(question, call) }
     }
 
-    /// Refuses one that no router tells of: a name that was mistyped is no good news.
-    private func findClient(
-        _ client: String, _ question: HeatQuestion, _ call: AdminCall,
-        then next: @escaping (WhoReport.Use, HeatQuestion) throws(DatabaseError) -> Void
-    ) throws(DatabaseError) {
-        try askRouters("/debug/who", question, call) { pages, _ in
-            WhoReport(routers: pages, nodes: [], tableNames: [:], limit: 0).use(ofClient: client)
-        } then: { use, question throws(DatabaseError) in
-            guard let use else {
-                let slow = ", and of those of their last \(SlowRequests.keptMax) slow requests"
-                throw DatabaseError(
-                    .refused,
-                    "no router knows a client \(client): they tell of their busiest clients of the last "
-                        + "minute or two\(question.by == HeatQuestion.slow ? slow : "")"
-                        + (question.silence.map { ". \($0)" } ?? ""))
+    /// Refuses one that is not in the history: a name that was mistyped is no good news.
+    private func ifKnown(
+        client: String, silence: String? = nil, _ call: AdminCall,
+        then next: @escaping () throws(DatabaseError) -> Void
+    ) {
+        heat.knows(client: client) { result in
+            do throws(DatabaseError) {
+                guard try result.get() else {
+                    throw DatabaseError(
+                        .refused,
+                        "no load of a client \(client) is known: the history has the "
+                            + "\(HeatPart.Kind.clients.countMax) busiest of each minute of the last day, "
+                            + "by name or else by user, and may lack the last 20 seconds"
+                            + (silence.map { ". \($0)" } ?? ""))
+                }
+                try next()
+            } catch {
+                call.fail(error)
             }
-            try next(use, question)
         }
     }
 
@@ -92,41 +82,13 @@ extension ControllerServer {
         // For the length of its name.
         _ = try views.subject(arguments)
         if let name = arguments.node {
-            frame.node =
+            let node =
                 views.controller.nodes.elements.first { $0.record.name == name }?.record.id
                 ?? views.forgottenNodes.filter { $0.value == name }.keys.max()
-            guard frame.node != nil else {
-                throw DatabaseError(.refused, "there is no node named \(name)")
-            }
+            guard let node else { throw DatabaseError(.refused, "there is no node named \(name)") }
+            frame.part = .node(node)
         }
         return HeatQuestion(by: word, frame: frame, node: arguments.node, client: arguments.name)
-    }
-
-    /// Goes on with what `digest` makes, off the loop, of that page of each router, and with a note about those that do not
-    /// answer.
-    private func askRouters<Value: Sendable>(
-        _ path: String, _ question: HeatQuestion, _ call: AdminCall,
-        digest: @escaping @Sendable ([DaemonPage], inout HeatQuestion) -> Value,
-        then next: @escaping (Value, HeatQuestion) throws(DatabaseError) -> Void
-    ) throws(DatabaseError) {
-        let (routers, identity) = (routerPlaces, identityForPages)
-        try desk.heat.run("heat-routers") { () throws(DatabaseError) -> (Value, HeatQuestion) in
-            let (pages, silent) = try Self.read(path, of: routers, identity)
-            var question = question
-            if let first = silent.first {
-                let more = silent.count > 1 ? " and \(silent.count - 1) more" : ""
-                question.silence = "Without \(first.name)\(more): \(first.reason)."
-            }
-            let value = digest(pages, &question)
-            return (value, question)
-        } _: { result in
-            do throws(DatabaseError) {
-                let (value, question) = try result.get()
-                try next(value, question)
-            } catch {
-                call.fail(error)
-            }
-        }
     }
 
     private func showLoad(_ question: HeatQuestion, _ call: AdminCall) {
@@ -143,19 +105,33 @@ extension ControllerServer {
     private func showSlowHeat(_ question: HeatQuestion, _ call: AdminCall) throws(DatabaseError) {
         guard let controller else { throw notActing }
         let (tables, shards) = (controller.tables.elements, controller.shards.elements)
-        try askRouters("/debug/slow", question, call) { pages, question in
+        let (routers, identity) = (routerPlaces, identityForPages)
+        try desk.heat.run("heat-routers") {
+            () throws(DatabaseError) -> (HeatMap, HeatQuestion, clients: [String?]) in
+            let (pages, silent) = try Self.read("/debug/slow", of: routers, identity)
+            var question = question
             let requests = Self.slowRequests(pages, tables, &question)
-            let clients = pages.flatMap(\.slowRequests).map(SlowRequests.client)
-            return (
-                map: HeatMap(requests, shards: shards, question.frame),
-                knowsClient: question.client == nil || clients.contains(question.client)
-            )
-        } then: { [unowned self] found, question throws(DatabaseError) in
-            guard !found.knowsClient, let client = question.client else {
-                return try show(found.map, question, call)
+            if let first = silent.first {
+                let more = silent.count > 1 ? " and \(silent.count - 1) more" : ""
+                question.silence = "Without \(first.name)\(more): \(first.reason)."
             }
-            try findClient(client, question, call) { [unowned self] _, _ throws(DatabaseError) in
-                try show(found.map, question, call)
+            return (
+                HeatMap(requests, shards: shards, question.frame), question,
+                pages.flatMap(\.slowRequests).map(SlowRequests.client)
+            )
+        } _: { [weak self] result in
+            guard let self else { return }
+            do throws(DatabaseError) {
+                let (map, question, clients) = try result.get()
+                guard let client = question.client, !clients.contains(client) else {
+                    return try show(map, question, call)
+                }
+                ifKnown(client: client, silence: question.silence, call) {
+                    [unowned self] () throws(DatabaseError) in
+                    try show(map, question, call)
+                }
+            } catch {
+                call.fail(error)
             }
         }
     }

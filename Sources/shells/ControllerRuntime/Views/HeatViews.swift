@@ -59,10 +59,14 @@ extension ClusterViews {
     private static let marksMax = 200
 
     func heat(_ map: HeatMap, _ question: HeatQuestion) -> HeatView {
-        let node = question.frame.node.map { StorySubject.node($0, question.node ?? "") }
-        let (marks, omitted) = marks(
-            in: map, about: question.frame.table.map { .table($0) } ?? node,
-            among: question.frame.among)
+        var subject = question.frame.table.map { StorySubject.table($0) }
+        var tables: [String]?
+        switch question.frame.part {
+        case .node(let node): subject = subject ?? .node(node, question.node ?? "")
+        case .client: tables = map.tables.elements.map(\.name)
+        case nil: break
+        }
+        let (marks, omitted) = marks(in: map, about: subject, among: tables)
         return HeatView(
             by: question.by, node: question.node, client: question.client,
             notes: question.notes + (question.silence.map { [$0] } ?? []),

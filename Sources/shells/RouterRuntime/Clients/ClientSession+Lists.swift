@@ -229,9 +229,9 @@ extension ClientSession {
                             + "see kvctl upgrade status"))
                 continue
             }
+            let route = ClusterMap.Route(table: request.table, location: request.location)
             if let page = request.ownersPage {
-                charge(request.table, 0, destination)
-                let route = ClusterMap.Route(table: request.table, location: request.location)
+                charge(route, isWrite: false, 0, destination)
                 if let error = router.submit(page, route, destination) {
                     answer(destination, error)
                 }
@@ -239,11 +239,10 @@ extension ClientSession {
             }
             var flags: OperationFlags = running.walk.query.isQuorum ? .quorumRead : []
             if !running.walk.query.hasValues { flags.insert(.withoutValue) }
-            charge(request.table, writer.count, destination)
+            charge(route, isWrite: false, writer.count, destination)
             let error = writer.bytes.withUnsafeBytes { value in
                 router.core.submit(
-                    .list, flags: flags,
-                    route: ClusterMap.Route(table: request.table, location: request.location),
+                    .list, flags: flags, route: route,
                     key: UnsafeRawBufferPointer(start: nil, count: 0), value: value,
                     for: destination, now: router.now)
             }
@@ -277,8 +276,8 @@ extension ClientSession {
 
     func walkDidReceive(_ destination: Destination, _ page: ListPage) {
         guard let plan = walk?.walk.plan, destination.part >> 20 == plan & 0xFFF else { return }
-        usage.add(records: page.records.count)
         let source = destination.part & 0xFFFFF
+        charge(page, of: walk!.walk.shards(of: source))
         ask(walk!.walk.receive(source: source, page, router.core.map))
         finishWalkIfDone()
     }

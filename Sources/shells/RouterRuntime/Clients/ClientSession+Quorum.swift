@@ -38,7 +38,7 @@ extension ClientSession {
         _ goal: QuorumOperation.Goal, _ route: ClusterMap.Route, _ key: UnsafeRawBufferPointer,
         _ destination: Destination
     ) {
-        charge(route.table, key.count + goal.byteCount, destination)
+        charge(route, isWrite: goal != .read, key.count + goal.byteCount, destination)
         if let error = router.submit(goal, route, key, destination) { answer(destination, error) }
     }
 
@@ -138,7 +138,7 @@ extension ClientSession {
         }
         let byteCount = values.reduce(0) { $0 + $1.count }
         guard admitsValue(of: byteCount) else { return answer(destination, Self.leavesUnread) }
-        usage.add(records: 1, sent: byteCount)
+        charge(sent: byteCount, destination)
         count(.get, nil, slot: destination.slot)
         finish(destination.slot) { writer in
             writer.array(count: 2)

@@ -291,7 +291,7 @@ extension ClientSession {
         {
             return answer(destination, late)
         }
-        charge(route.table, key.count + value.count, destination)
+        charge(route, isWrite: code.isWrite, key.count + value.count, destination)
         let error = router.core.submit(
             code, flags: flags, expected: expected, route: route, key: key, value: value,
             for: destination, now: router.now)

@@ -1,4 +1,4 @@
-// What a client uses, and of which table.
+// What a client uses, and of which table and shard.
 
 import EventLoop
 import KVBase
@@ -25,19 +25,55 @@ extension ClientSession {
         router.usage.add(used, of: former, by: key)
     }
 
-    /// An operation of the slot goes to a table.
-    func charge(_ table: TableID, _ byteCount: Int, _ destination: Destination) {
-        if usage.table != table { use(table) }
+    /// In the history of load a client goes by its name, or else by its user.
+    private func validTicket() -> ClientMeter.Ticket {
+        if !router.meter.isValid(ticket) {
+            ticket = router.meter.ticket(
+                for: clientName.isEmpty ? userName : String(decoding: toldName, as: UTF8.self))
+        }
+        return ticket
+    }
+
+    /// An operation of the slot goes there, with so many bytes.
+    func charge(
+        _ route: ClusterMap.Route, isWrite: Bool, _ byteCount: Int, _ destination: Destination
+    ) {
+        if usage.table != route.table { use(route.table) }
         usage.add(operations: 1, received: byteCount)
-        ring.note(table, in: destination.slot)
+        let (shard, ticket) = (route.location.shard, validTicket())
+        router.meter.count(isWrite: isWrite, bytes: byteCount, of: shard, by: ticket)
+        ring.note(route.table, shard, in: destination.slot)
+    }
+
+    /// An answer to an operation of the slot has so many bytes.
+    func charge(sent byteCount: Int, _ destination: Destination) {
+        let table = ring.take(byteCount, in: destination.slot)
+        if usage.table != table { use(table) }
+        guard case nil = walk else { return usage.add(sent: byteCount) }
+        usage.add(records: 1, sent: byteCount)
+        guard byteCount > 0 else { return }
+        let (shard, ticket) = (ring[destination.slot].shard, validTicket())
+        router.meter.add(bytes: byteCount, listed: 0, of: shard, by: ticket)
+    }
+
+    /// A page of a list has come from these shards. As nodes count it: a read of each, of which the first was counted when
+    /// it was asked for, and equal parts of the records.
+    func charge(_ page: ListPage, of shards: [ShardID]) {
+        usage.add(records: page.records.count)
+        let byteCount = page.records.reduce(0) { $0 + $1.key.count + $1.value.count }
+        let ticket = validTicket()
+        for (place, shard) in shards.enumerated() {
+            if place > 0 { router.meter.count(isWrite: false, bytes: 0, of: shard, by: ticket) }
+            router.meter.add(
+                bytes: (byteCount + place) / shards.count,
+                listed: (page.records.count + place) / shards.count, of: shard, by: ticket)
+        }
     }
 
     /// Takes what a node has answered.
     func receive(_ destination: Destination, _ answer: OperationAnswer) {
         guard isWaiting(for: destination) else { return }
-        let table = ring.take(answer.payload.count, in: destination.slot)
-        if usage.table != table { use(table) }
-        usage.add(records: walk == nil ? 1 : 0, sent: answer.payload.count)
+        charge(sent: answer.payload.count, destination)
         self.answer(destination, answer)
     }
 }

@@ -101,7 +101,9 @@ final class ClientSession {
     /// What the parts of commands with several operations have brought so far, by slot.
     var collections: [UInt32: PartCollection] = [:]
     /// Who it is; nil while it has not shown that, where it must.
-    var account: Account? { didSet { isFree = account?.isFree ?? false } }
+    var account: Account? {
+        didSet { (isFree, ticket) = (account?.isFree ?? false, ClientMeter.Ticket()) }
+    }
     /// May do everything with every name.
     private(set) var isFree = false
     var proof = ClientProof.nothing
@@ -115,7 +117,7 @@ final class ClientSession {
     var hasExpired = false
     /// Has asked for more than whoever shows nothing may know.
     var hasAsked = false
-    var clientName: Bytes = []
+    var clientName: Bytes = [] { didSet { ticket = ClientMeter.Ticket() } }
     var libraryName: Bytes = []
     var libraryVersion: Bytes = []
     private(set) var replies = Replies.on
@@ -125,6 +127,7 @@ final class ClientSession {
     private(set) var sentBytes: UInt64 = 0
     /// What is not in the router's books yet.
     var usage = TableUsage()
+    var ticket = ClientMeter.Ticket()
 
     private var reader = CommandReader()
     /// When the commands that are here had come, at the latest.

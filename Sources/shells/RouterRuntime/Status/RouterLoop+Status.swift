@@ -150,8 +150,9 @@ extension RouterLoop {
 
     static let usageInterval = Nanoseconds.seconds(5)
 
-    /// Takes what clients have used lately into the books.
+    /// Takes what clients have used lately into the books, and to the history of load.
     func publishUsage() {
+        controllers.tell(meter.take())
         for session in sessions { session?.use(session?.usage.table ?? .none) }
         usage.answers.take(
             AnswerBook.Counts(statistics, options.requestDurations), uptime: now - startTime,

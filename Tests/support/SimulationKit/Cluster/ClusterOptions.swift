@@ -169,6 +169,9 @@ public struct ClusterReport: Sendable {
     public var disturbances = [Int](repeating: 0, count: Disturbance.allCases.count)
     /// Of the operators, that ended well.
     public var operationsDone = 0
+    /// Whether the controllers lost a follower for a while, and whether a node was lost beside paused work.
+    public var hidFollower = false
+    public var leftWorkPaused = false
     public var controllersActed = 0
     public var snapshots = 0
     /// Reads and writes that had to ask the former owner of a shard.

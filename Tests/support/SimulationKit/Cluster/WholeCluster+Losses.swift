@@ -20,6 +20,7 @@ extension WholeCluster {
             blocked[node.process.place][controller.process.place] = true
             blocked[controller.process.place][node.process.place] = true
         }
+        report.hidFollower = true
         pass(Self.blindTime)
         healLinks()
         for record in acting?.core?.storedOperations.map(\.record) ?? []
@@ -48,6 +49,8 @@ extension WholeCluster {
         pass(.milliseconds(1 + disturbanceRandom.below(500)))
         _ = work(.pause, &disturbanceRandom)
         pass(.milliseconds(100))
+        report.leftWorkPaused =
+            acting?.core?.storedOperations.contains(where: \.record.isPaused) == true
     }
 
     /// Nil when clients are served, and no group lacks a replica that a node could take.

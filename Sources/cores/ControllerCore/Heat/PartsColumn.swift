@@ -1,0 +1,137 @@
+// What each node served in one minute, or each client asked for, in the form in which it is kept, stored and passed on.
+
+import KVBase
+import ShardCore
+
+/// Whose load is looked at by itself.
+public enum HeatPart: Hashable, Sendable {
+    case node(NodeID)
+    case client(String)
+
+    /// Raw values are those of their records: never renumber.
+    public enum Kind: UInt8, CaseIterable, Sendable {
+        case nodes = 3
+        case clients = 4
+
+        /// In a column, the busiest: each has room for its sum at least, unless the names are long.
+        public var countMax: Int { self == .nodes ? 256 : 64 }
+    }
+
+    var kind: Kind { if case .node = self { .nodes } else { .clients } }
+
+    /// As a column names it.
+    var bytes: Bytes {
+        var writer = ByteWriter()
+        switch self {
+        case .node(let node): writer.write(node)
+        case .client(let name):
+            let name = Bytes(name.utf8.prefix(Int(UInt8.max)))
+            writer.write(UInt8(name.count))
+            writer.writeRaw(name)
+        }
+        return writer.bytes
+    }
+}
+
+/// The requests of a `HeatColumn` once more, by the nodes that told of them or by their clients.
+public struct PartsColumn: Hashable, Sendable {
+    static let bytesMax = 8 << 10
+
+    public let kind: HeatPart.Kind
+    /// In minutes since 1970.
+    public let start: UInt32
+    /// For so many of its seconds a controller has counted.
+    public let seconds: UInt32
+    /// Nobody was left out: who is not named had no load.
+    private let isWhole: Bool
+    /// For each part its `bytes`, the length of its cells 2, and these.
+    private let body: Bytes
+
+    init(_ kind: HeatPart.Kind, of count: HeatCount) {
+        self.kind = kind
+        start = count.minute
+        seconds = min(count.seconds, 60)
+        let parts = count.parts.filter { $0.part.kind == kind }
+        let times = parts.map { $0.cells.reduce(UInt64(0)) { $0 &+ $1.heat.time } }
+        let busiest = parts.indices.sorted { (times[$1], $0) < (times[$0], $1) }
+        // Names take half of the room at most.
+        var headBytes = 0
+        var kept: [(head: Bytes, cells: [HeatCell])] = []
+        for place in busiest.prefix(kind.countMax) {
+            let head = parts[place].part.bytes
+            guard headBytes + head.count + 2 <= Self.bytesMax / 2 else { break }
+            headBytes += head.count + 2
+            kept.append((head, parts[place].cells))
+        }
+        // What those with few cells leave of their room is for the others.
+        kept.sort { $0.cells.count < $1.cells.count }
+        var room = Self.bytesMax - headBytes
+        var writer = ByteWriter()
+        var written = 0
+        for (place, one) in kept.enumerated() {
+            let cells = HeatCells(one.cells, bytesMax: room / (kept.count - place))
+            guard cells.bytes.count <= room else { continue }
+            writer.writeRaw(one.head)
+            writer.write(UInt16(cells.bytes.count))
+            writer.writeRaw(cells.bytes)
+            room -= cells.bytes.count
+            written += 1
+        }
+        isWhole = written == parts.count
+        body = writer.bytes
+    }
+
+    /// Nil when that is not known.
+    func cells(of part: HeatPart) -> HeatCells? {
+        let wanted = part.bytes
+        var found: Bytes? = isWhole ? [] : nil
+        do throws(DatabaseError) {
+            try read { if $0.elementsEqual(wanted) { found = Bytes($1) } }
+        } catch {
+            preconditionFailure("a column is checked when it comes")
+        }
+        return found.map { HeatCells(known: $0) }
+    }
+
+    /// As with a `HeatColumn`.
+    func isFuller(than other: PartsColumn) -> Bool {
+        guard seconds == other.seconds else { return seconds > other.seconds }
+        return body == other.body ? isWhole && !other.isWhole : compareBytes(body, other.body) > 0
+    }
+
+    // MARK: Coding
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(start)
+        writer.write(seconds)
+        writer.write(isWhole)
+        writer.write(body)
+    }
+
+    init(_ kind: HeatPart.Kind, from reader: inout ByteReader) throws(DatabaseError) {
+        self.kind = kind
+        start = try reader.readUInt32()
+        seconds = try reader.readUInt32()
+        isWhole = try reader.readBool()
+        body = try reader.readBytes()
+        guard start < .max / 2, seconds <= 60 else {
+            throw DatabaseError(.malformed, "\(seconds) seconds of \(kind) from \(start) on")
+        }
+        var parts: [Bytes] = []
+        try read { parts.append(Bytes($1)) }
+        for part in parts { _ = try HeatCells(checking: part) }
+    }
+
+    private func read(
+        _ visit: (_ part: UnsafeRawBufferPointer, _ cells: UnsafeRawBufferPointer) -> Void
+    ) throws(DatabaseError) {
+        try ByteReader.decode(body) { (reader) throws(DatabaseError) in
+            while !reader.isAtEnd {
+                let partBytes = kind == .nodes ? 4 : 1 + Int(body[body.count - reader.remaining])
+                let part = try reader.readRaw(partBytes)
+                let count = try reader.readUInt16()
+                visit(part, try reader.readRaw(Int(count)))
+            }
+        }
+    }
+}

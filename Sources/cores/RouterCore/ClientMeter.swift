@@ -1,0 +1,96 @@
+// What each client asks of each shard: counted by a router, for the history of load.
+
+import KVBase
+import ShardCore
+
+/// Counts in rounds: `take` ends one. A request costs a look-up of an integer, and one more for a value that it brings.
+public struct ClientMeter: Sendable {
+    /// In a round. Further clients are not counted, further shards only as the rest of their client.
+    static let clientsMax = 16_384
+    static let cellsMax = 4_096
+    /// The busiest are told.
+    static let toldMax = 256
+
+    /// Stands for a client's name until the round ends.
+    public struct Ticket: Sendable {
+        fileprivate var round: UInt64 = 0
+        /// Nil: there was no room.
+        fileprivate var client: UInt32?
+
+        /// One that is not valid.
+        public init() {}
+    }
+
+    private struct Cell: Sendable {
+        var client: UInt32
+        var shard: ShardID
+        var reads: UInt64 = 0
+        var writes: UInt64 = 0
+        var bytes: UInt64 = 0
+        var listed: UInt64 = 0
+    }
+
+    private var round: UInt64 = 1
+    /// By the number of the client, which `numbers` has for look-up.
+    private var names: [String] = []
+    private var numbers: [String: UInt32] = [:]
+    private var cells: [Cell] = []
+    /// In `cells`, by client and shard. For look-up only.
+    private var places: [UInt64: Int] = [:]
+
+    public init() {}
+
+    public func isValid(_ ticket: Ticket) -> Bool { ticket.round == round }
+
+    public mutating func ticket(for name: String) -> Ticket {
+        var ticket = Ticket()
+        (ticket.round, ticket.client) = (round, numbers[name])
+        if ticket.client == nil, names.count < Self.clientsMax {
+            ticket.client = UInt32(names.count)
+            numbers[name] = ticket.client
+            names.append(name)
+        }
+        return ticket
+    }
+
+    /// One operation, and the bytes that came with it. Precondition here and below: the ticket is valid.
+    public mutating func count(isWrite: Bool, bytes: Int, of shard: ShardID, by ticket: Ticket) {
+        guard let client = ticket.client else { return }
+        let place = place(client, shard)
+        if isWrite { cells[place].writes += 1 } else { cells[place].reads += 1 }
+        cells[place].bytes += UInt64(bytes)
+    }
+
+    /// What an operation has brought. `listed`: records of a list.
+    public mutating func add(bytes: Int, listed: Int, of shard: ShardID, by ticket: Ticket) {
+        guard let client = ticket.client else { return }
+        let place = place(client, shard)
+        cells[place].bytes += UInt64(bytes)
+        cells[place].listed += UInt64(listed)
+    }
+
+    private mutating func place(_ client: UInt32, _ shard: ShardID) -> Int {
+        let key = UInt64(client) << 32 | UInt64(shard.rawValue)
+        if let place = places[key] { return place }
+        guard cells.count < Self.cellsMax || shard == .none else { return place(client, .none) }
+        places[key] = cells.count
+        cells.append(Cell(client: client, shard: shard))
+        return cells.count - 1
+    }
+
+    /// Ends the round: the clients that took up most, those first.
+    public mutating func take() -> [ClientHeat] {
+        var times = [UInt64](repeating: 0, count: names.count)
+        var told = names.map { ClientHeat(name: $0, shards: []) }
+        for cell in cells {
+            let heat = Heat(
+                reads: cell.reads, writes: cell.writes, bytes: cell.bytes, listed: cell.listed)
+            times[Int(cell.client)] += heat.time
+            told[Int(cell.client)].shards.append(ShardHeat(shard: cell.shard, heat: heat))
+        }
+        round += 1
+        (names, numbers, cells, places) = ([], [:], [], [:])
+        return told.indices.sorted { (times[$1], $0) < (times[$0], $1) }.prefix(Self.toldMax)
+            .map { told[$0] }
+    }
+}
