@@ -4,10 +4,11 @@ import html
 import http.client
 import json
 import re
+import shutil
 import ssl
 
 import pytest
-from conftest import Cluster, wait_for
+from conftest import Cluster, run, wait_for
 
 JSON = {"Content-Type": "application/json"}
 
@@ -153,8 +154,7 @@ def test_a_closed_cluster_wants_a_login(closed, browser):
     browser.cookie = "rangekeeper-0=0.0.vera"
     assert browser.post("call", {"verb": "status"})[0] == 401
     # What comes in plain text is not taken for TLS.
-    with pytest.raises((http.client.HTTPException, OSError)):
-        Browser(browser.address).ask("GET", "/console/")
+    assert Browser(browser.address).ask("GET", "/console/")[0] == 400
 
 
 def test_roles_and_the_audit_log_have_who_was_proven(closed, browser):
@@ -188,6 +188,29 @@ def test_a_login_is_none_of_a_later_user_of_that_name(closed, browser):
     assert closed.kvctl("user", "remove", "anna", "--yes").returncode == 0
     add("admin", "second word")
     assert browser.post("call", {"verb": "nodes"})[0] == 401
+
+
+def test_plain_http_is_told_that_the_port_speaks_tls(closed):
+    for _ in range(20):
+        connection = http.client.HTTPConnection(acting(closed)["admin"], timeout=10)
+        connection.request("GET", "/metrics")
+        answer = connection.getresponse()
+        assert (answer.status, answer.read()) == (400, b"this port speaks TLS: use https://\n")
+        connection.close()
+    assert "clients" in closed.json("who"), "kvctl goes on by TLS"
+    assert closed.kvctl("debug", "page", acting(closed)["name"], "/debug/settings").returncode == 0
+
+
+def test_the_seal_and_the_state_of_a_node_are_proof_enough(closed, tmp_path):
+    def status():
+        return run("kvctl", "status", "--controllers", acting(closed)["rpc"], "--identity", tmp_path)
+
+    (tmp_path / "seal").write_text("5e" * 32)
+    assert "no file state that names an authority" in status().stderr
+    shutil.copy(next(closed.directory.glob("**/node-1/**/security/state")), tmp_path)
+    assert "not that of the cluster's present authority" in status().stderr
+    shutil.copy(closed.directory / "authority/seal", tmp_path)
+    assert "nodes" in status().stdout
 
 
 def test_a_router_that_does_not_answer_is_named(closed, browser):

@@ -283,10 +283,6 @@ def test_the_controllers_of_the_page_come_back_by_the_runbook(image, tmp_path):
                 reader.do(f"chown rangekeeper: {DATA} && rm -rf {into}.lost && mv {into} {into}.lost")
                 filled = block.replace("INTO", into).replace("STATE", "/srv/disk1/rangekeeper/security/state")
                 reader.do(f"set -e\n{filled}")
-            if block is seal_is_left:
-                first.start("kvcontrollerd")
-                wait_for(first.machine.path(f"{into}/security/certificate.pem").exists, what="a certificate")
-                stop(first)
             first.do(f"runuser -u rangekeeper -- kvctl recover --nodes {first.machine.ipv4}:7400 "
                      f"--into {into} --name controller-1 --peers {peers}")
             for reader in readers:

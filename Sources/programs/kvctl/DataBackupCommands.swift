@@ -151,7 +151,11 @@ extension Command {
         ]
         if let note = invocation.string("note") { arguments["value"] = .string(note) }
         _ = try dataJob("data-backup.keep", .object(arguments), Cluster(invocation))
-        if invocation.wantsJSON { Terminal.data("{}") }
+        let done =
+            invocation.has("end")
+            ? "this moment is no longer kept beyond data-backup.keep"
+            : "this moment is kept until you say --end; kvctl data-backup list shows it"
+        Terminal.data(invocation.wantsJSON ? "{}" : done)
         return .ok
     }
 

@@ -277,7 +277,14 @@ struct RestoreTarget {
         if let directory = ClusterAddress.identity(invocation) ?? playgroundIdentity {
             return try ClusterAddress.clientIdentity(in: directory)
         }
-        return etcd == nil ? try? ClientIdentity(directory: security) : nil
+        guard etcd == nil else { return nil }
+        do throws(ClientError) { return try ClientIdentity(directory: security) } catch {
+            // A cluster that requires no proof answers all the same.
+            if FileManager.default.fileExists(atPath: security) {
+                Terminal.say("kvctl: asks the nodes without proof: \(error.message)")
+            }
+            return nil
+        }
     }
 
     private var security: String { directory + "/security" }

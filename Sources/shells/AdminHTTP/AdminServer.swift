@@ -157,7 +157,12 @@ public final class AdminServer: @unchecked Sendable {
             let reason = String(cString: strerror(errno))
             throw DatabaseError(.unavailable, "listen on \(address): \(reason)")
         }
-        guard case .plain = form else { return }
+        guard case .plain = form else {
+            // So that `notified` finds the first bytes of a connection. In seconds.
+            var patience: Int32 = 1
+            setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_DEFER_ACCEPT, &patience, 4)
+            return
+        }
         guard servers.withLock({ start(&$0, nil) }) else {
             stop()
             throw DatabaseError(.unavailable, "admin HTTP on \(address) did not start")
@@ -192,7 +197,7 @@ public final class AdminServer: @unchecked Sendable {
         func start(_ key: UnsafeRawPointer?, _ chain: UnsafeRawPointer?) -> OpaquePointer? {
             rangekeeper_mhd_start(
                 copy, Self.connectionsMax, Self.connectionTimeoutSeconds,
-                Self.connectionMemoryBytes, Self.answer, argument, Self.completed,
+                Self.connectionMemoryBytes, Self.answer, argument, Self.completed, Self.notified,
                 key?.assumingMemoryBound(to: CChar.self),
                 chain?.assumingMemoryBound(to: CChar.self))
         }
@@ -220,6 +225,25 @@ public final class AdminServer: @unchecked Sendable {
             if let socket = servers.socket { close(socket) }
             servers = Servers()
         }
+    }
+
+    /// Answers plain HTTP at a server of TLS, which the library would close without a word. No record of TLS begins with
+    /// a letter.
+    private static let notified: MHD_NotifyConnectionCallback = { _, connection, _, event in
+        guard event == .CONNECTION_NOTIFY_STARTED else { return }
+        let socket = rangekeeper_mhd_socket(connection)
+        var first: UInt8 = 0
+        guard recv(socket, &first, 1, Int32(MSG_PEEK | MSG_DONTWAIT)) == 1,
+            (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains(first)
+        else { return }
+        // A socket that is closed with unread bytes resets the connection, and the answer may be lost.
+        _ = recv(socket, nil, connectionMemoryBytes, Int32(MSG_TRUNC | MSG_DONTWAIT))
+        let text = "this port speaks TLS: use https://\n"
+        let answer =
+            "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: \(text.utf8.count)\r\n"
+            + "Connection: close\r\n\r\n" + text
+        _ = Glibc.send(socket, answer, answer.utf8.count, Int32(MSG_NOSIGNAL | MSG_DONTWAIT))
+        shutdown(socket, Int32(SHUT_RDWR))
     }
 
     // MARK: Requests

@@ -15,15 +15,27 @@ public struct AdminPage: Sendable {
     public static func get(
         _ path: String, from address: String, identity: ClientIdentity? = nil, deadline: Deadline
     ) throws(ClientError) -> AdminPage {
-        do throws(ClientError) {
-            return try get(
+        let plain = Result { () throws(ClientError) in
+            try get(
                 path, on: BlockingSocket(address: address, deadline: deadline), identity, deadline)
-        } catch {
-            // A server that speaks TLS hangs up on plain text.
-            guard let identity, error.kind != .timeout else { throw error }
+        }
+        // A server that speaks TLS says so, or hangs up.
+        let maySpeakTLS =
+            switch plain {
+            case .success(let page): page.status == 400
+            case .failure(let error): error.kind != .timeout
+            }
+        guard let identity, maySpeakTLS else { return try plain.get() }
+        do throws(ClientError) {
             let socket = try BlockingSocket(
                 address: address, security: identity.context, checksHost: true, deadline: deadline)
             return try get(path, on: socket, identity, deadline)
+        } catch {
+            // One of plain text may have refused the question.
+            guard case .success(let page) = plain, error.kind != .answered(.unauthenticated) else {
+                throw error
+            }
+            return page
         }
     }
 

@@ -6,7 +6,8 @@ import KVBase
 import SecurityCore
 import SecurityFiles
 
-/// What a directory proves: one that `kvctl login` made, or that of a daemon's own certificate.
+/// What a directory proves: one that `kvctl login` made, that of a daemon's own certificate, or one with the seal and the
+/// cluster's state.
 public struct ClientIdentity: Sendable {
     public let identity: Identity
     /// What was known of the cluster's security when that was written; nil where it was not.
@@ -14,6 +15,9 @@ public struct ClientIdentity: Sendable {
     let context: TLSContext
     private let certificate: Certificate
     private let key: PrivateKey
+
+    /// Of who has the seal and no certificate.
+    private static let ofSeal = Identity(.controller, "seal")
 
     /// Throws `.notFound` when there is no certificate that can be read, and `.answered(.unauthenticated)` when its time
     /// is over.
@@ -30,25 +34,15 @@ public struct ClientIdentity: Sendable {
     /// The same of what a daemon has read already. `place`: what to call it.
     public init(_ content: SecurityDirectory.Content, from place: String) throws(ClientError) {
         do throws(DatabaseError) {
-            guard let key = content.key, var chain = content.chain.nonEmpty,
-                let identity = chain[0].identity
-            else {
-                throw DatabaseError(
-                    .unauthenticated,
-                    "\(place) has no certificate: kvctl login makes one, and each controller has one in DATA/security"
-                )
-            }
             let now = Int64(time(nil))
-            if !chain[0].validity.contains(now) {
-                guard let renewed = Self.renew(identity, content, at: now) else {
-                    throw DatabaseError(
-                        .unauthenticated,
-                        now < chain[0].validity.lowerBound
-                            ? "the certificate in \(place) is not valid yet: look at the clock of this machine"
-                            : "the certificate in \(place) has ended: kvctl login makes a new one"
-                    )
+            let key = content.key ?? PrivateKey()
+            let identity = content.chain.first?.identity ?? Self.ofSeal
+            var chain = content.chain
+            if chain.first?.identity == nil || chain.first?.validity.contains(now) != true {
+                guard let signed = Self.sign(identity, key, content, at: now) else {
+                    throw DatabaseError(.unauthenticated, Self.lack(of: content, place, at: now))
                 }
-                chain = renewed
+                chain = signed
             }
             self.identity = identity
             self.key = key
@@ -63,6 +57,23 @@ public struct ClientIdentity: Sendable {
         } catch {
             throw Self.failure(error)
         }
+    }
+
+    private static func lack(
+        of content: SecurityDirectory.Content, _ place: String, at now: Int64
+    ) -> String {
+        if let own = content.chain.first, own.identity != nil {
+            return now < own.validity.lowerBound
+                ? "the certificate in \(place) is not valid yet: look at the clock of this machine"
+                : "the certificate in \(place) has ended: kvctl login makes a new one"
+        }
+        guard content.seal != nil else {
+            return
+                "\(place) has no certificate: kvctl login makes one, and each controller has one in DATA/security"
+        }
+        return content.state?.signing == nil
+            ? "\(place) has a seal, but no file state that names an authority: copy it from DATA/security of any node"
+            : "the seal in \(place) is not that of the cluster's present authority"
     }
 
     private static func failure(_ error: DatabaseError) -> ClientError {
@@ -81,11 +92,10 @@ public struct ClientIdentity: Sendable {
     }
 
     /// Whoever has the seal can sign: the files of a controller are good for its cluster however long it was off.
-    private static func renew(
-        _ identity: Identity, _ content: SecurityDirectory.Content, at now: Int64
+    private static func sign(
+        _ identity: Identity, _ key: PrivateKey, _ content: SecurityDirectory.Content, at now: Int64
     ) -> [Certificate]? {
-        guard let key = content.key, let seal = content.seal,
-            let authority = content.state?.signing,
+        guard let seal = content.seal, let authority = content.state?.signing,
             let signer = Seal.signer(for: authority, seal: seal)
         else { return nil }
         let serial = CertificateSerial.make(
@@ -94,8 +104,4 @@ public struct ClientIdentity: Sendable {
             identity, publicKey: key.publicKey, serial: serial, validity: now - 3_600...now + 3_600)
         return [certificate, signer.certificate]
     }
-}
-
-extension Array {
-    fileprivate var nonEmpty: Self? { isEmpty ? nil : self }
 }

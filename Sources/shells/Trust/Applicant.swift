@@ -155,8 +155,9 @@ extension Applicant: ConnectionSecurity {
         return DatabaseError(
             .refused,
             "the certificate of \(hello.name) "
-                + (isEarly ? "does not count yet" : "has ended")
-                + " by this machine's clock: set the clock, or, if it is right, restart that controller"
+                + (isEarly ? "is not valid yet" : "has ended")
+                + " by this machine's clock: compare the clocks of both machines and set the wrong one; "
+                + "if this one is right, restart that controller then"
         )
     }
 }
