@@ -7,7 +7,7 @@ SHELL := /bin/bash
 # The one list of Debian packages: libraries to build against, tools that the tests use, and what released
 # programs need beyond that (libinih1).
 PACKAGES := librocksdb-dev liblmdb-dev libuv1-dev libsystemd-dev libmicrohttpd-dev libisal-dev \
-    libssl-dev zlib1g-dev libzstd-dev libcurl4-openssl-dev pkg-config redis-tools \
+    libssl-dev libgcrypt20-dev zlib1g-dev libzstd-dev libcurl4-openssl-dev pkg-config redis-tools \
     curl python3 python3-venv systemd-container debhelper chrpath lintian man-db \
     bash-completion zsh fish prometheus prometheus-alertmanager etcd-server etcd-client \
     nftables haproxy libinih1 php-cli php-redis ruby-redis node-redis golang-go \

@@ -1,6 +1,7 @@
 """Clients of a router: who they are by password, certificate or neither, what they may do, and over which connections."""
 
 import json
+import random
 import re
 import shutil
 import ssl
@@ -320,6 +321,24 @@ def test_either_side_may_renew_its_key(authority, start):
             else:
                 time.sleep(0.2)
         client.stdin.close()
+
+
+@pytest.mark.parametrize("flags", [
+    "-ciphersuites TLS_AES_128_GCM_SHA256", "-ciphersuites TLS_AES_256_GCM_SHA384", "-ciphersuites TLS_CHACHA20_POLY1305_SHA256",
+    "-record_padding 4096", "-maxfraglen 512", "-max_send_frag 512", "-no_middlebox"])
+def test_records_are_those_of_openssl(authority, start, flags):
+    router = start()
+    text = random.Random(1).randbytes(100_000)
+    done = subprocess.run(
+        ["openssl", "s_client", "-quiet", "-connect", f"localhost:{router.port}", "-CAfile", authority.certificate, *flags.split()],
+        input=encode("ECHO", text) + encode("QUIT"), capture_output=True, timeout=30, check=False)
+    assert done.stdout == b"$100000\r\n" + text + b"\r\n+OK\r\n"
+    assert done.returncode == 0 and b"error" not in done.stderr, done.stderr
+
+
+def test_a_system_in_fips_mode_is_served(authority, start, monkeypatch):
+    monkeypatch.setenv("LIBGCRYPT_FORCE_FIPS_MODE", "1")
+    assert tls(authority, start()).ping()
 
 
 def test_certificates_log_in_until_they_are_void(authority, security, start):

@@ -13,10 +13,6 @@ func openSSLReason() -> String {
     }
 }
 
-/// What somebody left in the thread's queue of errors would be taken for the next call's. To clear an empty queue
-/// costs as much as a tenth of a record.
-func forgetErrors() { if ERR_peek_error() != 0 { ERR_clear_error() } }
-
 /// What cannot fail but for want of memory, or of an algorithm that every OpenSSL has.
 func checked<Value>(_ value: Value?) -> Value {
     guard let value else { fatalError("OpenSSL: \(openSSLReason())") }

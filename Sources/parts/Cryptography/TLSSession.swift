@@ -1,4 +1,5 @@
-// TLS 1.3 (RFC 8446): one connection, as bytes in and bytes out. It knows no socket.
+// TLS 1.3 (RFC 8446): one connection, as bytes in and bytes out. It knows no socket. OpenSSL does the handshake, and
+// `TLSRecords` what follows.
 
 import COpenSSL
 import KVBase
@@ -9,18 +10,15 @@ public final class TLSSession {
     private let session: OpaquePointer
     private let context: TLSContext
     private let wire: UnsafeMutablePointer<TLSWire>
-    /// Both sides have proven what they had to, and plain bytes can be sent.
-    public private(set) var isEstablished = false
-    /// The other side said that nothing more comes. A connection that ends without this was cut.
-    public private(set) var hasPeerEnded = false
+    /// Nil until the handshake is done. Who has sent all `output` may go on with these alone, which costs less.
+    public private(set) var records: TLSRecords?
     private var hasReceived = false
-    private var recordsSent = 0
 
-    /// Of AES-GCM no more than 2^24.5 records should be sent under one key (RFC 8446, section 5.5).
-    private static let recordsPerKey = 1 << 23
-    private static let recordBytesMax = 16 << 10
-    /// What a record has beside its bytes: header, kind and tag.
-    private static let recordOverhead = 5 + 1 + 16
+    /// Both sides have proven what they had to, and plain bytes can be sent.
+    public var isEstablished: Bool { records != nil }
+    /// The other side said that nothing more comes. A connection that ends without this was cut.
+    public var hasPeerEnded: Bool { records?.hasPeerEnded ?? false }
+
     /// The most that a session keeps of what it received: a record that has not come whole.
     public static let keptBytesMax = 17 << 10
 
@@ -53,15 +51,9 @@ public final class TLSSession {
     /// Whether a side that dialled begins TLS with these bytes; nil when they are too few to tell. No frame begins so, nor
     /// does a command of the Redis protocol.
     public static func isBegun(by bytes: Bytes) -> Bool? {
-        guard bytes.first == Record.handshake else { return bytes.isEmpty ? nil : false }
+        guard bytes.first == TLSRecords.Kind.handshake else { return bytes.isEmpty ? nil : false }
         guard bytes.count >= 3 else { return nil }
         return bytes[1] == 3 && (1...4).contains(bytes[2])
-    }
-
-    /// First byte of a record.
-    private enum Record {
-        static let alert: UInt8 = 21
-        static let handshake: UInt8 = 22
     }
 
     /// Of the other side, when it has proven one.
@@ -104,70 +96,35 @@ public final class TLSSession {
     /// its first `keptBytesMax`: what is written there was read before.
     ///
     /// Throws `.unauthenticated` when the other side, or this one, is not accepted, and `.malformed` for what is no TLS.
+    /// Precondition: `buffer` has room for `keptBytesMax` at least.
     public func receive(
         _ bytes: UnsafeRawBufferPointer, into buffer: UnsafeMutableRawBufferPointer,
         _ plain: (UnsafeRawBufferPointer) -> Bool
     ) throws(DatabaseError) {
+        if let records { return try records.receive(bytes, into: buffer, plain) }
         guard let first = bytes.first else { return }
-        guard hasReceived || first == Record.handshake || first == Record.alert else {
-            throw DatabaseError(.malformed, "the other side speaks plain text")
-        }
+        guard hasReceived || first == TLSRecords.Kind.handshake || first == TLSRecords.Kind.alert
+        else { throw DatabaseError(.malformed, "the other side speaks plain text") }
         hasReceived = true
         wire.pointee.incoming = bytes
         defer { wire.pointee.incoming = UnsafeRawBufferPointer(start: nil, count: 0) }
-        if !isEstablished { try handshake() }
-        guard isEstablished else { return }
-        var filled = 0
-        while true {
-            forgetErrors()
-            let room = UnsafeMutableRawBufferPointer(rebasing: buffer[filled...])
-            let count = SSL_read(session, room.baseAddress, Int32(clamping: room.count))
-            let failure = count > 0 ? nil : error(of: count)
-            filled += Int(max(0, count))
-            // To ask once more when nothing is left costs as much as a small record.
-            let isRead = wire.pointee.incoming.isEmpty && SSL_has_pending(session) == 0
-            let hasMore = count > 0 && !isRead
-            if hasMore, filled < buffer.count { continue }
-            let piece = UnsafeRawBufferPointer(rebasing: buffer[..<filled])
-            guard filled == 0 || plain(piece) else { return }
-            if let failure { throw failure }
-            guard hasMore else { return }
-            filled = 0
-        }
+        try handshake()
+        // OpenSSL does not read ahead.
+        let rest = wire.pointee.incoming
+        try records?.receive(rest, into: buffer, plain)
     }
 
     /// Precondition: `isEstablished`.
     public func send(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
-        precondition(isEstablished)
-        guard !bytes.isEmpty else { return }
-        let records = (bytes.count + Self.recordBytesMax - 1) / Self.recordBytesMax
-        recordsSent += records
-        if recordsSent >= Self.recordsPerKey {
-            recordsSent = 0
-            SSL_key_update(session, SSL_KEY_UPDATE_REQUESTED)
-        }
-        wire.pointee.reserve(bytes.count + records * Self.recordOverhead)
-        var rest = bytes
-        while !rest.isEmpty {
-            forgetErrors()
-            let count = SSL_write(session, rest.baseAddress, Int32(clamping: rest.count))
-            guard count > 0 else {
-                throw error(of: count) ?? DatabaseError(.unavailable, "TLS takes no more")
-            }
-            rest = UnsafeRawBufferPointer(rebasing: rest[Int(count)...])
-        }
+        guard let records else { preconditionFailure("nothing is sent within the handshake") }
+        wire.pointee.append(try records.seal(bytes))
     }
 
     /// Says that nothing more comes.
-    public func end() {
-        guard isEstablished else { return }
-        ERR_clear_error()
-        SSL_shutdown(session)
-        ERR_clear_error()
-    }
+    public func end() { records?.end() }
 
     /// Takes what is to be sent to the other side; empty when there is nothing.
-    public func output() -> Bytes { wire.pointee.take() }
+    public func output() -> Bytes { wire.pointee.take() + (records?.takeLastWord() ?? []) }
 
     private func handshake() throws(DatabaseError) {
         ERR_clear_error()
@@ -177,7 +134,8 @@ public final class TLSSession {
             return
         }
         try checkFingerprint()
-        isEstablished = true
+        records = try TLSRecords(session, secrets: wire.pointee.takeSecrets())
+        SSL_free_buffers(session)
     }
 
     private func checkFingerprint() throws(DatabaseError) {
@@ -199,8 +157,7 @@ public final class TLSSession {
         switch SSL_get_error(session, status) {
         case SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE: return nil
         case SSL_ERROR_ZERO_RETURN:
-            hasPeerEnded = true
-            return nil
+            return DatabaseError(.unavailable, "closed by the peer in the TLS handshake")
         default:
             let verdict = SSL_get_verify_result(session)
             // Behind an offset OpenSSL has the alerts of the other side, one byte each.
@@ -217,12 +174,7 @@ public final class TLSSession {
                         + (isOfTime ? ", by this machine's clock" : ""))
             }
             guard isAlert else { return DatabaseError(.malformed, "no TLS connection: \(reason)") }
-            // `sslv3 alert certificate expired`: OpenSSL names the version that had the alert first.
-            let words = reason.split(separator: " ").drop { $0 != "alert" }.dropFirst()
-            return DatabaseError(
-                .unauthenticated,
-                "the other side ends TLS: "
-                    + (words.isEmpty ? reason : words.joined(separator: " ")))
+            return .endOfTLS(because: reason)
         }
     }
 }

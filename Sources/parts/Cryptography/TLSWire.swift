@@ -1,24 +1,43 @@
-// What a TLS session reads from and writes to, in the place of a socket.
+// What the handshake of a TLS session reads from and writes to, in the place of a socket.
 
 import COpenSSL
 import KVBase
 
 /// OpenSSL's own memory would copy all bytes once more, and keep for each connection as much as the most that it ever
-/// held. Behind a pointer, which OpenSSL has too: the functions below run several times for each record.
+/// held. Behind a pointer, which OpenSSL has too.
 struct TLSWire {
     /// What came and was not read yet; valid while `TLSSession.receive` runs.
     var incoming = UnsafeRawBufferPointer(start: nil, count: 0)
     /// What is to be sent.
     private var outgoing: Bytes = []
+    /// From which the keys behind the handshake are made, by who seals with them.
+    private var secrets: (client: Bytes, server: Bytes) = ([], [])
 
-    /// Makes room for so many bytes at once; behind others the array grows as it always does.
-    mutating func reserve(_ count: Int) {
-        if outgoing.isEmpty { outgoing.reserveCapacity(count) }
-    }
+    mutating func append(_ bytes: Bytes) { outgoing += bytes }
 
     mutating func take() -> Bytes {
         defer { outgoing = [] }
         return outgoing
+    }
+
+    mutating func takeSecrets() -> (client: Bytes, server: Bytes) {
+        defer { secrets = ([], []) }
+        return secrets
+    }
+
+    /// Has the sessions of a context tell their secrets, each to its own wire only.
+    static func hearSecrets(of context: OpaquePointer) {
+        // `CLIENT_TRAFFIC_SECRET_0`, a number of the session, and the secret, both in hexadecimal digits.
+        SSL_CTX_set_keylog_callback(context) { session, line in
+            let words = String(cString: line!).split(separator: " ")
+            let secret = (try? HexText.decode(String(words[2]))) ?? []
+            let wire = TLSWire.behind(SSL_get_rbio(session))
+            switch words[0] {
+            case "CLIENT_TRAFFIC_SECRET_0": wire.pointee.secrets.client = secret
+            case "SERVER_TRAFFIC_SECRET_0": wire.pointee.secrets.server = secret
+            default: break
+            }
+        }
     }
 
     /// For `SSL_set_bio`, which keeps it. The wire must live as long as the session.

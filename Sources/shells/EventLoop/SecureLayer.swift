@@ -3,8 +3,8 @@
 import Cryptography
 import KVBase
 
-/// Belongs to one connection. What came for the socket goes through here to the delegate, and what the owner writes to
-/// the socket. Until the handshake is done that waits as plain text.
+/// Belongs to one connection. Until the handshake is done, what comes goes through here, and what the owner writes
+/// waits as plain text. Then the connection gets the session's records, and comes here only to end.
 final class SecureLayer {
     private unowned let connection: TCPConnection
     private let isDialled: Bool
@@ -147,7 +147,7 @@ final class SecureLayer {
     }
 
     private func didOpen() {
-        guard !isOpen, let session else { return }
+        guard !isOpen, let session, let records = session.records else { return }
         isOpen = true
         endHandshake()
         let texts = waiting
@@ -155,7 +155,7 @@ final class SecureLayer {
         for text in texts { send(text, session) }
         if isEnding { session.end() }
         connection.transmit(session.output())
-        connection.didSecure(isDialled: isDialled)
+        connection.didSecure(records, isDialled: isDialled)
     }
 
     private func endHandshake() {
@@ -166,15 +166,10 @@ final class SecureLayer {
 
     // MARK: Reading
 
-    /// Where the next bytes go; nowhere while others have their turn. Plain bytes are put in front of what they are made
-    /// of.
-    func room(in buffer: UnsafeMutableRawBufferPointer) -> UnsafeMutableRawBufferPointer {
+    /// Whether the next bytes may be read; not while others have their turn.
+    var hasTurn: Bool {
         // What comes after a failure is dropped, which costs nothing.
-        let isMine =
-            isOpen || isDialled || hasFailed || turn == .granted
-            || turns.isFree(isBegun: session != nil)
-        return UnsafeMutableRawBufferPointer(
-            rebasing: isMine ? buffer[TLSSession.keptBytesMax...] : buffer[..<0])
+        isDialled || hasFailed || turn == .granted || turns.isFree(isBegun: session != nil)
     }
 
     /// There was no room; nothing more is read before `takeTurn`.
@@ -193,7 +188,7 @@ final class SecureLayer {
     func receive(_ bytes: UnsafeRawBufferPointer) {
         guard !hasFailed else { return }
         guard let session else { return open(with: bytes) }
-        if !isOpen, !isDialled {
+        if !isDialled {
             turn = .free
             turns.didStep()
         }
@@ -221,14 +216,10 @@ final class SecureLayer {
 
     // MARK: Writing
 
-    func write(_ bytes: consuming Bytes) {
-        guard isOpen, let session else {
-            waitingBytes += bytes.count
-            waiting.append(bytes)
-            return connection.didQueue()
-        }
-        send(bytes, session)
-        connection.transmit(session.output())
+    func hold(_ bytes: consuming Bytes) {
+        waitingBytes += bytes.count
+        waiting.append(bytes)
+        connection.didQueue()
     }
 
     private func send(_ bytes: Bytes, _ session: TLSSession) {
@@ -250,7 +241,7 @@ final class SecureLayer {
     // MARK: Closing
 
     /// The other side hears why, as far as `alert`, by default that of the session, can say it.
-    private func fail(_ error: DatabaseError, alert: Bytes? = nil) {
+    func fail(_ error: DatabaseError, alert: Bytes? = nil) {
         guard !hasFailed else { return }
         hasFailed = true
         (waiting, waitingBytes) = ([], 0)

@@ -56,6 +56,8 @@ public final class TCPConnection: LoopHandle {
     private var writes = WriteQueue()
     /// Nil for plain text, as soon as that is known.
     private var layer: SecureLayer?
+    /// Of the layer, once its handshake is done.
+    private var records: TLSRecords?
     /// All that was ever given to `write` and not dropped.
     private var acceptedBytes = 0
     private var isAboveHighWater = false
@@ -256,8 +258,7 @@ public final class TCPConnection: LoopHandle {
             stream,
             { handle, _, buffer in
                 let connection: TCPConnection = LoopHandle.owner(handle!.pointee.data)
-                let whole = connection.loop.readBuffer
-                let target = connection.layer?.room(in: whole) ?? whole
+                let target = connection.room
                 buffer!.pointee = uv_buf_init(
                     target.baseAddress!.assumingMemoryBound(to: CChar.self), UInt32(target.count))
             },
@@ -267,11 +268,22 @@ public final class TCPConnection: LoopHandle {
             })
     }
 
+    /// Where the next bytes go. Of TLS, plain bytes are put in front of what they are made of.
+    private var room: UnsafeMutableRawBufferPointer {
+        let whole = loop.readBuffer
+        if case nil = records {
+            guard let layer else { return whole }
+            guard layer.hasTurn else { return UnsafeMutableRawBufferPointer(rebasing: whole[..<0]) }
+        }
+        return UnsafeMutableRawBufferPointer(rebasing: whole[TLSSession.keptBytesMax...])
+    }
+
     private func didRead(_ count: Int, _ base: UnsafeMutablePointer<CChar>?) {
         if phase == .lingering {
             if count < 0 { close() }
         } else if count > 0 {
             let bytes = UnsafeRawBufferPointer(start: base, count: count)
+            if let records { return open(bytes, by: records) }
             guard let layer else {
                 delegate?.connection(self, didReceive: bytes)
                 return
@@ -292,6 +304,13 @@ public final class TCPConnection: LoopHandle {
         }
     }
 
+    private func open(_ bytes: UnsafeRawBufferPointer, by records: TLSRecords) {
+        do throws(DatabaseError) {
+            try records.receive(bytes, into: loop.readBuffer) { deliver($0) }
+            if records.hasPeerEnded { peerDidFinish() }
+        } catch { layer?.fail(error) }
+    }
+
     /// Nothing more comes, and the other side said so.
     func peerDidFinish() {
         guard !hasPeerEnded, phase != .closed else { return }
@@ -306,7 +325,10 @@ public final class TCPConnection: LoopHandle {
     // MARK: Writing
 
     /// Bytes given to `write` that the kernel has not taken yet; of TLS, what it makes of them.
-    public var pendingWriteBytes: Int { writes.pendingBytes + (layer?.waitingBytes ?? 0) }
+    public var pendingWriteBytes: Int {
+        guard case nil = records else { return writes.pendingBytes }
+        return writes.pendingBytes + (layer?.waitingBytes ?? 0)
+    }
 
     /// Bytes that the kernel has taken since the connection was opened, those of TLS itself included. Stands still
     /// while the peer reads nothing and all buffers between are full.
@@ -319,8 +341,14 @@ public final class TCPConnection: LoopHandle {
     /// it can. After `close` or `closeAfterWrites` they are dropped.
     public func write(_ bytes: consuming [UInt8]) {
         guard phase == .open || phase == .connecting, !bytes.isEmpty else { return }
-        guard let layer else { return transmit(bytes) }
-        layer.write(bytes)
+        guard let records else {
+            guard let layer else { return transmit(bytes) }
+            return layer.hold(bytes)
+        }
+        do throws(DatabaseError) {
+            transmit(
+                try bytes.withRawBytes { (plain) throws(DatabaseError) in try records.seal(plain) })
+        } catch { layer?.fail(error) }
     }
 
     /// The socket stands, and may be written to.
@@ -469,7 +497,8 @@ public final class TCPConnection: LoopHandle {
     }
 
     /// The handshake is done, and what waited for it was written.
-    func didSecure(isDialled: Bool) {
+    func didSecure(_ records: TLSRecords, isDialled: Bool) {
+        self.records = records
         guard phase != .closed else { return }
         if isDialled { delegate?.connectionDidConnect(self) }
         guard phase != .closed else { return }

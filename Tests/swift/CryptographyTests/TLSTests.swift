@@ -1,8 +1,9 @@
-import Cryptography
 import Glibc
 import KVBase
 import SecurityCore
 import Testing
+
+@testable import Cryptography
 
 /// Two sessions with nothing but bytes between them.
 private final class Wire {
@@ -10,7 +11,9 @@ private final class Wire {
     let server: TLSSession
     private(set) var atClient: Bytes = []
     private(set) var atServer: Bytes = []
-    private let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 4_096, alignment: 1)
+    private var sent: (up: Bytes, down: Bytes) = ([], [])
+    private let buffer = UnsafeMutableRawBufferPointer.allocate(
+        byteCount: TLSSession.keptBytesMax, alignment: 1)
     /// The most that arrives at once.
     private let pieceBytes: Int
 
@@ -22,10 +25,26 @@ private final class Wire {
 
     deinit { buffer.deallocate() }
 
+    /// Sends what a side seals by itself.
+    func send(from side: TLSSession, _ seal: (TLSRecords) -> Bytes) {
+        let bytes = side.output() + seal(side.records!)
+        if side === client { sent.up += bytes } else { sent.down += bytes }
+    }
+
+    /// The kind of each record is its last byte.
+    func send(_ records: [Bytes], from side: TLSSession) {
+        for record in records {
+            send(from: side) { sealer in
+                record.dropLast().withUnsafeBytes { sealer.seal($0, record.last!) }
+            }
+        }
+    }
+
     /// Until nobody has anything to say.
     func run() throws(DatabaseError) {
         while true {
-            let (up, down) = (client.output(), server.output())
+            let (up, down) = (sent.up + client.output(), sent.down + server.output())
+            sent = ([], [])
             if up.isEmpty, down.isEmpty { return }
             try give(up, to: server) { atServer += $0 }
             try give(down, to: client) { atClient += $0 }
@@ -101,6 +120,139 @@ struct TLSTests {
         wire.client.end()
         try wire.run()
         #expect(wire.server.hasPeerEnded)
+    }
+
+    @Test(arguments: [1, 700, 1 << 20])
+    func keysChangeBetweenRecords(_ pieceBytes: Int) throws {
+        let wire = try standing(pieceBytes: pieceBytes)
+        var sent: Bytes = []
+        for number in 0..<40 {
+            let text = Bytes(repeating: UInt8(number), count: number * 1_000)
+            try wire.client.send(text)
+            try wire.server.send(text)
+            if number % 7 == 3 {
+                wire.send(from: wire.client) { $0.renewKey(ofBoth: number % 2 == 0) }
+            }
+            if number % 5 == 1 {
+                wire.send(from: wire.server) { $0.renewKey(ofBoth: number % 2 == 1) }
+            }
+            if number % 3 == 0 { try wire.run() }
+            sent += text
+        }
+        try wire.run()
+        #expect(wire.atServer == sent)
+        #expect(wire.atClient == sent)
+    }
+
+    /// Whoever changes a record, or lets one out, or sends one twice, ends the connection, and both sides know.
+    @Test(arguments: ["changed", "lost", "repeated", "longer"])
+    func recordsComeAsTheyWereSent(_ harm: String) throws {
+        let wire = try standing()
+        try wire.client.send([1, 2, 3])
+        var first = wire.client.output()
+        try wire.client.send([4])
+        let second = wire.client.output()
+        let buffer = UnsafeMutableRawBufferPointer.allocate(
+            byteCount: TLSSession.keptBytesMax, alignment: 1)
+        defer { buffer.deallocate() }
+        switch harm {
+        case "changed": first[6] ^= 1
+        case "lost": first = []
+        case "repeated": first += first
+        default: first[3] = 0xFF
+        }
+        #expect {
+            try (first + second).withRawBytes { (bytes) throws(DatabaseError) in
+                try wire.server.receive(bytes, into: buffer) { _ in true }
+            }
+        } throws: { ($0 as? DatabaseError)?.code == .malformed }
+        guard harm != "longer" else { return }
+        #expect {
+            try wire.run()
+        } throws: { "\($0)".contains("the other side ends TLS: bad record mac") }
+    }
+
+    private func standing(pieceBytes: Int = 700) throws -> Wire {
+        let wire = Wire(
+            try context(.dials, nil, trusts: [signer]),
+            try context(.accepts(asks: false), member(Identity(.node, "b")), trusts: []),
+            pieceBytes: pieceBytes)
+        try wire.shake()
+        return wire
+    }
+
+    /// What a client seals: the kind of each record is its last byte.
+    @Test(
+        arguments: [
+            [[0]], [[1, 2, 99]], [[22]], [[1, 21]], [[24, 0, 0, 1, 2, 22]],
+            [[24, 0, 0, 1, 0, 24, 22]], [[24, 0, 0, 2, 22]], [[4, 0, 0, 0, 22]],
+            [[24, 0, 22], [7, 23]], [Bytes](repeating: [23], count: 33),
+        ] as [[Bytes]])
+    func whatTheProtocolForbidsEndsTheConnection(_ records: [Bytes]) throws {
+        let wire = try standing()
+        try wire.client.send([5])
+        wire.send(records, from: wire.client)
+        try wire.client.send([6])
+        #expect { try wire.run() } throws: { ($0 as? DatabaseError)?.code == .malformed }
+        #expect(wire.atServer == [5])
+        #expect(throws: DatabaseError.self) { try wire.server.send([1]) }
+        #expect { try wire.run() } throws: { "\($0)".contains("the other side ends TLS") }
+    }
+
+    /// As Java sends them: zeros behind the kind of a record that is full.
+    @Test(arguments: [(16_384, 239, true), (16_385, 0, false), (16_384, 240, false)])
+    func aFullRecordMayBePadded(count: Int, padding: Int, isTaken: Bool) throws {
+        let wire = try standing()
+        let length = count + 1 + padding + 16
+        var record: Bytes = [23, 3, 3, UInt8(length >> 8), UInt8(length & 0xFF)]
+        record += Bytes(repeating: 23, count: count + 1) + Bytes(repeating: 0, count: padding + 16)
+        wire.send(from: wire.client) { sealer in
+            record.withUnsafeMutableBytes { sealer.sending.seal($0) }
+            return record
+        }
+        #expect(((try? wire.run()) != nil) == isTaken)
+        #expect(wire.atServer.count == (isTaken ? count : 0))
+    }
+
+    @Test func paddingAndTicketsAreReadPast() throws {
+        let wire = try standing()
+        let records: [Bytes] = [
+            [1, 0, 23, 0, 0], [23], [4, 0, 22], [0, 2, 9, 9, 4, 0, 0, 0, 22],
+        ]
+        wire.send(records, from: wire.server)
+        try wire.server.send([2])
+        try wire.run()
+        #expect(wire.atClient == [1, 0, 2])
+    }
+
+    /// As an event loop has it: what came lies in the buffer that it is opened into.
+    @Test(arguments: 1...20 as ClosedRange<UInt64>)
+    func recordsAreOpenedInTheBufferThatTheyCameIn(seed: UInt64) throws {
+        let wire = try standing()
+        var random = SeededRandom(seed: seed)
+        var (sent, received): (Bytes, Bytes) = ([], [])
+        for number in 0..<UInt8(60) {
+            let text = Bytes(repeating: number, count: Int(random.below(1 << random.below(17))))
+            try wire.client.send(text)
+            sent += text
+        }
+        let room = 60_000
+        let buffer = UnsafeMutableRawBufferPointer.allocate(
+            byteCount: TLSSession.keptBytesMax + room, alignment: 1)
+        defer { buffer.deallocate() }
+        var rest = wire.client.output()[...]
+        while !rest.isEmpty {
+            let piece = rest.prefix(min(room, 1 + Int(random.below(1 << random.below(18)))))
+            rest = rest.dropFirst(piece.count)
+            let place = UnsafeMutableRawBufferPointer(
+                rebasing: buffer[TLSSession.keptBytesMax...].prefix(piece.count))
+            piece.withUnsafeBytes { place.copyMemory(from: $0) }
+            try wire.server.receive(UnsafeRawBufferPointer(place), into: buffer) {
+                received += $0
+                return true
+            }
+        }
+        #expect(received == sent)
     }
 
     @Test func whoHasNoneIsNobody() throws {
