@@ -209,6 +209,9 @@ def test_the_seal_and_the_state_of_a_node_are_proof_enough(closed, tmp_path):
     assert "no file state that names an authority" in status().stderr
     shutil.copy(next(closed.directory.glob("**/node-1/**/security/state")), tmp_path)
     assert "not that of the cluster's present authority" in status().stderr
+    nodes = ",".join(node["rpc"] for node in closed.json("nodes")["nodes"])
+    recovered = run("kvctl", "recover", "--nodes", nodes, "--into", tmp_path / "new", "--name", "c", "--peers", "c=127.0.0.1:1", "--dry-run")
+    assert "Runbooks/restore.md" in recovered.stderr.splitlines()[-1], recovered.stderr
     shutil.copy(closed.directory / "authority/seal", tmp_path)
     assert "nodes" in status().stdout
 

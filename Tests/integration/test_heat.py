@@ -99,6 +99,10 @@ def test_a_picture_of_everything_does_not_pass_for_that_of_one(flag):
     assert done.returncode == 7 and f"a version without {flag}" in done.stderr
 
 
+#: Longer than routers tell.
+REPORT = "report" * 40
+
+
 def columns_with_load(address):
     """Of the copy of one controller: {(kind of record, minute): cells, as they are encoded}."""
     found, mark, more = {}, None, True
@@ -128,10 +132,10 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
         client = cluster.redis(client_name="cart")
         client.hset("orders", mapping={f"a{number}": "v" * 100 for number in range(300)})
         client.hset("orders", mapping={f"z{number}": "v" * 100 for number in range(100)})
-        reader = cluster.redis()
-        assert reader.hget("orders", "a1")
-        reader.client_setname("report")
-        assert all(reader.hget("orders", "z1") for _ in range(7))
+        reader = cluster.redis().pipeline(transaction=False).hget("orders", "a1").client_setname(REPORT)
+        for _ in range(7):
+            reader.hget("orders", "z1")
+        assert all(reader.client_setname("idle").execute())
         cluster.redis(client_name="other").hset("events", "a", "b")
         assert client.execute_command("KV.CREATE", "spread", "PARTITION", "HASH")
         client.hset("spread", mapping={f"k{number}": "v" * 100 for number in range(400)})
@@ -153,12 +157,13 @@ def test_the_history_outlives_the_acting_controller(tmp_path):
         assert sum(map(bool, served.values())) < len(served), "only leaders serve"
         # Routers tell of their clients every five seconds.
         wait_for(lambda: rows("writes", "--client", "cart") == {"": 300, "m": 100}, what="the writes of the client")
-        wait_for(lambda: rows("reads", "--client", "report") == {"m": 7}, what="only the reads of another one")
-        assert rows("bytes", "--client", "report")["m"] == 7 * 102
+        wait_for(lambda: rows("reads", "--client", REPORT) == {"m": 7}, what="only the reads of another one")
+        assert rows("bytes", "--client", REPORT)["m"] == 7 * 102
         assert rows("requests", "--client", "default") == {"": 1}, "one without a name goes by its user"
         listed = wait_for(lambda: cluster.json("heat", "--by", "bytes", "--client", "lister")["rows"], what="a list")
         amounts = [sum(row["amounts"]) for row in listed]
         assert sum(amounts) > 400 * 100 and max(amounts) < sum(amounts) / 10, "it is of all shards"
+        assert "idle" not in [one["name"] for one in cluster.json("who")["clients"]], "it has asked for nothing"
         both = cluster.kvctl("heat", "--client", "cart", "--node", "node-1")
         assert both.returncode != 0 and "not by both" in both.stderr
         for flag in ("--node", "--client"):

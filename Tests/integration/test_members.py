@@ -2,6 +2,7 @@
 opens them again while clients work."""
 
 import subprocess
+import time
 
 import pytest
 import redis
@@ -136,6 +137,23 @@ def test_another_authority_takes_over_while_clients_work(closed):
     closed.wait_until_healthy()
 
 
+def test_clients_that_were_given_the_next_authority_go_on_connecting(closed):
+    closed.wait_until_risen()
+    closed.give_credentials()
+    (closed.directory / "both.pem").write_text(closed.do("certs", "authority", "--next"))
+
+    def connects(file):
+        try:
+            return redis.Redis(port=closed.resp_port, **closed.credentials | {"ssl_ca_certs": str(closed.directory / file)}).ping()
+        except redis.ConnectionError:
+            return False
+
+    wait_for(lambda: connects("both.pem"), what="the user at the router")
+    closed.do("certs", "rotate")
+    wait_for(lambda: time.sleep(1) or not connects("authority.pem"), 120, "the router's next certificate")
+    assert connects("both.pem")
+
+
 def test_a_playground_can_be_closed_from_the_start(closed):
     with pytest.raises(redis.RedisError, match="TLS"):
         closed.stranger().ping()
@@ -257,3 +275,12 @@ def test_who_was_sent_away_stays_out_without_controllers(closed):
     with pytest.raises(redis.RedisError):
         closed.redis(port=ports[1]).hget("table", f"by-{ports[0]}")
     closed.start("controller-1")
+
+
+def test_a_node_without_a_certificate_tells_why_by_tls_too(closed, tmp_path):
+    newcomer = Newcomer(closed, tmp_path / "new")
+    newcomer.command.remove(f"--join-token={newcomer.token}")
+    newcomer.command += ["--admin-tls", "true"]
+    ask = ["curl", "-sk", "--max-time", "5", f"https://{newcomer.daemon['admin']}/readyz"]
+    with newcomer:
+        wait_for(lambda: b"give node-9 a token" in subprocess.run(ask, capture_output=True, check=False).stdout, what="the reason")

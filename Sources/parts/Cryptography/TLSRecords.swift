@@ -22,8 +22,8 @@ public final class TLSRecords {
     private static let contentBytesMax = 16 << 10
     /// What a record has beside that: its header, kind and tag.
     private static let overhead = RecordCipher.headerBytes + 1 + RecordCipher.tagBytes
-    /// Records without data in a row: each costs more than its bytes do.
-    private static let idleRecordsMax = 32
+    /// In what comes at once: each costs far more than its bytes do.
+    private static let newKeysMax = 64
     /// Of a ticket, as far as its fields allow.
     private static let messageBytesMax = 3 << 16
 
@@ -35,7 +35,7 @@ public final class TLSRecords {
     /// What has not come whole.
     @exclusivity(unchecked) private var partialRecord: Bytes = []
     @exclusivity(unchecked) private var partialMessage: Bytes = []
-    @exclusivity(unchecked) private var idleRecords = 0
+    @exclusivity(unchecked) private var newKeys = 0
     /// The other side has asked for a new key, which comes before the next data.
     @exclusivity(unchecked) private var owesKey = false
     /// This side says nothing more, but for `lastWord`: that nothing more comes, or what went wrong.
@@ -123,6 +123,7 @@ public final class TLSRecords {
     ) throws(DatabaseError) {
         var rest = bytes
         var filled = 0
+        newKeys = 0
         func handOn() -> Bool {
             defer { filled = 0 }
             return filled == 0 || plain(UnsafeRawBufferPointer(rebasing: buffer[..<filled]))
@@ -187,12 +188,9 @@ public final class TLSRecords {
         let opened = UnsafeRawBufferPointer(start: place, count: record.count - Self.overhead + 1)
         let count = opened.lastIndex { $0 != 0 } ?? 0
         let (kind, content) = (opened[count], UnsafeRawBufferPointer(start: place, count: count))
-        idleRecords = kind == Kind.data && count > 0 ? 0 : idleRecords + 1
         switch kind {
         case _ where count > Self.contentBytesMax:
             fail(SSL_AD_RECORD_OVERFLOW, "a record with \(count) bytes")
-        case _ where idleRecords > Self.idleRecordsMax:
-            fail(SSL_AD_UNEXPECTED_MESSAGE, "too many records without data")
         case Kind.data where partialMessage.isEmpty: return count
         case Kind.alert where partialMessage.isEmpty && count == 2: hear(alert: Int32(content[1]))
         case Kind.handshake where count > 0: hear(messages: content)
@@ -228,6 +226,10 @@ public final class TLSRecords {
             }
             guard rest.count >= count else { break }
             if isKey {
+                newKeys += 1
+                guard newKeys <= Self.newKeysMax else {
+                    return fail(SSL_AD_UNEXPECTED_MESSAGE, "too many new keys at once")
+                }
                 receiving.renewKey()
                 owesKey = owesKey || rest.last == UInt8(SSL_KEY_UPDATE_REQUESTED)
             }

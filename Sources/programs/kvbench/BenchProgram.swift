@@ -46,7 +46,7 @@ enum BenchProgram {
             let run = try BenchRun(options, loop: loop)
             run.start()
             loop.run()
-            if run.counters.answered > 0 || options.isJSON {
+            if run.counters.answered > 0 || run.cutOff == nil || options.isJSON {
                 let report = BenchReport(options, run.counters, seconds: run.seconds)
                 print(options.isJSON ? report.json : report.text)
                 if let file = plot?.1, let picture = report.plot {

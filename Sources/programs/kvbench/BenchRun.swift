@@ -189,7 +189,7 @@ final class BenchRun {
         if !inFlight.isEmpty { counters.errors["closed", default: 0] += inFlight.count }
         for request in inFlight { didFail(request) }
         // A server says only after the handshake that it does not take the client's certificate.
-        if !hasConnected || reason?.code == .unauthenticated {
+        if !hasConnected || [.unauthenticated, .malformed].contains(reason?.code) {
             end(cutOff: reason?.message ?? "cannot connect")
         }
     }

@@ -43,19 +43,13 @@ extension Command {
             path: ["certs", "authority"],
             summary: "what clients and Prometheus trust, as a PEM file",
             details: "While an authority is exchanged these are two: give them both.",
-            examples: ["certs authority --dir /tmp/rk > rangekeeper.pem"],
-            run: { (invocation) throws(Failure) in
-                let authorities = try Cluster(invocation).call("security.status")["authorities"]
-                guard !authorities.elements.isEmpty else {
-                    throw Failure(
-                        .refused, "this cluster gives no certificates yet: kvctl security accept")
-                }
-                print(["authorities": authorities], invocation) { _, _ in
-                    // Each ends its own last line.
-                    authorities.elements.map { String($0["certificate"].text.dropLast()) }
-                }
-                return .ok
-            }),
+            flags: [
+                .toggle("next", "with the one that certs rotate will bring: clients need it before")
+            ],
+            examples: [
+                "certs authority --dir /tmp/rk > rangekeeper.pem",
+                "certs authority --next --dir /tmp/rk > rangekeeper.pem",
+            ], run: showAuthorities),
         Command(
             path: ["certs", "revoke"],
             summary: "void all certificates of a daemon or user: it is out at once",
@@ -130,6 +124,29 @@ extension Command {
             "name": arguments["name"] ?? .null, "seconds": .number(seconds),
         ]
         print(document, invocation) { _, _ in [text] }
+        return .ok
+    }
+
+    private static func showAuthorities(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let status = try Cluster(invocation).call("security.status")
+        var authorities = status["authorities"].elements
+        guard !authorities.isEmpty else {
+            throw Failure(.refused, "this cluster gives no certificates yet: kvctl security accept")
+        }
+        // During an exchange it is among them.
+        if invocation.has("next"), authorities.count == 1 {
+            guard status["nextAuthority"]["certificate"].string != nil else {
+                throw Failure(
+                    .refused,
+                    "the next authority is not known: the acting controller has not the seal, or the authority is your own"
+                )
+            }
+            authorities.append(status["nextAuthority"])
+        }
+        print(["authorities": .array(authorities)], invocation) { _, _ in
+            // Each ends its own last line.
+            authorities.map { String($0["certificate"].text.dropLast()) }
+        }
         return .ok
     }
 

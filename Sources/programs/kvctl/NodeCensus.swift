@@ -11,6 +11,8 @@ struct NodeCensus {
     private(set) var holdings: [NodeHoldings] = []
     /// Addresses that did not, and why.
     private(set) var failures: [(address: String, reason: String)] = []
+    /// Some did not answer because of the proof, theirs or that of who asks.
+    private(set) var lacksProof = false
     /// Alike for two censuses that heard the same of all that matters.
     private var fingerprint = 0
 
@@ -36,7 +38,9 @@ struct NodeCensus {
                     for node in holding.nodes where asked.insert(node.rpcAddress).inserted {
                         known.append(node.rpcAddress)
                     }
-                case .failure(let error): failures.append((address, error.message))
+                case .failure(let error):
+                    failures.append((address, error.message))
+                    if error.kind == .answered(.unauthenticated) { lacksProof = true }
                 }
             }
             waiting = known

@@ -119,6 +119,10 @@ extension Command {
             origin: "the nodes' records alone")
     }
 
+    private static let lackOfProof =
+        "nodes refuse who has no proof of today's authority. The controller's directory security needs "
+        + "its old files, or else the seal and the file state as a node has it now: Runbooks/restore.md"
+
     private static func rebuild(
         older: [MetadataRecord], newest: Revision, addresses: [String], damaged: [String],
         doubt: String?, _ target: RestoreTarget, _ invocation: Invocation, origin: String
@@ -132,6 +136,9 @@ extension Command {
         if let objection, !isDry { throw objection }
         let census = NodeCensus.settled(
             asked, as: try target.identity(invocation), timeout: try invocation.requestTimeout())
+        if census.lacksProof, census.holdings.isEmpty, older.isEmpty {
+            throw Failure(.refused, "nothing is restored: \(lackOfProof)")
+        }
         let clock = Clock.now
         RestoreProgress.show("puts the metadata together")
         var recovered = try failing { () throws(DatabaseError) in
@@ -174,11 +181,15 @@ extension Command {
         ]
         print(document, invocation, RestoreReport.lines)
         if mayWrite { return .ok }
-        Terminal.say(
-            isRefused
-                ? "kvctl: nothing is restored: the findings above forbid it"
-                : "kvctl: nothing is restored: something is missing; start more nodes and repeat, or "
-                    + "say --incomplete")
+        let reason =
+            if census.lacksProof {
+                lackOfProof
+            } else if isRefused {
+                "the findings above forbid it"
+            } else {
+                "something is missing; start more nodes and repeat, or say --incomplete"
+            }
+        Terminal.say("kvctl: nothing is restored: \(reason)")
         return .refused
     }
 }

@@ -264,7 +264,10 @@ public struct SettingsLoader: Sendable {
                 flags.config = path
             default:
                 if let index = settings.firstIndex(where: { $0.flag == name }) {
-                    if value == nil, !settings[index].isBoolean { value = rest.popFirst() }
+                    // A switch needs none, and takes what the help shows.
+                    let takesNext =
+                        !settings[index].isBoolean || ["true", "false"].contains(rest.first)
+                    if value == nil, takesNext { value = rest.popFirst() }
                     guard let text = value ?? (settings[index].isBoolean ? "true" : nil) else {
                         throw usage("\(name) needs a value")
                     }

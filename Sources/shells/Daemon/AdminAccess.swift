@@ -88,12 +88,23 @@ extension DaemonContext {
         keyring.onChange { [self, unowned keyring] in learn(keyring.credentials) }
     }
 
-    /// Where the admin server speaks TLS and a certificate is there.
+    /// Where the admin server speaks TLS.
     func showAdminCertificate() {
         let (server, certificate) = state.withLock { ($0.adminServer, $0.adminCertificate) }
-        guard let server, let certificate, !server.show(certificate) else { return }
+        guard let server, settings.boolean("admin.tls"),
+            !server.show(certificate ?? Self.provisionalCertificate)
+        else { return }
         log.component("daemon").error("admin HTTP cannot use the new certificate")
     }
+
+    /// Proves nothing. Who does not check it hears why this daemon has no other one.
+    private static let provisionalCertificate: AdminCertificate = {
+        let (key, now) = (PrivateKey(), Int64(EventLoop.wallClockNanoseconds() / 1_000_000_000))
+        let certificate = Signer(seal: Seal.draw(), number: 0).sign(
+            hosts: ["not-admitted.invalid"], publicKey: key.publicKey, serial: 1,
+            validity: now - 86_400...now + 365 * 86_400)
+        return AdminCertificate(key: key.pem, chain: certificate.pem)
+    }()
 
     /// The same page, for those who may see it.
     func guarded(_ page: @escaping AdminServer.Handler) -> AdminServer.Handler {

@@ -74,6 +74,8 @@ public struct DaemonPage: Sendable {
 public enum SlowRequests {
     /// By each router.
     public static let keptMax = 128
+    /// That routers tell of a client's name.
+    public static let clientBytesMax = 128
 
     /// From when on no router has let one go, in milliseconds since 1970; nil when none has.
     public static func keptSince(_ routers: [DaemonPage]) -> Int? {

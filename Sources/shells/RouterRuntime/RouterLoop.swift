@@ -517,6 +517,7 @@ final class RouterLoop: LoopService {
     /// A socket that systemd keeps goes on taking connections for the next process.
     private func leave(within time: Nanoseconds) {
         listener?.close()
+        controllers.tell(meter.take())
         // What clients had sent by now is in their sockets: one more turn takes it in.
         loop.schedule(after: .milliseconds(1)) { [unowned self] in phase = .parting }
         loop.schedule(after: Self.partingTime) { [unowned self] in

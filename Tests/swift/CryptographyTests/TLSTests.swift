@@ -186,7 +186,7 @@ struct TLSTests {
         arguments: [
             [[0]], [[1, 2, 99]], [[22]], [[1, 21]], [[24, 0, 0, 1, 2, 22]],
             [[24, 0, 0, 1, 0, 24, 22]], [[24, 0, 0, 2, 22]], [[4, 0, 0, 0, 22]],
-            [[24, 0, 22], [7, 23]], [Bytes](repeating: [23], count: 33),
+            [[24, 0, 22], [7, 23]],
         ] as [[Bytes]])
     func whatTheProtocolForbidsEndsTheConnection(_ records: [Bytes]) throws {
         let wire = try standing()
@@ -212,6 +212,17 @@ struct TLSTests {
         }
         #expect(((try? wire.run()) != nil) == isTaken)
         #expect(wire.atServer.count == (isTaken ? count : 0))
+    }
+
+    @Test func newKeysAreBoundedInOneReadingOnly() throws {
+        let wire = try standing(pieceBytes: 1 << 20)
+        func renew(times: Int) throws {
+            for _ in 0..<times { wire.send(from: wire.client) { $0.renewKey(ofBoth: true) } }
+            try wire.run()
+        }
+        try renew(times: 64)
+        try renew(times: 64)
+        #expect(throws: DatabaseError.self) { try renew(times: 65) }
     }
 
     @Test func paddingAndTicketsAreReadPast() throws {

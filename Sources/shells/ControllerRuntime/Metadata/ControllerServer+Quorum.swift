@@ -75,8 +75,8 @@ extension ControllerServer {
             case "joining" where !view.reachable:
                 (text, advice) = (
                     "controller \(name) is joining and does not answer",
-                    "start it at \(view.rpc) with an empty data directory, or: kvctl controller remove "
-                        + name
+                    "start it at \(view.rpc) with an empty data directory, and with a join token if the cluster requires "
+                        + "proof; or: kvctl controller remove \(name)"
                 )
             default:
                 (text, advice) = (

@@ -88,7 +88,10 @@ extension ControllerServer {
             guard let node else { throw DatabaseError(.refused, "there is no node named \(name)") }
             frame.part = .node(node)
         }
-        return HeatQuestion(by: word, frame: frame, node: arguments.node, client: arguments.name)
+        let client = arguments.name.map {
+            String(decoding: $0.utf8.prefix(SlowRequests.clientBytesMax), as: UTF8.self)
+        }
+        return HeatQuestion(by: word, frame: frame, node: arguments.node, client: client)
     }
 
     private func showLoad(_ question: HeatQuestion, _ call: AdminCall) {

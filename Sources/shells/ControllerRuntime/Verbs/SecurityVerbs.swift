@@ -9,7 +9,11 @@ import Trust
 
 extension ControllerServer {
     func showSecurity(_ call: AdminCall) throws(DatabaseError) {
-        call.succeed(try views().security(strangers: strangers()))
+        var view = try views().security(strangers: strangers())
+        if signer != nil, view.authorities.count == 1 {
+            view.nextAuthority = AuthorityView(try authority(.coming, acting().security))
+        }
+        call.succeed(view)
     }
 
     private func strangers() -> [StrangerView] {

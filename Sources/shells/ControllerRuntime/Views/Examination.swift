@@ -34,7 +34,8 @@ struct FindingView: Encodable {
             text: "\(name) is refused again and again: \(parts.first ?? "")",
             advice: parts.count > 1
                 ? String(parts[1].drop { $0 == " " })
-                : "stop what runs there if it is to take no part; else see its log")
+                : "see its log, and compare the clocks if a certificate is not taken; stop what runs there if it is to take no part"
+        )
     }
 }
 

@@ -58,6 +58,8 @@ struct SecurityView: Encodable {
     /// The command that comes next; null when there is none.
     var next: Nullable<String>
     var authorities: [AuthorityView]
+    /// That `kvctl certs rotate` would bring; left out during an exchange, and without the seal.
+    var nextAuthority: AuthorityView?
     /// Who would be cut off if proof were required now.
     var obstacles: [ObstacleView]
     /// Who came to the acting controller without proof in the last 24 h, since it acts. No daemons that prove by now

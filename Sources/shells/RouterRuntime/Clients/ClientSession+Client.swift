@@ -3,6 +3,7 @@
 import EventLoop
 import KVBase
 import RESP
+import RouterCore
 import SecurityCore
 
 extension CommandTable {
@@ -115,6 +116,8 @@ extension ClientSession {
     fileprivate func setName(_ command: ParsedCommand) {
         let name = command.bytes(2)
         guard checkWord(name, "Client names") else { return }
+        // What was asked for before is answered, and counted, under the name before.
+        if !ring.isEmpty, case nil = collecting { return postpone(command, .waitingForEarlier) }
         clientName = name
         reply { $0.ok() }
     }

@@ -25,6 +25,12 @@ extension ClientSession {
         router.usage.add(used, of: former, by: key)
     }
 
+    /// Before it goes by another name or user.
+    func closeBooks() {
+        use(usage.table)
+        ticket = ClientMeter.Ticket()
+    }
+
     /// In the history of load a client goes by its name, or else by its user.
     private func validTicket() -> ClientMeter.Ticket {
         if !router.meter.isValid(ticket) {

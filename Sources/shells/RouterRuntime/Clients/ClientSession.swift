@@ -102,7 +102,8 @@ final class ClientSession {
     var collections: [UInt32: PartCollection] = [:]
     /// Who it is; nil while it has not shown that, where it must.
     var account: Account? {
-        didSet { (isFree, ticket) = (account?.isFree ?? false, ClientMeter.Ticket()) }
+        willSet { closeBooks() }
+        didSet { isFree = account?.isFree ?? false }
     }
     /// May do everything with every name.
     private(set) var isFree = false
@@ -117,7 +118,7 @@ final class ClientSession {
     var hasExpired = false
     /// Has asked for more than whoever shows nothing may know.
     var hasAsked = false
-    var clientName: Bytes = [] { didSet { ticket = ClientMeter.Ticket() } }
+    var clientName: Bytes = [] { willSet { closeBooks() } }
     var libraryName: Bytes = []
     var libraryVersion: Bytes = []
     private(set) var replies = Replies.on
