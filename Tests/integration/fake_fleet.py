@@ -125,7 +125,7 @@ class Node:
             elif kind == COMMANDS:
                 writer.write(quick_frame(OUTCOMES, sequence(self.carry_out(Reader(body)))))
             elif kind == STANDING and body[0]:
-                self.closing = struct.unpack("<Q", body[-8:])[0]
+                self.closing = struct.unpack("<Q", body[-9:-1])[0]
 
 
 async def frames(reader):

@@ -1,24 +1,27 @@
-// TLS handshakes cost some tenth of a millisecond of computing each: thousands at once take turns with all else.
+// TLS handshakes cost up to milliseconds of computing each, by the curve: thousands at once take turns with all else.
 
+import CUV
+import Glibc
 import KVBase
 
 /// The handshakes of the connections that one loop accepted. Who has to wait is not read from.
 final class HandshakeTurns {
-    /// Steps in one turn of the loop; an accepted connection needs two.
-    private static let stepsMax = 8
-    /// Of them, at most so many begin a handshake: those that were begun come first, or all would lie half done.
-    private static let beginningsMax = 4
+    /// When steps have taken so long, none follows for as long again: others have half of the time, and wait for no more
+    /// than this and one step.
+    private static let slice = Nanoseconds.milliseconds(1)
     /// Half done at a time. Beyond that the oldest makes room, once its peer has taken longer than this.
     private static let openMax = 512
     private static let patience = Nanoseconds.seconds(1)
 
-    private var steps = 0
+    /// Since the last rest.
+    private var spent = Nanoseconds.zero
+    private var restsUntil = Instant.origin
     /// Half done, the oldest first.
     private var open: [(layer: SecureLayer, since: Instant)] = []
-    /// Who waits to go on, and who waits to begin.
+    /// Who waits to go on, and who waits to begin. The former come first, or all would lie half done.
     private var begun: [SecureLayer] = []
     private var new: [SecureLayer] = []
-    private var isWaking = false
+    private var wakesAt = Instant.distantFuture
 
     private var mayBegin: Bool {
         open.count < Self.openMax || EventLoop.runningNow() - open[0].since > Self.patience
@@ -26,30 +29,40 @@ final class HandshakeTurns {
 
     /// Whether one that has not waited may take a step.
     func isFree(isBegun: Bool) -> Bool {
-        isBegun
-            ? begun.isEmpty && steps < Self.stepsMax
-            : begun.isEmpty && new.isEmpty && steps < Self.beginningsMax && mayBegin
+        begun.isEmpty && (isBegun || new.isEmpty && mayBegin)
+            && EventLoop.runningNow() >= restsUntil
     }
 
-    func didStep() { steps += 1 }
+    /// By the thread's own clock, which stands while other processes have the processor.
+    static func computingTime() -> Instant {
+        var time = timespec()
+        clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
+        return Instant(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
+    }
+
+    /// `began`: by `computingTime`.
+    func didStep(since began: Instant) {
+        spent = spent + (Self.computingTime() - began)
+        guard spent >= Self.slice else { return }
+        (restsUntil, spent) = (EventLoop.runningNow() + spent, .zero)
+    }
 
     func wait(_ layer: SecureLayer, isBegun: Bool) {
         if isBegun { begun.append(layer) } else { new.append(layer) }
     }
 
     func endTurn(of loop: EventLoop) {
-        steps = 0
         guard !begun.isEmpty || !new.isEmpty else { return }
-        var next = Array(begun.prefix(Self.stepsMax))
-        begun.removeFirst(next.count)
-        let beginnings = mayBegin ? max(0, Self.beginningsMax - next.count) : 0
-        next += new.prefix(beginnings)
-        new.removeFirst(min(beginnings, new.count))
-        for layer in next { layer.takeTurn() }
-        // Those that are half done may be silent: then nothing else begins a turn.
-        guard next.isEmpty, !isWaking else { return }
-        isWaking = true
-        loop.schedule(after: Self.patience) { [weak self] in self?.isWaking = false }
+        let now = EventLoop.runningNow()
+        if now >= restsUntil {
+            if !begun.isEmpty { return begun.removeFirst().takeTurn() }
+            if mayBegin { return new.removeFirst().takeTurn() }
+        }
+        // Nothing else need begin a turn: those that are half done may be silent.
+        let due = now < restsUntil ? restsUntil : now + Self.patience
+        guard due < wakesAt else { return }
+        wakesAt = due
+        loop.schedule(after: due - now) { [weak self] in self?.wakesAt = .distantFuture }
     }
 
     func begin(_ layer: SecureLayer) {

@@ -188,10 +188,9 @@ final class SecureLayer {
     func receive(_ bytes: UnsafeRawBufferPointer) {
         guard !hasFailed else { return }
         guard let session else { return open(with: bytes) }
-        if !isDialled {
-            turn = .free
-            turns.didStep()
-        }
+        turn = .free
+        let began = HandshakeTurns.computingTime()
+        defer { if !isDialled { turns.didStep(since: began) } }
         do throws(DatabaseError) {
             try session.receive(bytes, into: connection.loop.readBuffer) { plain in
                 didOpen()
