@@ -182,7 +182,7 @@ extension Command {
         print(document, invocation, RestoreReport.lines)
         if mayWrite { return .ok }
         let reason =
-            if census.lacksProof {
+            if census.lacksProof, census.holdings.isEmpty {
                 lackOfProof
             } else if isRefused {
                 "the findings above forbid it"

@@ -113,6 +113,7 @@ public final class AdminServer: @unchecked Sendable {
     /// Where it listens, with the port that the kernel chose if 0 was asked for.
     public let address: SocketAddress
     public var port: UInt16 { address.port }
+    public var isSecure: Bool { form == .secure }
     private let form: Form
     private let router: Router
     private let servers: Mutex<Servers>
@@ -175,7 +176,7 @@ public final class AdminServer: @unchecked Sendable {
     /// server of plain text. False when the certificate cannot be used: the one before it stays.
     @discardableResult
     public func show(_ certificate: AdminCertificate) -> Bool {
-        guard case .secure = form else { return true }
+        guard isSecure else { return true }
         return servers.withLock { servers in
             guard servers.certificate != certificate else { return true }
             let former = servers.current

@@ -91,7 +91,7 @@ extension DaemonContext {
     /// Where the admin server speaks TLS.
     func showAdminCertificate() {
         let (server, certificate) = state.withLock { ($0.adminServer, $0.adminCertificate) }
-        guard let server, settings.boolean("admin.tls"),
+        guard let server, server.isSecure,
             !server.show(certificate ?? Self.provisionalCertificate)
         else { return }
         log.component("daemon").error("admin HTTP cannot use the new certificate")

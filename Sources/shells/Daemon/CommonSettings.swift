@@ -25,7 +25,7 @@ public enum CommonSettings {
         Setting(
             "admin.tls", .boolean, default: "false",
             help: "Serve the admin pages over TLS, with the certificate that the cluster gives the"
-                + " daemon for its host names; until it has one, nobody is answered."),
+                + " daemon for its host names; until it has one, it shows one that proves nothing."),
         Setting(
             "admin.open", .list, default: AdminAccess.openable.joined(separator: ","),
             reloads: true,

@@ -169,14 +169,14 @@ final class SecureLayer {
     /// Whether the next bytes may be read; not while others have their turn.
     var hasTurn: Bool {
         // What comes after a failure is dropped, which costs nothing.
-        isDialled || hasFailed || turn == .granted || turns.isFree(isBegun: session != nil)
+        isDialled || hasFailed || turns.isFree(isBegun: session != nil, isGranted: turn == .granted)
     }
 
     /// There was no room; nothing more is read before `takeTurn`.
     func awaitTurn() {
         guard turn != .awaited else { return }
+        turns.wait(self, isBegun: session != nil, wasGranted: turn == .granted)
         turn = .awaited
-        turns.wait(self, isBegun: session != nil)
     }
 
     func takeTurn() {

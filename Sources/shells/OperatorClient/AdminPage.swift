@@ -22,21 +22,14 @@ public struct AdminPage: Sendable {
         // A server that speaks TLS says so, or hangs up.
         let maySpeakTLS =
             switch plain {
-            case .success(let page): page.status == 400
+            case .success(let page):
+                page.status == 400 && page.body.hasPrefix("this port speaks TLS")
             case .failure(let error): error.kind != .timeout
             }
         guard let identity, maySpeakTLS else { return try plain.get() }
-        do throws(ClientError) {
-            let socket = try BlockingSocket(
-                address: address, security: identity.context, checksHost: true, deadline: deadline)
-            return try get(path, on: socket, identity, deadline)
-        } catch {
-            // One of plain text may have refused the question.
-            guard case .success(let page) = plain, error.kind != .answered(.unauthenticated) else {
-                throw error
-            }
-            return page
-        }
+        let socket = try BlockingSocket(
+            address: address, security: identity.context, checksHost: true, deadline: deadline)
+        return try get(path, on: socket, identity, deadline)
     }
 
     private static func get(
