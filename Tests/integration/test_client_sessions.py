@@ -124,10 +124,12 @@ class Judge:
         self.values = self.look()
         self.reached = set()
 
-    def look(self):
-        """What every name has, for good: with a deadline it may be gone at any time."""
+    def look(self, commands=()):
+        """What every name has behind these commands, for good: with a deadline it may be gone at any time."""
         # Not one that somebody has ended with CLIENT KILL.
         observer = Session(self.cluster.resp_port)
+        # What only the leader had when it was answered is listed once a majority has it. A read of its key waits for that.
+        observer.send([[b"HMGET", *words[1:10]] for words in commands if len(words) > 2 and words[1] in NAMES])
         answers = iter(observer.send(
             [words for name in NAMES for words in ([b"PEXPIRETIME", name], [b"GET", name], [b"HGETALL", name])]))
         values = {}
@@ -172,7 +174,7 @@ class Judge:
             if command and is_error(answer) == command.is_refused:
                 used = {word.upper() for word in words}
                 self.reached |= {(command.name, option) for option in command.options if option is None or option in used}
-        self.values = self.look()
+        self.values = self.look(commands)
         named = {words[place] for words in commands if (command := self.table.named(words)) and command.is_write
                  for place in command.names(words)}
         for name, value in values.items():

@@ -79,6 +79,7 @@ def test_one_reads_a_whole_table(cluster, operator):
     one.sees("HSCAN gives it in pages")
     one.sees("analytics")
     assert "hgetall events: ok" in one.types("slow", "--table", "events")
+    wait_for(lambda: any(client["name"] == "analytics" for client in cluster.json("who")["clients"]), what="the router's next report")
     assert "analytics" in one.types("who")
 
 

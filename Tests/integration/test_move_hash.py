@@ -128,7 +128,8 @@ def test_load_and_middle_of_a_hash_table_lie_between_virtual_ranges(cluster, loa
     def reported():
         reads, writes, median, _, _ = cluster.shard_loads.get((SHARD, 1), (0, 0, None, None, 0))
         busy = reads > 0 and writes > 0 and all(cluster.group_loads[1])
-        return (median, cluster.middles.get(SHARD)) if median and busy else None
+        middle = cluster.middles.get(SHARD)
+        return (median, middle) if median and middle and busy else None
     median, middle = wait_for(reported, seconds=60, what="a median")
     assert cluster.group_loads.get(2, (0, 0)) == (0, 0)
     for cut in (median, middle):

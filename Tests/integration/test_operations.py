@@ -391,8 +391,7 @@ def test_an_empty_group_is_dissolved(fresh_cluster):
     assert cluster.group_of("inserts")["id"] != cluster.group_of("other")["id"]
     shard = cluster.json("shards", "inserts")["shards"][0]["id"]
     home = cluster.group_of("inserts")["id"]
-    for setting, value in (("groups.empty.after", "3s"), ("release.after", "0s")):
-        assert cluster.kvctl("config", "set", setting, value).returncode == 0
+    assert cluster.kvctl("config", "set", "release.after", "0s").returncode == 0
     with Inserts(cluster, "inserts") as inserts:
         wait_for_progress(inserts)
         moved = cluster.kvctl("move", shard, "--to", "new", "--wait")
@@ -403,6 +402,8 @@ def test_an_empty_group_is_dissolved(fresh_cluster):
         create(cluster, "alone", "REPLICAS", 1)
         alone = [group["id"] for group in cluster.groups() if len(group["replicas"]) == 1]
         assert len(alone) == 2, alone
+        # Not before: the shard's own group was empty meanwhile.
+        assert cluster.kvctl("config", "set", "groups.empty.after", "3s").returncode == 0
         assert cluster.kvctl("table", "drop", "alone", "--yes").returncode == 0
         wait_for(lambda: {group["id"] for group in cluster.groups()} == {1, 2}, 30,
                  "the end of the empty groups")
