@@ -261,7 +261,7 @@ public final class DaemonContext: Sendable {
 
     /// Returns only when it cannot be done.
     private func beginAnew(_ log: ComponentLog) {
-        log.notice("restarts")
+        log.notice("begins anew")
         ServiceManager.handBack()
         // Listeners, locks and connections end here, whoever opened them.
         for descriptor in ProcessFiles.openDescriptors() where descriptor > STDERR_FILENO {
