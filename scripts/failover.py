@@ -27,7 +27,7 @@ PACE = 0.005
 SETTLE = 2.0
 GIVE_UP = 30.0
 #: Shorter than any change of leaders can be: the voters' promises to the old one last longer.
-HIT = 0.05
+HIT = 0.03
 
 
 class Cluster:

@@ -179,12 +179,16 @@ def test_one_replica_of_three_goes_on_with_what_it_may(fresh_cluster):
     cluster.resume(followers[0])
     wait_for(lambda: execute("KV.PUT", "t", "all", "v", "ACKS", "ALL")[1] == b"all", what="all replicas")
 
+    keys = []
+
     def is_alone():
-        """A write that the leader answered alone, which it does for a quarter of a second."""
+        """A write that the leader answered alone, which it does until its lease ends."""
+        # One that came too late is committed after all.
+        keys.append(f"alone{len(keys)}")
         for follower in followers:
             cluster.pause(follower)
         try:
-            if execute("KV.PUT", "t", "alone", "v", "ACKS", "LEADER")[1] == b"leader":
+            if execute("KV.PUT", "t", keys[-1], "v", "ACKS", "LEADER")[1] == b"leader":
                 return True
         except redis.ResponseError as error:
             # The machine was busy with something else for that long.
@@ -200,7 +204,7 @@ def test_one_replica_of_three_goes_on_with_what_it_may(fresh_cluster):
         value, _, age = execute("KV.GET", "t", "k", "STALE", "1h")
         assert value == b"new" and age >= 700
         # No majority has it, so nobody sees it.
-        assert execute("KV.GET", "t", "alone", "STALE", "1h")[0] is None
+        assert execute("KV.GET", "t", keys[-1], "STALE", "1h")[0] is None
     finally:
         for follower in followers:
             cluster.resume(follower)

@@ -22,7 +22,7 @@ public struct Forecaster {
     private static let paceUnknown: UInt64 = 24 << 20
     /// No copy is slower; one that seemed to be had little to copy.
     private static let paceMin = (replica: UInt64(8 << 20), shard: UInt64(1 << 20))
-    /// From the death of a leader until the next one serves, measured.
+    /// From the death of a leader until the next one serves, measured with leases that were not brief: the worse case.
     private static let election = Nanoseconds.milliseconds(235)
     /// Until another controller acts.
     private static let takeOver = Nanoseconds.milliseconds(400)

@@ -97,6 +97,8 @@ public struct MetadataReplica: Sendable {
     public static var tuning: Tuning {
         var tuning = Tuning()
         tuning.fallbackElectionTimeout = .milliseconds(400)
+        // Nobody would stand before a whole promise is over.
+        tuning.briefLeaseDuration = tuning.leaseDuration
         return tuning
     }
 

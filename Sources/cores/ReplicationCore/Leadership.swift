@@ -15,7 +15,7 @@ struct Leadership: Sendable {
     var heartbeatDue: Instant = .distantFuture
     /// Payload bytes above the commit index.
     var uncommittedBytes = 0
-    var lease = Lease()
+    var lease: Lease
     var reads = QuorumReads()
     var transfer: Transfer?
     /// Who is answered when the change of membership that this leader appended is committed.
@@ -28,6 +28,7 @@ struct Leadership: Sendable {
         self.id = id
         self.term = term
         since = now
+        lease = Lease(since: now)
         termStart = log.lastIndex.next()
         if commit < log.lastIndex {
             uncommittedBytes = log.payloadBytes(from: commit.next(), through: log.lastIndex)
@@ -85,15 +86,16 @@ struct Leadership: Sendable {
 
     /// `returnsStamps`: no other leader can exist, and all that earlier ones acknowledged is below `commit`.
     mutating func sendHeartbeats(
-        commit: LogIndex, returnsStamps: Bool, next: Instant, now: Instant,
+        commit: LogIndex, returnsStamps: Bool, tuning: Tuning, now: Instant,
         into effects: inout Effects
     ) {
-        heartbeatDue = next
+        heartbeatDue = now + tuning.heartbeatInterval
+        let isBrief = lease.ask(at: now, tuning)
         let round = reads.startRound()
         for follower in followers {
             let heartbeat = Message.heartbeat(
                 term: term, commit: commit, sentAt: now, round: round,
-                heard: returnsStamps ? follower.stamp : nil)
+                heard: returnsStamps ? follower.stamp : nil, isBrief: isBrief)
             effects.messages.append((follower.member.replica, heartbeat))
         }
     }

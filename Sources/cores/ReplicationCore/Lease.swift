@@ -4,6 +4,10 @@
 // to vote for no one else. The leader counts from the moment it sent that heartbeat, on its own
 // clock, and stops `clockDriftPermille` earlier: sent is before received, so the lease ends before
 // a majority of promises can.
+//
+// A leader whose heartbeats come back in good time says in them that it counts on a brief promise only. A follower
+// whose connection to it breaks then keeps no more than that, and a dead leader is replaced sooner. The broken
+// connection proves nothing, and need not.
 
 import KVBase
 
@@ -13,6 +17,33 @@ struct Lease: Sendable {
     var basis: Instant?
     /// The lease was given up for the rest of the term, for a transfer.
     var isForfeited = false
+    /// When the newest brief heartbeat was sent; nil: none was.
+    private var briefAt: Instant?
+    /// When the term began, or a renewal came late.
+    private var troubledAt: Instant
+
+    init(since: Instant) { troubledAt = since }
+
+    /// A follower may have accepted a brief heartbeat at `basis` or later, and nothing else.
+    func length(_ tuning: Tuning) -> Nanoseconds {
+        guard let basis, let briefAt else { return tuning.leaseLength(isBrief: false) }
+        return tuning.leaseLength(isBrief: basis <= briefAt)
+    }
+
+    /// Call before `basis` is renewed or asked for again. Late is half way from when a heartbeat is due to the end of a
+    /// brief lease.
+    mutating func noteLateness(at now: Instant, _ tuning: Tuning) {
+        let patience = (tuning.heartbeatInterval + tuning.briefLeaseDuration).count / 2
+        if basis.map({ $0 < now && (now - $0).count > patience }) ?? true { troubledAt = now }
+    }
+
+    /// Whether the heartbeats that leave now are brief.
+    mutating func ask(at now: Instant, _ tuning: Tuning) -> Bool {
+        noteLateness(at: now, tuning)
+        guard now - troubledAt >= tuning.briefLeasePatience else { return false }
+        briefAt = now
+        return true
+    }
 }
 
 extension Leadership {
@@ -40,14 +71,16 @@ extension Replica {
 
     /// No other leader can exist, and this one has applied all that earlier ones acknowledged.
     func isUnrivalled(at now: Instant) -> Bool {
-        isSettled && leadership?.lease.isForfeited == false && now < promisedExpiry(at: now)
+        guard isSettled, let lease = leadership?.lease, !lease.isForfeited, let basis = lease.basis
+        else { return false }
+        return now < min(basis, now) + lease.length(tuning)
     }
 
-    /// As `Mandate.leaseExpiry`, but promises stand even when the lease is forfeited: a transfer that fails
-    /// must not let third parties depose a healthy leader.
+    /// Until when a majority keeps its promises as long as no connection breaks. They stand even when the lease is
+    /// forfeited: a transfer that fails must not let third parties depose a healthy leader.
     func promisedExpiry(at now: Instant) -> Instant {
         guard let basis = leadership?.lease.basis else { return .origin }
-        return min(basis, now) + tuning.leaseLength
+        return min(basis, now) + tuning.leaseLength(isBrief: false)
     }
 
     /// What is left of the promise that forbids a vote for `candidate`; zero when none does.

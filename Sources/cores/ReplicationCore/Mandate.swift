@@ -14,19 +14,15 @@ public struct Mandate: Sendable {
     private let provenAt: Instant
     private let driftPermille: UInt64
 
-    static let none = Mandate(
-        canPropose: false, lease: nil, length: .zero, provenAt: .origin, driftPermille: 0)
+    static let none = Mandate(canPropose: false, lease: nil, tuning: Tuning(), provenAt: .origin)
 
     /// `lease`: of a leader that is settled.
-    init(
-        canPropose: Bool, lease: Lease?, length: Nanoseconds, provenAt: Instant,
-        driftPermille: UInt64
-    ) {
+    init(canPropose: Bool, lease: Lease?, tuning: Tuning, provenAt: Instant) {
         self.canPropose = canPropose
         leaseBasis = lease.flatMap { $0.isForfeited ? nil : $0.basis }
-        leaseLength = length
+        leaseLength = lease?.length(tuning) ?? .zero
         self.provenAt = provenAt
-        self.driftPermille = driftPermille
+        driftPermille = tuning.clockDriftPermille
     }
 
     /// Until when no other leader can exist, as far as this one knows; `origin` when it may serve no reads. `now`

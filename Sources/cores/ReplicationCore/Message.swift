@@ -19,9 +19,10 @@ public enum Message: Hashable, Sendable {
     case appendResponse(term: Term, accepted: Bool, match: LogIndex, hint: LogPosition)
     /// Sent for all groups of a node at once. `sentAt` is the leader's own clock and comes back
     /// untouched. `round` counts quorum-read rounds. `heard`: the follower's newest `stamp`, from a leader that
-    /// may serve reads (`StateAge`).
+    /// may serve reads (`StateAge`). `isBrief`: the leader counts on a brief promise only (`Lease`).
     case heartbeat(
-        term: Term, commit: LogIndex, sentAt: Instant, round: UInt64, heard: UInt64? = nil)
+        term: Term, commit: LogIndex, sentAt: Instant, round: UInt64, heard: UInt64? = nil,
+        isBrief: Bool = false)
     /// Promises not to vote for another before the lease duration after receipt, when `accepted`. `stamp`: the
     /// follower's own clock.
     case heartbeatResponse(
@@ -36,7 +37,7 @@ public enum Message: Hashable, Sendable {
         switch self {
         case .voteRequest(let term, _, _, _), .voteResponse(let term, _, _, _),
             .append(let term, _, _, _), .appendResponse(let term, _, _, _),
-            .heartbeat(let term, _, _, _, _), .heartbeatResponse(let term, _, _, _, _, _),
+            .heartbeat(let term, _, _, _, _, _), .heartbeatResponse(let term, _, _, _, _, _),
             .timeoutNow(let term), .snapshotInstalled(let term, _):
             return term
         }

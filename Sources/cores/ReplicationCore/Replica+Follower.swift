@@ -90,7 +90,7 @@ extension Replica {
 
     mutating func receiveHeartbeat(
         term: Term, leaderCommit: LogIndex, sentAt: Instant, round: UInt64, heard: UInt64?,
-        from: ReplicaID, now: Instant, into effects: inout Effects
+        isBrief: Bool, from: ReplicaID, now: Instant, into effects: inout Effects
     ) {
         guard acceptLeader(term: term, from: from, now: now, into: &effects) else {
             let refusal = Message.heartbeatResponse(
@@ -99,6 +99,7 @@ extension Replica {
             return
         }
         promiseUntil = max(promiseUntil, now + tuning.leaseDuration)
+        boundUntil = max(boundUntil, now + tuning.bond(isBrief: isBrief))
         promisedTo = from
         commit = max(commit, min(leaderCommit, matched))
         if let heard {

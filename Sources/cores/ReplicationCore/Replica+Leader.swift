@@ -76,8 +76,7 @@ extension Replica {
         // What this leader may have acknowledged by now, it has applied.
         if isUnrivalled { stateAge.learn(now, upTo: applied, applied: applied) }
         leadership?.sendHeartbeats(
-            commit: commit, returnsStamps: isUnrivalled, next: now + tuning.heartbeatInterval,
-            now: now, into: &effects)
+            commit: commit, returnsStamps: isUnrivalled, tuning: tuning, now: now, into: &effects)
         leadership?.finishReads(memberships.current, into: &effects)
     }
 
@@ -90,6 +89,7 @@ extension Replica {
             accepted, sentAt <= now, match <= log.lastIndex
         else { return }
         leadership?.followers[place].stamp = stamp
+        leadership?.lease.noteLateness(at: now, tuning)
         leadership?.acknowledged(sentAt, by: place, memberships.current)
         if leadership?.followers[place].acknowledged(round: round) ?? false {
             advanceReads(now: now, into: &effects)

@@ -41,8 +41,10 @@ public struct Replica: Sendable {
     // Follower: promises and timers.
     /// Up to here the log is known to equal that of the leader of `term`.
     var matched: LogIndex
-    /// Until then no vote is given to anyone but `promisedTo`; see `Replica+Lease`.
+    /// Until then no vote is given to anyone but `promisedTo`; see `Lease`.
     var promiseUntil: Instant
+    /// Until then a leader may count on it. Invariant: not above `promiseUntil`.
+    var boundUntil: Instant
     var promisedTo: ReplicaID = .none
     /// When the replica nominates itself unless it hears from a leader or a controller.
     var fallbackDeadline: Instant
@@ -89,6 +91,7 @@ public struct Replica: Sendable {
         // The promises given before a restart are forgotten; assume the latest possible one.
         promiseUntil =
             restored.hardState.term > .none ? now + tuning.leaseDuration : .origin
+        boundUntil = promiseUntil
         fallbackDeadline = now
         if applied.index < log.lastIndex {
             for entry in log.slice(from: applied.index.next(), through: log.lastIndex)
@@ -173,8 +176,8 @@ public struct Replica: Sendable {
         deadline = nextDeadline
         mandate = Mandate(
             canPropose: isSettled && takesProposals,
-            lease: isSettled ? leadership?.lease : nil, length: tuning.leaseLength,
-            provenAt: stateAge.provenAt, driftPermille: tuning.clockDriftPermille)
+            lease: isSettled ? leadership?.lease : nil, tuning: tuning,
+            provenAt: stateAge.provenAt)
     }
 
     private mutating func receive(
@@ -197,10 +200,10 @@ public struct Replica: Sendable {
             receiveAppendResponse(
                 term: term, accepted: accepted, match: match, hint: hint, from: from, now: now,
                 into: &effects)
-        case .heartbeat(let term, let commit, let sentAt, let round, let heard):
+        case .heartbeat(let term, let commit, let sentAt, let round, let heard, let isBrief):
             receiveHeartbeat(
                 term: term, leaderCommit: commit, sentAt: sentAt, round: round, heard: heard,
-                from: from, now: now, into: &effects)
+                isBrief: isBrief, from: from, now: now, into: &effects)
         case .heartbeatResponse(
             let term, let accepted, let sentAt, let round, let match, let stamp):
             receiveHeartbeatResponse(
@@ -297,6 +300,7 @@ public struct Replica: Sendable {
             guard let place = leadership?.place(of: replica) else { return }
             leadership?.followers[place].unreachable()
         } else if replica == leader {
+            promiseUntil = boundUntil
             // A pre-vote guards the earlier election; the controller usually still comes first.
             let base = tuning.fallbackElectionTimeout.count
             let earlier = now + tuning.leaseDuration + Nanoseconds(jitter.below(max(1, base)))

@@ -3,12 +3,16 @@
 import KVBase
 
 /// Precondition of safety for lease reads: `leaseDuration` here at the leader, shortened by
-/// `clockDriftPermille`, ends before any follower's promise of `leaseDuration` does. All replicas of
-/// a cluster use the same values.
+/// `clockDriftPermille`, ends before any follower's promise of `leaseDuration` does, and likewise
+/// `briefLeaseDuration`. All replicas of a cluster use the same values.
 public struct Tuning: Hashable, Sendable {
     public var tickInterval: Nanoseconds = .milliseconds(10)
     public var heartbeatInterval: Nanoseconds = .milliseconds(50)
     public var leaseDuration: Nanoseconds = .milliseconds(250)
+    /// All that a leader counts on while its heartbeats are answered in good time; not above `leaseDuration`.
+    public var briefLeaseDuration: Nanoseconds = .milliseconds(100)
+    /// For so long they must have been.
+    public var briefLeasePatience: Nanoseconds = .seconds(1)
     /// Most that two monotonic clocks may drift apart, in thousandths.
     public var clockDriftPermille: UInt64 = 20
     /// A follower that heard neither leader nor nomination for this long, plus up to as much again
@@ -44,8 +48,12 @@ public struct Tuning: Hashable, Sendable {
 
     public init() {}
 
-    /// How long a leader counts on a lease.
-    var leaseLength: Nanoseconds {
-        leaseDuration - Nanoseconds(leaseDuration.count / 1_000 * clockDriftPermille)
+    /// For how long a heartbeat binds the follower that accepts it.
+    public func bond(isBrief: Bool) -> Nanoseconds { isBrief ? briefLeaseDuration : leaseDuration }
+
+    /// How long a leader counts on that.
+    func leaseLength(isBrief: Bool) -> Nanoseconds {
+        let bond = bond(isBrief: isBrief)
+        return bond - Nanoseconds(bond.count / 1_000 * clockDriftPermille)
     }
 }

@@ -18,13 +18,13 @@ public struct PeerMessage: Hashable, Sendable {
         self.message = message
     }
 
-    /// `takesStamps`: the receiver knows level 4, and serves reads. Without them it proves no age, and all else is
-    /// as it was.
-    public func encode(into writer: inout ByteWriter, takesStamps: Bool) {
+    /// `level`: the highest that the receiver knows. Below 4 it gets no stamps, and so proves no age; below 5 no heartbeat
+    /// is brief to it, and so it promises more than it need.
+    public func encode(into writer: inout ByteWriter, for level: Level) {
         writer.write(group)
         writer.write(from)
         writer.write(to)
-        message.encode(into: &writer, takesStamps: takesStamps)
+        message.encode(into: &writer, for: level)
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -36,7 +36,7 @@ public struct PeerMessage: Hashable, Sendable {
 }
 
 extension Message {
-    func encode(into writer: inout ByteWriter, takesStamps: Bool) {
+    func encode(into writer: inout ByteWriter, for level: Level) {
         switch self {
         case .voteRequest(let term, let last, let isPreVote, let leaseReleased):
             writer.write(UInt8(1))
@@ -67,9 +67,11 @@ extension Message {
             writer.write(accepted)
             writer.write(match)
             writer.write(hint)
-        case .heartbeat(let term, let commit, let sentAt, let round, let heard):
-            let heard = takesStamps ? heard : nil
-            writer.write(UInt8(heard == nil ? 5 : 9))
+        case .heartbeat(let term, let commit, let sentAt, let round, let heard, let isBrief):
+            let heard = level >= .fourth ? heard : nil
+            let kinds: (plain: UInt8, withStamp: UInt8) =
+                isBrief && level >= .fifth ? (11, 12) : (5, 9)
+            writer.write(heard == nil ? kinds.plain : kinds.withStamp)
             writer.write(term)
             writer.write(commit)
             writer.write(sentAt.nanoseconds)
@@ -77,7 +79,7 @@ extension Message {
             if let heard { writer.write(heard) }
         case .heartbeatResponse(
             let term, let accepted, let sentAt, let round, let match, let stamp):
-            let stamp = takesStamps ? stamp : nil
+            let stamp = level >= .fourth ? stamp : nil
             writer.write(UInt8(stamp == nil ? 6 : 10))
             writer.write(term)
             writer.write(accepted)
@@ -122,11 +124,12 @@ extension Message {
             self = .appendResponse(
                 term: term, accepted: try reader.readBool(), match: try reader.readIndex(),
                 hint: try reader.readPosition())
-        case 5, 9:
+        case 5, 9, 11, 12:
             self = .heartbeat(
                 term: term, commit: try reader.readIndex(),
                 sentAt: Instant(nanoseconds: try reader.readUInt64()),
-                round: try reader.readUInt64(), heard: kind == 9 ? try reader.readUInt64() : nil)
+                round: try reader.readUInt64(),
+                heard: kind == 9 || kind == 12 ? try reader.readUInt64() : nil, isBrief: kind >= 11)
         case 6, 10:
             self = .heartbeatResponse(
                 term: term, accepted: try reader.readBool(),

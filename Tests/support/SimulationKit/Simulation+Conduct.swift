@@ -25,7 +25,7 @@ extension Simulation {
         guard options.canary == nil, let replica = node.replica else { return }
         let now = node.localTime(time)
         // Once a later term has a leader, no lease rests on the promise.
-        if case .event(.message(_, .heartbeat(let term, _, _, _, _))) = input,
+        if case .event(.message(_, .heartbeat(let term, _, _, _, _, _))) = input,
             let promise = node.conduct.promise, term > promise.term
         {
             node.conduct.promise = nil
@@ -34,9 +34,9 @@ extension Simulation {
             switch (message, input) {
             case (
                 .heartbeatResponse(let term, true, let answered, _, _, _),
-                .event(.message(to, .heartbeat(_, _, let sentAt, _, _)))
+                .event(.message(to, .heartbeat(_, _, let sentAt, _, _, let isBrief)))
             ) where answered == sentAt:
-                node.conduct.promise = (to, term, now + options.tuning.leaseDuration)
+                node.conduct.promise = (to, term, now + options.tuning.bond(isBrief: isBrief))
             case (.timeoutNow(let term), _): node.conduct.handedOver = term
             case (.voteRequest(let term, let last, false, let leaseReleased), _):
                 node.conduct.candidacies[term] = (last, leaseReleased)

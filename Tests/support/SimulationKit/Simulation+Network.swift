@@ -58,7 +58,7 @@ extension Simulation {
         heap.push(
             .fault, at: time + (50 + faultRandom.below(options.faultMillisMax)) * 1_000_000)
         var kinds: [() -> Void] = []
-        if options.partitions { kinds += [splitGroup, isolateLeader, bridge] }
+        if options.partitions { kinds += [splitGroup, isolateLeader, fenceLeader, bridge] }
         if options.oneWayPartitions { kinds += [breakSomeLinks, muteLeader] }
         if options.crashes { kinds += [crashOne, crashOne, crashLeader, crashAll] }
         if options.pauses { kinds += [pauseOne, pauseLeader] }
@@ -99,6 +99,18 @@ extension Simulation {
     private func isolateLeader() {
         let leader = leaderPlace()
         partition { from, to in from == leader || to == leader }
+    }
+
+    /// A firewall that resets connections: to the others the leader is dead, and one of them is nominated at once.
+    private func fenceLeader() {
+        let (leader, candidate) = (leaderPlace(), randomPlace())
+        guard let term = nodes[leader].replica?.term, leader != candidate else { return }
+        isolateLeader()
+        for place in nodes.indices where place != leader {
+            let delay = faultRandom.below(options.delayMicrosMax) * 1_000
+            heap.push(.unreachable(nodes[leader].id, at: nodes[place].id), at: time + delay)
+        }
+        heap.push(.nominate(nodes[candidate].id, term.next()), at: time)
     }
 
     /// Two halves that see each other only through one node.

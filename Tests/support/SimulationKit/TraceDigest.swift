@@ -27,8 +27,8 @@ struct TraceDigest {
             add(4 + (accepted ? 64 : 0))
             add(match.rawValue)
             add(hint.index.rawValue)
-        case .heartbeat(_, let commit, let sentAt, let round, _):
-            add(5)
+        case .heartbeat(_, let commit, let sentAt, let round, _, let isBrief):
+            add(isBrief ? 11 : 5)
             add(commit.rawValue)
             add(sentAt.nanoseconds)
             add(round)

@@ -64,9 +64,22 @@ private struct Driven {
     /// Those that its heartbeats return.
     var returnedStamps: [UInt64?] {
         effects.messages.compactMap { _, message in
-            guard case .heartbeat(_, _, _, _, let heard) = message else { return nil }
+            guard case .heartbeat(_, _, _, _, let heard, _) = message else { return nil }
             return .some(heard)
         }
+    }
+
+    /// Sends the heartbeats that are due next, and has one follower answer so much later. Whether they were brief.
+    mutating func beat(answeredAfter delay: Nanoseconds) -> Bool {
+        now = max(now, replica.deadline)
+        step(.tick)
+        guard case .heartbeat(let term, _, let sentAt, _, _, let isBrief) = effects.messages[0].1
+        else { preconditionFailure("a leader's tick sends heartbeats") }
+        now = now + delay
+        receive(
+            .heartbeatResponse(
+                term: term, accepted: true, sentAt: sentAt, round: 0, match: LogIndex(1)))
+        return isBrief
     }
 
     /// Leads in term 2, with two entries of term 1.
@@ -330,6 +343,59 @@ struct ReplicaTests {
         let drift = Nanoseconds(tuning.leaseDuration.count * tuning.clockDriftPermille / 1_000)
         let expiry = leader.replica.mandate.leaseExpiry(at: end)
         #expect(expiry == start + (tuning.leaseDuration - drift))
+    }
+
+    @Test func leasesAreBriefWhileHeartbeatsComeBackInGoodTime() {
+        var leader = Driven()
+        leader.lead()
+        func beats(_ count: Int, _ milliseconds: UInt64) -> [Bool] {
+            (0..<count).map { _ in leader.beat(answeredAfter: .milliseconds(milliseconds)) }
+        }
+        func left() -> Nanoseconds {
+            leader.replica.mandate.leaseExpiry(at: leader.now) - leader.now
+        }
+        #expect(!beats(20, 1).contains(true) && left() == .milliseconds(244))
+        #expect(beats(3, 1).last == true && left() == .milliseconds(97))
+        // The answer that comes late is one to a brief heartbeat.
+        #expect(beats(1, 30) == [true] && left() == .milliseconds(68))
+        #expect(beats(1, 1) == [false] && left() == .milliseconds(244))
+        // Far from its followers it stays so.
+        #expect(!beats(100, 30).contains(true) && left() == .milliseconds(215))
+        #expect(beats(22, 1).last == true)
+    }
+
+    @Test(arguments: [
+        (false, false, 250), (true, false, 250), (false, true, 250), (true, true, 100),
+    ])
+    func aPromiseIsCutOnlyToWhatTheLeaderCountsOn(isBrief: Bool, isBroken: Bool, kept: UInt64) {
+        var voter = Driven()
+        voter.receive(
+            .heartbeat(term: Term(1), commit: .none, sentAt: start, round: 0, isBrief: isBrief))
+        voter.step(.unreachable(ReplicaID(isBroken ? 2 : 3)))
+        func asks(after milliseconds: UInt64) -> Term {
+            voter.now = start + .milliseconds(milliseconds)
+            voter.receive(
+                .voteRequest(
+                    term: Term(2), lastPosition: LogPosition(), isPreVote: false,
+                    leaseReleased: false), from: 3)
+            return voter.replica.term
+        }
+        #expect(asks(after: kept - 1) == Term(1))
+        #expect(asks(after: kept) == Term(2))
+    }
+
+    /// The leader may still count on the answer to an earlier heartbeat, which this one has forgotten or not.
+    @Test(arguments: [false, true])
+    func aBriefHeartbeatCutsNoEarlierPromise(isRestarted: Bool) {
+        var voter = Driven(term: isRestarted ? 1 : 0)
+        if !isRestarted {
+            voter.receive(.heartbeat(term: Term(1), commit: .none, sentAt: start, round: 0))
+        }
+        voter.receive(
+            .heartbeat(term: Term(1), commit: .none, sentAt: start, round: 0, isBrief: true))
+        voter.step(.unreachable(ReplicaID(2)))
+        voter.step(.nominate(Term(2)))
+        #expect(voter.replica.deadline == start + voter.replica.tuning.leaseDuration)
     }
 
     @Test func aFollowerKnowsTheAgeOfItsStateByItsOwnClock() throws {

@@ -147,6 +147,11 @@ import WireProtocol
             .heartbeatResponse(
                 term: Term(3), accepted: true, sentAt: Instant(nanoseconds: 9), round: 2,
                 match: LogIndex(6), stamp: .max),
+            .heartbeat(
+                term: Term(3), commit: LogIndex(4), sentAt: .origin, round: 2, isBrief: true),
+            .heartbeat(
+                term: Term(3), commit: LogIndex(4), sentAt: .origin, round: 2, heard: 0,
+                isBrief: true),
             .timeoutNow(term: Term(3)),
             .snapshotInstalled(term: Term(3), position: position),
         ]
@@ -154,7 +159,7 @@ import WireProtocol
             let envelope = PeerMessage(
                 group: GroupID(1), from: ReplicaID(2), to: ReplicaID(3), message: message)
             var writer = ByteWriter()
-            envelope.encode(into: &writer, takesStamps: true)
+            envelope.encode(into: &writer, for: .highest)
             let decode = { (bytes: Bytes) throws(DatabaseError) -> PeerMessage in
                 try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
                     try PeerMessage(from: &reader)
@@ -168,19 +173,20 @@ import WireProtocol
     }
 
     /// The first release ends the connection over a message that it does not know.
-    @Test func olderNodesGetHeartbeatsWithoutStamps() {
-        func encoded(heard: UInt64?, takesStamps: Bool) -> Bytes {
+    @Test func olderNodesGetHeartbeatsThatTheyKnow() {
+        func encoded(heard: UInt64?, isBrief: Bool = false, for level: Level) -> Bytes {
             let message = Message.heartbeat(
                 term: Term(3), commit: LogIndex(4), sentAt: Instant(nanoseconds: 9), round: 2,
-                heard: heard)
+                heard: heard, isBrief: isBrief)
             var writer = ByteWriter()
             PeerMessage(group: GroupID(1), from: ReplicaID(2), to: ReplicaID(3), message: message)
-                .encode(into: &writer, takesStamps: takesStamps)
+                .encode(into: &writer, for: level)
             return writer.take()
         }
-        let plain = encoded(heard: nil, takesStamps: true)
-        #expect(encoded(heard: 7, takesStamps: false) == plain)
-        #expect(encoded(heard: 7, takesStamps: true) != plain)
+        let (plain, stamped) = (encoded(heard: nil, for: .fourth), encoded(heard: 7, for: .fourth))
+        #expect(encoded(heard: 7, isBrief: true, for: .third) == plain && stamped != plain)
+        #expect(encoded(heard: 7, isBrief: true, for: .fourth) == stamped)
+        #expect(encoded(heard: 7, isBrief: true, for: .fifth) != stamped)
     }
 
     /// Random bytes never trap a decoder.

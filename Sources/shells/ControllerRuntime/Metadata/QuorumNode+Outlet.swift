@@ -22,7 +22,7 @@ extension QuorumNode: QuorumOutlet {
             PeerMessage(
                 group: MetadataReplica.group, from: identity.replica, to: replica,
                 message: message
-            ).encode(into: &$0, takesStamps: false)
+            ).encode(into: &$0, for: .first)
         }
     }
 

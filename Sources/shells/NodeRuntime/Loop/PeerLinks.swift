@@ -20,8 +20,8 @@ final class PeerLink {
     private var output = ByteWriter()
     private var frameStart = -1
     private(set) var isQueued = false
-    /// As `PeerMessage.encode` has it.
-    private var takesStamps = false
+    /// The highest that both sides know.
+    private var level = Level.first
     /// The last thing that was seen of the peer is a connection refused or broken.
     fileprivate(set) var isLost = false
     /// Messages that were dropped: no connection, or too much unsent.
@@ -43,7 +43,7 @@ final class PeerLink {
             return
         }
         if frameStart < 0 { frameStart = Frame.begin(.peerMessages, in: &output) }
-        message.encode(into: &output, takesStamps: takesStamps)
+        message.encode(into: &output, for: level)
         if output.count - frameStart > Self.frameBytes { endFrame() }
         queue()
     }
@@ -81,7 +81,8 @@ final class PeerLink {
 extension PeerLink: RPCConnectionDelegate {
     func connectionDidOpen(_ connection: RPCConnection) {
         isLost = false
-        takesStamps = (connection.peer?.levels.highest ?? 0) >= Level.fourth.rawValue
+        let highest = connection.peer?.levels.highest ?? 0
+        level = Level.allCases.last { $0.rawValue <= highest } ?? .first
         connection.didMeasure = { [unowned links] in links.didMeasure($0) }
         links.didConnect(target)
     }

@@ -150,7 +150,7 @@ final class GroupReplica {
 
     func receive(_ message: Message, from: ReplicaID, node sender: NodeID) {
         guard isPlausible(message.term), isHeard(from, at: sender) else { return }
-        if isFailed, case .heartbeat(_, let commit, _, _, _) = message {
+        if isFailed, case .heartbeat(_, let commit, _, _, _, _) = message {
             committedElsewhere = max(committedElsewhere, commit)
         }
         guard !isUnwanted(message) else { return }
