@@ -60,12 +60,23 @@ public final class TLSRecords {
     public func seal(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) -> Bytes {
         guard !hasEnded else { throw failure ?? DatabaseError(.unavailable, "TLS takes no more") }
         guard !bytes.isEmpty else { return [] }
-        guard owesKey || sending.sequence >= Self.recordsPerKey else {
-            return seal(bytes, Kind.data)
-        }
+        guard isKeyDue else { return seal(bytes, Kind.data) }
         let news = renewKey(ofBoth: !owesKey)
         return news + seal(bytes, Kind.data)
     }
+
+    /// The same without an allocation, at the start of `buffer`. Nil: they do not fit, or the other way is needed for
+    /// another reason; nothing was sealed.
+    public func seal(
+        _ bytes: UnsafeRawBufferPointer, into buffer: UnsafeMutableRawBufferPointer
+    ) -> UnsafeRawBufferPointer? {
+        let count = sealedCount(of: bytes.count)
+        guard !hasEnded, !bytes.isEmpty, !isKeyDue, count <= buffer.count else { return nil }
+        seal(bytes, Kind.data, at: buffer.baseAddress!)
+        return UnsafeRawBufferPointer(rebasing: buffer[..<count])
+    }
+
+    private var isKeyDue: Bool { owesKey || sending.sequence >= Self.recordsPerKey }
 
     /// The record that says so; what is sealed afterwards has a new key. `ofBoth`: the other side takes one as well.
     func renewKey(ofBoth: Bool) -> Bytes {
@@ -93,24 +104,39 @@ public final class TLSRecords {
         lastWord = [level, UInt8(alert)].withUnsafeBytes { seal($0, Kind.alert) }
     }
 
-    /// As many records as it takes, and at least one.
     func seal(_ content: UnsafeRawBufferPointer, _ kind: UInt8) -> Bytes {
-        let records = max(1, (content.count + sentBytesMax - 1) / sentBytesMax)
-        return Bytes(unsafeUninitializedCapacity: content.count + records * Self.overhead) {
-            buffer, written in
-            for number in 0..<records {
-                let piece = content[(number * sentBytesMax)...].prefix(sentBytesMax)
-                let record = UnsafeMutableRawBufferPointer(
-                    start: buffer.baseAddress! + written, count: piece.count + Self.overhead)
-                let length = record.count - RecordCipher.headerBytes
-                (record[0], record[1], record[2]) = (Kind.data, 3, 3)
-                (record[3], record[4]) = (UInt8(length >> 8), UInt8(length & 0xFF))
-                UnsafeMutableRawBufferPointer(rebasing: record[RecordCipher.headerBytes...])
-                    .copyMemory(from: UnsafeRawBufferPointer(rebasing: piece))
-                record[RecordCipher.headerBytes + piece.count] = kind
-                sending.seal(record)
-                written += record.count
-            }
+        let count = sealedCount(of: content.count)
+        return Bytes(unsafeUninitializedCapacity: count) { buffer, written in
+            seal(content, kind, at: buffer.baseAddress!)
+            written = count
+        }
+    }
+
+    /// As many records as it takes, and at least one.
+    private func recordCount(of contentBytes: Int) -> Int {
+        contentBytes <= sentBytesMax ? 1 : (contentBytes + sentBytesMax - 1) / sentBytesMax
+    }
+
+    private func sealedCount(of contentBytes: Int) -> Int {
+        contentBytes + recordCount(of: contentBytes) * Self.overhead
+    }
+
+    /// `place` has room for `sealedCount`.
+    private func seal(
+        _ content: UnsafeRawBufferPointer, _ kind: UInt8, at place: UnsafeMutableRawPointer
+    ) {
+        for number in 0..<recordCount(of: content.count) {
+            let piece = content[(number * sentBytesMax)...].prefix(sentBytesMax)
+            let record = UnsafeMutableRawBufferPointer(
+                start: place + number * (sentBytesMax + Self.overhead),
+                count: piece.count + Self.overhead)
+            let length = record.count - RecordCipher.headerBytes
+            (record[0], record[1], record[2]) = (Kind.data, 3, 3)
+            (record[3], record[4]) = (UInt8(length >> 8), UInt8(length & 0xFF))
+            UnsafeMutableRawBufferPointer(rebasing: record[RecordCipher.headerBytes...])
+                .copyMemory(from: UnsafeRawBufferPointer(rebasing: piece))
+            record[RecordCipher.headerBytes + piece.count] = kind
+            sending.seal(record)
         }
     }
 

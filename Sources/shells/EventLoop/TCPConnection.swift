@@ -345,6 +345,11 @@ public final class TCPConnection: LoopHandle {
             guard let layer else { return transmit(bytes) }
             return layer.hold(bytes)
         }
+        let buffer = loop.sealBuffer
+        if let sealed = bytes.withUnsafeBytes({ records.seal($0, into: buffer) }) {
+            guard let written = writeAtOnce(sealed), written < sealed.count else { return }
+            return queue(Bytes(sealed[written...]), from: 0)
+        }
         do throws(DatabaseError) {
             transmit(
                 try bytes.withRawBytes { (plain) throws(DatabaseError) in try records.seal(plain) })
@@ -359,20 +364,25 @@ public final class TCPConnection: LoopHandle {
     /// Sends `bytes` as they are.
     func transmit(_ bytes: consuming [UInt8]) {
         guard phase == .connecting || isConnected, !bytes.isEmpty else { return }
+        guard let written = bytes.withUnsafeBytes({ writeAtOnce($0) }), written < bytes.count
+        else { return }
+        queue(bytes, from: written)
+    }
+
+    /// How many of them the kernel has taken; the caller queues the rest. Nil: the connection has failed.
+    private func writeAtOnce(_ bytes: UnsafeRawBufferPointer) -> Int? {
         acceptedBytes += bytes.count
-        var written = 0
-        if isConnected, writes.isEmpty {
-            let status = bytes.withUnsafeBytes { raw in
-                withBuffer(raw) { uv_try_write(stream, $0, 1) }
-            }
-            if status < 0, status != UV_EAGAIN.rawValue {
-                close(reason: DatabaseError(uv: status, "write"))
-                return
-            }
-            written = max(0, Int(status))
-            if written == bytes.count { return }
+        guard isConnected, writes.isEmpty else { return 0 }
+        let status = withBuffer(bytes) { uv_try_write(stream, $0, 1) }
+        if status < 0, status != UV_EAGAIN.rawValue {
+            close(reason: DatabaseError(uv: status, "write"))
+            return nil
         }
-        writes.append(bytes, from: written)
+        return max(0, Int(status))
+    }
+
+    private func queue(_ bytes: consuming [UInt8], from offset: Int) {
+        writes.append(bytes, from: offset)
         didQueue()
         if isConnected { flush() }
     }

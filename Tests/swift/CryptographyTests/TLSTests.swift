@@ -214,6 +214,27 @@ struct TLSTests {
         #expect(wire.atServer.count == (isTaken ? count : 0))
     }
 
+    /// What is refused there goes the other way, as if nobody had tried.
+    @Test(arguments: [
+        (1, 23, true), (1, 22, false), (16_385, 16_429, true), (16_385, 16_428, false),
+    ])
+    func whatFitsIsSealedInABuffer(count: Int, room: Int, fits: Bool) throws {
+        let wire = try standing()
+        let text = (0..<count).map { UInt8(truncatingIfNeeded: $0 / 7) }
+        var buffer = Bytes(repeating: 0, count: room)
+        func sealed(by sealer: TLSRecords) -> Bytes? {
+            buffer.withUnsafeMutableBytes { buffer in
+                text.withUnsafeBytes { sealer.seal($0, into: buffer).map(Bytes.init) }
+            }
+        }
+        wire.send(from: wire.client) { sealed(by: $0) ?? [] }
+        try wire.client.send([9])
+        wire.send(from: wire.server) { $0.renewKey(ofBoth: true) }
+        try wire.run()
+        #expect(wire.atServer == (fits ? text : []) + [9])
+        #expect(sealed(by: wire.client.records!) == nil, "a new key is owed")
+    }
+
     @Test func newKeysAreBoundedInOneReadingOnly() throws {
         let wire = try standing(pieceBytes: 1 << 20)
         func renew(times: Int) throws {
