@@ -66,6 +66,13 @@ class BackedUp(Cluster):
         assert result.returncode == 0, f"{words}: {result.stderr}{result.stdout}\n{self.log_tails()}"
         return result
 
+    def store_everything(self, *names):
+        """`data-backup now`, after which the moment of the request can be had of these tables."""
+        asked = int(time.time() * 1000)
+        self.work("data-backup", "now")
+        newest = {table["name"]: table["newest"] for table in self.json("data-backup", "list")["tables"]}
+        assert all(newest[name] >= asked for name in names), (asked, newest)
+
     def restore(self, moment, table, name, *flags):
         """Starts it; returns the operation."""
         self.work("restore-table", table, "--at", text(moment), "--as", name, "--no-wait", *flags)

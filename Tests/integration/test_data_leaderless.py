@@ -65,6 +65,15 @@ def test_a_dropped_table_comes_back_as_it_was(started):
     cluster.work("data-backup", "verify")
 
 
+def test_the_backup_leads_to_the_moment_at_which_it_was_asked_for(started):
+    """Also of tables that nobody writes to, of which only a mark says that nothing is missing."""
+    cluster = started("cluster", 3)
+    create(cluster, "loose")
+    cluster.work("table", "create", "led")
+    for _ in range(5):
+        cluster.store_everything("loose", "led")
+
+
 @pytest.mark.long
 def test_any_moment_while_owners_die_and_are_replaced(started):
     cluster, seed = started("cluster", 5), random.Random(11)

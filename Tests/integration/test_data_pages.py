@@ -20,6 +20,8 @@ def test_a_restored_table_can_be_restored(tmp_path):
         cluster.restore(moment, table, "copy")
         cluster.wait_for_tables("copy")
         assert cluster.records("copy") == records
+        # However new a table is, who asks for everything waits for its pages.
+        cluster.store_everything("copy")
         wait_for(lambda: all(one["step"] == "done" for one in cluster.json("ops", "list")["operations"]),
                  60, "pages of the restored table")
         assert sum(told(cluster, "pages_total")) > 0

@@ -50,6 +50,8 @@ public struct RequestQueue: Sendable {
         public fileprivate(set) var waiters: [Waiter] = []
         /// In the order of their places.
         public fileprivate(set) var reads: [Read] = []
+        /// Controllers that wait for the entry itself to be committed.
+        public fileprivate(set) var marks: [Waiter] = []
         /// Most bytes with which `reads` are answered, and updates that tell what was there.
         fileprivate var answerBytes = 0
         /// Of records that updates read and write anew, beside what `payload` has.
@@ -224,10 +226,12 @@ public struct RequestQueue: Sendable {
 
     /// Sees to it that there is an entry to be logged, an empty one if nobody writes: whatever is written later has a
     /// higher sequencer.
-    public mutating func mark() {
-        guard !hasUnlogged else { return }
-        batches.append(Batch())
-        batches[batches.count - 1].begin()
+    public mutating func mark(_ waiter: Waiter? = nil) {
+        if !hasUnlogged {
+            batches.append(Batch())
+            batches[batches.count - 1].begin()
+        }
+        if let waiter { batches[batches.count - 1].marks.append(waiter) }
     }
 
     /// Takes an update or a transaction with the records that it depends on.

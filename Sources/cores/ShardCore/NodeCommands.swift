@@ -40,7 +40,7 @@ public struct NodeCommand: Hashable, Sendable {
         /// it.
         case write(Bytes)
         /// To the group's leader: log an empty batch, so that a backup is complete up to now as soon as that is stored.
-        /// Nodes of level 3 do not know it.
+        /// Answered when it is committed. Nodes of level 3 do not know it.
         case mark(GroupID)
         /// To the node with the group's duty: what the backup has of these keys does not lead to the present any more, so
         /// copy them anew. Not durable. Nodes of level 3 do not know it.

@@ -217,6 +217,22 @@ private struct QueueModel {
         #expect(written == (1, base))
     }
 
+    /// Not sooner: who hears of it takes the commit index of the next report for the place of the mark.
+    @Test func whoAsksForAMarkIsSettledWithItsEntry() {
+        var queue = RequestQueue()
+        func ask(_ token: UInt64) {
+            queue.mark(Waiter(slot: Waiter.commandSlot, generation: 1, token: token))
+        }
+        ask(1)
+        ask(2)
+        let position = LogPosition(index: LogIndex(1), term: Term(1))
+        queue.didLog(from: position, at: .origin)
+        ask(3)
+        let (applied, unlogged) = (queue.settle(position).applied, queue.removeUnlogged())
+        #expect(applied?.marks.map(\.token) == [1, 2] && applied?.count == 0)
+        #expect(unlogged.flatMap(\.marks).map(\.token) == [3])
+    }
+
     @Test func commandsAreKnownUntilTheyAreApplied() {
         var queue = RequestQueue()
         func write(slot: Int32) {

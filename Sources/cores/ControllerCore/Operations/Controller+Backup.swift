@@ -7,7 +7,7 @@ import ShardCore
 /// How far the changes of a group must be stored for a backup that was asked for.
 struct GroupMark: Sendable {
     var sendAgainAt = Instant.origin
-    /// When it had logged one: what it reports from then on includes all that was acknowledged before the request.
+    /// When it had committed one: what it reports from then on includes it, and all that was acknowledged before.
     var loggedAt: Instant?
     var through: LogIndex?
 }
@@ -138,8 +138,9 @@ extension Controller {
         for group in groups.elements where group.record.state == .active && group.record.isLed {
             let id = group.record.id
             var log = BackedUpLog(id: id, group: id, writer: serving(id))
+            // A new leader does not know at once how far the one before it has committed.
             if let index = group.placementIndex(node: group.leader.node),
-                let report = group.reports[index]
+                let report = group.reports[index], report.isServing
             {
                 log.told = (report.commit, group.reportedAt[index])
             }

@@ -34,6 +34,8 @@ final class DataBackupKeeper {
     static let interval = Nanoseconds.seconds(300)
     /// While some table cannot be had as it is now.
     static let holesInterval = Nanoseconds.seconds(60)
+    /// While an operator waits for the first copies of a table.
+    private static let arrivalInterval = Nanoseconds.seconds(1)
     private static let retryInterval = Nanoseconds.seconds(15)
 
     let place: DataBackupPlace
@@ -55,7 +57,10 @@ final class DataBackupKeeper {
     private var isTorn = false
     private var nextAt = Instant.origin
     private var isUnderWay = false
-    private var waiting: [OperationID] = []
+    /// The round that is under way began before this controller last stood down.
+    private var isOutdated = false
+    /// Operations that wait for a catalogue; `since`: the first round for them, nil before it.
+    private var waiting: [(operation: OperationID, since: Instant?)] = []
     /// What nodes had stored a while ago.
     private var storedBefore: (at: Instant, groups: [GroupID: LogIndex])?
 
@@ -87,6 +92,7 @@ final class DataBackupKeeper {
         tablesSeen = [:]
         nextAt = .origin
         waiting = []
+        isOutdated = isUnderWay
         storedBefore = nil
     }
 
@@ -111,7 +117,7 @@ final class DataBackupKeeper {
 
     /// Stores a catalogue as soon as may be, and says then that the operation has ended.
     func storeCatalogue(for operation: OperationID) {
-        waiting.append(operation)
+        waiting.append((operation, nil))
         nextAt = .origin
     }
 
@@ -141,7 +147,7 @@ final class DataBackupKeeper {
         let inUse =
             (plans.values.flatMap(\.requests).map(\.records.moment)
             + [controller.oldestMomentInUse].compactMap { $0 }).min()
-        let operations = waiting
+        let operations = waiting.map { (operation: $0.operation, since: $0.since ?? now) }
         waiting = []
         let streams = controller.backedUpStreams
         let stored = Self.stored(as: controller)
@@ -154,10 +160,16 @@ final class DataBackupKeeper {
                 stored: known)
         } _: { [unowned self] result in
             isUnderWay = false
+            guard !exchange(&isOutdated, with: false) else { return }
+            // Since when the oldest table is known of which something may still be on its way.
+            var arriving = Instant.distantFuture
             switch result {
             case .success(var found):
                 if known.isEmpty, awaited.isEmpty { found.placeProblem = summary?.placeProblem }
                 if isTorn || !found.holes.isEmpty { nextAt = now + Self.holesInterval }
+                for hole in found.holes where settled[hole.source] == nil && !hole.table.isStream {
+                    arriving = min(arriving, tablesSeen[hole.source] ?? .distantFuture)
+                }
                 found.holes.removeAll { settled[$0.source] == nil }
                 noteEmptying(found)
                 (summary, problem) = (found, nil)
@@ -173,7 +185,16 @@ final class DataBackupKeeper {
                 metrics.failed(error)
                 nextAt = now + Self.retryInterval
             }
-            for operation in operations { ended(operation, result.flatMap { _ in outcome }) }
+            // These came meanwhile.
+            if !waiting.isEmpty { nextAt = .origin }
+            for (operation, since) in operations {
+                if arriving <= since {
+                    waiting.append((operation, since))
+                    nextAt = min(nextAt, now + Self.arrivalInterval)
+                } else {
+                    ended(operation, result.flatMap { _ in outcome })
+                }
+            }
         }
     }
 
@@ -302,14 +323,18 @@ final class DataBackupKeeper {
                 BackupHole(table: table, range: $0.range, known: $0.known, isCut: $0.isCut)
             }
         }
+        let ofStreams = streams.flatMap { holes($0.stream, in: $0.range) }
+        // By table, the latest moment at which one of its streams is cut.
+        let cuts = Dictionary(
+            ofStreams.filter(\.isCut).map { ($0.source, $0.known) }, uniquingKeysWith: max)
         summary.holes = zip(present, spans).flatMap { table, span in
             guard table.quorum != nil else { return holes(table.id) }
             // One replica may lack something that others have.
             let known = span?.upperBound ?? .zero
-            return known < current
+            return known < current || known <= cuts[table.id] ?? .zero
                 ? [BackupHole(table: table.id, range: .all, known: known, isCut: true)] : []
         }
-        summary.holes += streams.flatMap { holes($0.stream, in: $0.range) }
+        summary.holes += ofStreams
         return summary
     }
 

@@ -111,8 +111,7 @@ extension NodeServer {
             finishCommand(waiter, error: DatabaseError(.notLeader, "not the leader"))
             return
         }
-        replica.logMark()
-        finishCommand(waiter, error: nil)
+        replica.logMark(waiter)
     }
 
     private func change(_ group: GroupID, _ change: MembershipChange, _ waiter: Waiter) {

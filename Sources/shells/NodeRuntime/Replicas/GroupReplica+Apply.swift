@@ -183,6 +183,7 @@ extension GroupReplica {
         if let applied {
             node.metrics.commitDuration.observe(backlog.lastCame - applied.proposed)
             node.metrics.proposalsCommitted.increment()
+            for waiter in applied.marks { node.finishCommand(waiter, error: nil) }
         }
         return applied
     }

@@ -19,9 +19,9 @@ extension GroupReplica {
         markDirty()
     }
 
-    /// Sees to it that this turn logs an entry.
-    func logMark() {
-        requests.mark()
+    /// Sees to it that this turn logs an entry. `waiter` hears when that is committed.
+    func logMark(_ waiter: Waiter? = nil) {
+        requests.mark(waiter)
         markDirty()
     }
 
@@ -62,14 +62,14 @@ extension GroupReplica {
     /// The batch is applied nowhere.
     func refuse(_ batch: RequestQueue.Batch) {
         node.metrics.proposalsRefused.increment()
-        for waiter in batch.waiters { answerNotLeader(waiter) }
+        for waiter in batch.waiters + batch.marks { answerNotLeader(waiter) }
         for read in batch.reads { answerNotLeader(read.waiter) }
     }
 
     /// Whether the batch is committed, or will be, is not known here.
     func leaveUnknown(_ batch: RequestQueue.Batch, _ error: DatabaseError) {
         node.metrics.proposalsUnknown.increment()
-        for waiter in batch.waiters { node.answer(waiter, error: error) }
+        for waiter in batch.waiters + batch.marks { node.answer(waiter, error: error) }
         for read in batch.reads { answerNotLeader(read.waiter) }
     }
 
