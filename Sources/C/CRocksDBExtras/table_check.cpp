@@ -1,9 +1,11 @@
 #include "table_check.h"
 
 #include <fcntl.h>
+#include <rocksdb/cache.h>
 #include <rocksdb/convenience.h>
 #include <rocksdb/env.h>
 #include <rocksdb/file_system.h>
+#include <rocksdb/filter_policy.h>
 #include <rocksdb/options.h>
 #include <rocksdb/sst_file_reader.h>
 #include <rocksdb/table.h>
@@ -99,7 +101,9 @@ rocksdb::Status check(const char *path, const rangekeeper_read_pace &pace) {
     options.env = environment.get();
     options.use_direct_reads = opens_directly(path);
     rocksdb::BlockBasedTableOptions table;
-    table.no_block_cache = true;
+    // The blocks of a filter are read only when the file is opened with a cache to put them in. This one keeps none.
+    table.block_cache = rocksdb::NewLRUCache(0, 0);
+    table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(10));
     options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
     rocksdb::SstFileReader reader(options);
     rocksdb::Status status = reader.Open(path);

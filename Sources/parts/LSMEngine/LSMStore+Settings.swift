@@ -52,7 +52,14 @@ extension LSMStore {
         let table: OpaquePointer = rocksdb_block_based_options_create()
         defer { rocksdb_block_based_options_destroy(table) }
         rocksdb_block_based_options_set_block_cache(table, cache.handle)
-        rocksdb_block_based_options_set_block_size(table, 16 << 10)
+        rocksdb_block_based_options_set_block_size(table, 8 << 10)
+        // Index and filter of a file in blocks of 4 KiB. Whole they have about 1 MB, which each look-up reads anew
+        // once those of all files are more than the cache.
+        rocksdb_block_based_options_set_index_type(
+            table, Int32(rocksdb_block_based_table_index_type_two_level_index_search))
+        rocksdb_block_based_options_set_partition_filters(table, 1)
+        // What leads to those blocks grows with the keys, and would be beyond the cache's bound.
+        rocksdb_block_based_options_set_pin_top_level_index_and_filter(table, 0)
         rocksdb_block_based_options_set_format_version(table, 5)
         rocksdb_block_based_options_set_cache_index_and_filter_blocks(table, 1)
         rocksdb_block_based_options_set_pin_l0_filter_and_index_blocks_in_cache(table, 1)

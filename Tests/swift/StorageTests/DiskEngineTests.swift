@@ -129,6 +129,27 @@ import Testing
         #expect(warm.hits > cold.hits)
     }
 
+    /// A whole filter that is larger than the cache would be read for each look-up.
+    @Test func aFilterLargerThanTheCacheIsKeptInParts() throws {
+        let directory = TemporaryDirectory()
+        var options = LSMOptions()
+        options.cacheBytes = 100_000
+        let engine = try LSMEngine(path: directory.path + "/engine", options: options)
+        defer { engine.close() }
+        var batch = EngineBatch()
+        for number in 100_000..<300_000 { batch.put([1] + Bytes("\(number)".utf8), [2]) }
+        try engine.apply(batch)
+        try engine.checkpoint()
+        // Those of level 0 stay in memory whatever their size.
+        try Self.range(1) { try engine.reclaim(from: $0, to: $1) }
+        LSMReadCounts.countOnThisThread()
+        let key = [1] + Bytes("200000".utf8)
+        #expect(try engine.value(of: key) == [2])
+        let cold = LSMReadCounts.ofThisThread()
+        #expect(try engine.value(of: key) == [2])
+        #expect(LSMReadCounts.ofThisThread().misses == cold.misses)
+    }
+
     @Test func fullOverlayMakesACheckpoint() throws {
         let directory = TemporaryDirectory()
         var options = BTreeOptions()

@@ -3,6 +3,7 @@
 import Foundation
 import KVBase
 import StorageAPI
+import StorageOverlay
 import Synchronization
 import TestKit
 import Testing
@@ -91,6 +92,38 @@ private final class CountedPace: ScrubPace {
             try overwrite(table, place, content[place])
         }
         #expect(try engine.scrub(CountedPace()))
+    }
+
+    /// Of short records half of a file is its filter and index, which are in several blocks.
+    @Test func aDamagedFilterOrIndexIsFoundAndHidesNoRecord() throws {
+        let directory = TemporaryDirectory()
+        let path = directory.path + "/engine"
+        let keys = (0..<8_000).map { Bytes("\(100_000 + $0)".utf8) }
+        var engine = try LSMEngine(path: path)
+        var batch = EngineBatch()
+        for key in keys { batch.put(key, [1]) }
+        try engine.apply(batch)
+        try engine.checkpoint()
+        let table = path + (try #require(engine.store.liveFiles().first))
+        engine.close()
+        let content = try Data(contentsOf: URL(filePath: table))
+        // Behind them are properties and the footer, which has unused bytes.
+        for place in stride(from: content.count - 12_000, to: content.count - 900, by: 293) {
+            engine = try LSMEngine(path: path)
+            try overwrite(table, place, content[place] ^ 0x04)
+            let error = #expect(throws: DatabaseError.self) { try engine.scrub(CountedPace()) }
+            #expect(error?.fault == .damaged, "byte \(place): \(String(describing: error))")
+            engine.close()
+            do {
+                engine = try LSMEngine(path: path)
+                defer { engine.close() }
+                #expect(try keys.allSatisfy { try engine.value(of: $0) == [1] }, "byte \(place)")
+                #expect(try engine.records().count == keys.count, "byte \(place)")
+            } catch let error as DatabaseError {
+                #expect(error.fault == .damaged, "byte \(place): \(error)")
+            }
+            try overwrite(table, place, content[place])
+        }
     }
 
     /// Of a short record, of one in pages of its own, and of two long keys in one bucket: no changed byte is
