@@ -122,6 +122,9 @@ public struct Replica: Sendable {
     /// Payload bytes of the entries held in memory.
     public var retainedBytes: Int { log.payloadBytes }
 
+    /// As `membership` has it, without a copy of that: it is asked for each message.
+    public func node(of replica: ReplicaID) -> NodeID? { memberships.current.node(of: replica) }
+
     /// The membership in force at an applied index that is not compacted.
     public func membership(at index: LogIndex) -> Membership { memberships.membership(at: index) }
 

@@ -177,7 +177,7 @@ final class GroupReplica {
     /// Notes where a replica speaks from, for answers to it. False: it lives elsewhere, and no other node speaks or votes
     /// for it.
     func isHeard(_ replica: ReplicaID, at sender: NodeID) -> Bool {
-        if let home = core.membership.node(of: replica), home != sender { return false }
+        if let home = core.node(of: replica), home != sender { return false }
         if knownNodes[replica] != nil || knownNodes.count < Self.knownNodesMax {
             knownNodes[replica] = sender
         }
@@ -209,7 +209,7 @@ final class GroupReplica {
     }
 
     func nodeOf(_ replica: ReplicaID) -> NodeID? {
-        core.membership.node(of: replica) ?? knownNodes[replica]
+        core.node(of: replica) ?? knownNodes[replica]
     }
 
     // MARK: Effects

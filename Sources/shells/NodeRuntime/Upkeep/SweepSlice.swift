@@ -76,6 +76,8 @@ struct SweepPace {
 
     func isDue(at now: Instant) -> Bool { now >= notBefore }
     mutating func begin() { notBefore = .distantFuture }
+    /// To look through all replicas is work too.
+    mutating func findNothing(at now: Instant) { notBefore = now + Self.restMax }
 
     mutating func end(
         since began: Instant, at now: Instant, isStrained: Bool, restMin: Nanoseconds = .zero

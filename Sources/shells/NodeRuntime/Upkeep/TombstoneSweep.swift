@@ -12,12 +12,13 @@ extension NodeServer {
     /// Called every tick: finds the tombstones in the next piece of the oldest sweep.
     func sweep() {
         let began = now
-        guard tombstones.isDue(at: began),
+        guard tombstones.isDue(at: began) else { return }
+        guard
             let replica = replicas.elements.first(where: {
                 !$0.store.sweeps.isEmpty && !$0.isFailed
             }),
             !replica.isInstallingSnapshot
-        else { return }
+        else { return tombstones.findNothing(at: began) }
         let store = replica.store
         let id = store.id
         let disk = replica.disk
