@@ -263,7 +263,8 @@ package.targets += tests([
     "NodeRuntimeTests": [
         "KVBase", "Threads", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore",
         "BackupCore", "NodeCore",
-        "StorageAPI", "ObjectStore", "DataBackup", "WireProtocol", "EventLoop", "Metrics",
+        "StorageAPI", "LSMEngine", "ObjectStore", "DataBackup", "WireProtocol", "EventLoop",
+        "Metrics",
         "SystemdSupport", "NodeRuntime", "TestKit",
     ],
     "RouterRuntimeTests": [

@@ -100,8 +100,7 @@ extension RecordPage {
     /// What all of them say together, as far as each of them tells: up to `end`, with more behind it, or to the end of the
     /// range.
     static func merge(_ pages: [RecordPage]) -> (entries: [Entry], end: Bytes?) {
-        let end = pages.compactMap { $0.hasMore ? $0.entries.last?.key : nil }
-            .min { compareBytes($0, $1) < 0 }
+        let end = pages.compactMap(\.end).min { compareBytes($0, $1) < 0 }
         var merged: [Entry] = []
         var places = Array(repeating: 0, count: pages.count)
         while true {

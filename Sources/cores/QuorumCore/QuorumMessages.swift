@@ -43,14 +43,14 @@ public struct RecordPage: Hashable, Sendable {
     }
 
     public var entries: [Entry]
-    /// The range has more behind the last one.
-    public var hasMore: Bool
+    /// The last key that was looked at, not before that of any entry; nil: all of the range was.
+    public var end: Bytes?
     /// What the replica lacks up to here is over (`Holding.floor`).
     public var floor: Sequencer
 
-    public init(entries: [Entry], hasMore: Bool, floor: Sequencer) {
+    public init(entries: [Entry], end: Bytes?, floor: Sequencer) {
         self.entries = entries
-        self.hasMore = hasMore
+        self.end = end
         self.floor = floor
     }
 }
@@ -267,7 +267,8 @@ extension QuorumAnswer {
         case .page(let page):
             writer.write(UInt8(9))
             writer.write(page.entries)
-            writer.write(page.hasMore)
+            writer.write(page.end != nil)
+            if let end = page.end { writer.write(end) }
             writer.write(page.floor)
         case .key(.refused(let error)):
             writer.write(UInt8(8))
@@ -313,7 +314,8 @@ extension QuorumAnswer {
         case 9:
             content = .page(
                 RecordPage(
-                    entries: try reader.readEntries(), hasMore: try reader.readBool(),
+                    entries: try reader.readEntries(),
+                    end: try reader.readBool() ? try reader.readBytes() : nil,
                     floor: try reader.readSequencer()))
         case let code: throw DatabaseError(.malformed, "quorum answer of kind \(code)")
         }

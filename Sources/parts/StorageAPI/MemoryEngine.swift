@@ -110,5 +110,13 @@ private final class MemorySnapshot: EngineSnapshot {
         map.scan(from: from, to: to, body)
     }
 
+    func scan(
+        from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?, passing deletedMax: Int,
+        _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
+    ) -> Bytes? {
+        map.scan(from: from, to: to, body)
+        return nil
+    }
+
     func release() {}
 }

@@ -16,6 +16,14 @@ public protocol EngineReader: AnyObject, Sendable {
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
     ) throws(DatabaseError)
+
+    /// As `scan`, for whoever must not be kept for long: gives up once it has passed over about
+    /// `deletedMax` deleted records. Then it returns the last key that it looked at, behind which to go
+    /// on; nil when the range is done or `body` ended the scan.
+    func scan(
+        from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?, passing deletedMax: Int,
+        _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
+    ) throws(DatabaseError) -> Bytes?
 }
 
 /// A sorted store of raw keys, which are never empty, without a write-ahead log of its own: the replicated log is the only
@@ -32,14 +40,6 @@ public protocol EngineReader: AnyObject, Sendable {
 public protocol StorageEngine: EngineReader {
     /// Atomically visible when it returns; durable only after a later `checkpoint`.
     func apply(_ batch: EngineBatch) throws(DatabaseError)
-
-    /// As `scan`, for an owner that must not be kept for long: gives up once it has passed over about
-    /// `deletedMax` deleted records. Then it returns the last key that it looked at, behind which to go
-    /// on; nil when the range is done or `body` ended the scan.
-    func scan(
-        from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?, passing deletedMax: Int,
-        _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
-    ) throws(DatabaseError) -> Bytes?
 
     /// Makes everything that was applied before the call durable. Blocks for as long as the disk
     /// takes.

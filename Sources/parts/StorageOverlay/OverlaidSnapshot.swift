@@ -36,7 +36,15 @@ final class OverlaidSnapshot: EngineSnapshot {
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
     ) throws(DatabaseError) {
-        var scan = LayeredScan(writes)
+        _ = try scan(from: from, to: to, passing: .max, body)
+    }
+
+    func scan(
+        from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?, passing deletedMax: Int,
+        _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
+    ) throws(DatabaseError) -> Bytes? {
+        var scan = LayeredScan(writes, passing: deletedMax)
         try scan.run(base, from: from, to: to, body)
+        return scan.stop
     }
 }

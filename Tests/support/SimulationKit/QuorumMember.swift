@@ -124,12 +124,13 @@ struct QuorumMember {
     }
 
     func page(_ request: PageRequest) -> RecordPage {
-        let entries = QuorumSimulation.keys.filter(request.range.contains).compactMap { key in
+        let keys = QuorumSimulation.keys.filter(request.range.contains)
+        // Two at a time, so that there are pages; as an engine passes deleted ones, some end without a record.
+        let entries = keys.prefix(2).compactMap { key in
             state.records[key].map { RecordPage.Entry(key: key, record: $0) }
         }
-        // Two at a time, so that there are pages.
         return RecordPage(
-            entries: Array(entries.prefix(2)), hasMore: entries.count > 2, floor: state.core.agreed)
+            entries: entries, end: keys.count > 2 ? keys[1] : nil, floor: state.core.agreed)
     }
 
     private mutating func finishCut() {

@@ -5,8 +5,10 @@ import StorageAPI
 import Synchronization
 
 final class FullEngine: StorageEngine {
-    private let engine = MemoryEngine()
+    private let engine: any StorageEngine
     private let full = Atomic<Bool>(false)
+
+    init(_ engine: any StorageEngine = MemoryEngine()) { self.engine = engine }
 
     var isFull: Bool {
         get { full.load(ordering: .relaxed) }
@@ -35,7 +37,7 @@ final class FullEngine: StorageEngine {
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?, passing deletedMax: Int,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
     ) throws(DatabaseError) -> Bytes? {
-        engine.scan(from: from, to: to, passing: deletedMax, body)
+        try engine.scan(from: from, to: to, passing: deletedMax, body)
     }
 
     func snapshot() throws(DatabaseError) -> any EngineSnapshot { try engine.snapshot() }

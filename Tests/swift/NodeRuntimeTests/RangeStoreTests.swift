@@ -1,24 +1,28 @@
 // What a replica that follows no leader keeps of its shards, over batches that fail and restarts.
 
 import KVBase
+import LSMEngine
 import NodeCore
 import QuorumCore
 import ReplicationCore
 import ShardCore
+import StorageAPI
+import TestKit
 import Testing
 
 @testable import NodeRuntime
 
 @Suite struct RangeStoreTests {
     private final class Owner {
-        let engine = FullEngine()
+        let engine: FullEngine
         var store: ReplicaStore
         let shard = Shard(
             id: ShardID(1), table: TableID(1), range: .all, group: GroupID(1), epoch: Epoch(1),
             state: .active)
         private var index: UInt64 = 0
 
-        init(_ conflicts: Conflicts = .last) throws {
+        init(_ conflicts: Conflicts = .last, engine: FullEngine = FullEngine()) throws {
+            self.engine = engine
             let membership = Membership(voters: [Member(replica: ReplicaID(1), node: NodeID(1))])
             store = ReplicaStore(
                 GroupID(1), ReplicaID(1),
@@ -85,6 +89,30 @@ import Testing
         try owner.restart()
         #expect(owner.parts == parts)
         #expect(owner.store.ranges?.oldestDelete(in: owner.shard.id)?.time == 12)
+    }
+
+    /// The engine still has to pass over them, on the node's loop.
+    @Test func aPageEndsAmongForgottenDeletes() throws {
+        let directory = TemporaryDirectory()
+        let engine: any StorageEngine = try LSMEngine(path: directory.path + "/engine")
+        defer { engine.close() }
+        let owner = try Owner(engine: FullEngine(engine))
+        let count = 3 * ListMerge.deletedMax
+        try owner.apply(
+            (0..<count).map { write("gone \($0)", nil, at: 20) } + [write("z", [1], at: 20)])
+        let floor = Sequencer(time: 30, counter: 0, node: NodeID(1))
+        try owner.apply([.request(.step(.seal(floor))), .request(.step(.agree(floor)))])
+        try owner.store.forgetDeletes(count: count)
+        let held = try #require(owner.store.ranges?[owner.shard.id])
+        var (start, found) = (Bytes?([]), [[Bytes]]())
+        while let from = start, found.count < 9 {
+            let request = PageRequest(
+                range: KeyRange(start: from, end: nil), count: 10, bytes: 1_000, withValues: true)
+            let page = try owner.store.page(request, of: held)
+            found.append(page.entries.map(\.key))
+            start = page.end.map { $0 + [0] }
+        }
+        #expect(found == [[], [], [], [[0, 0] + Bytes("z".utf8)]])
     }
 
     @Test(arguments: [Conflicts.last, .keep])

@@ -65,7 +65,8 @@ import Testing
             .kept([KeptKey(key: [1], marks: [Self.first, Self.second])]),
             .page(
                 RecordPage(
-                    entries: [.init(key: [1], record: record)], hasMore: true, floor: Self.first)),
+                    entries: [.init(key: [1], record: record)], end: [2], floor: Self.first)),
+            .page(RecordPage(entries: [], end: nil, floor: Self.first)),
         ]
         for (number, content) in contents.enumerated() {
             try comesBack(

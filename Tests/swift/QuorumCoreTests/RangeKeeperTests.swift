@@ -47,7 +47,8 @@ import Testing
                         entries: keys.prefix(page.count).map {
                             .init(key: $0, record: records[$0]!)
                         },
-                        hasMore: keys.count > page.count, floor: core.agreed))
+                        end: keys.count > page.count ? keys[page.count - 1] : nil,
+                        floor: core.agreed))
             case .copies(let entries):
                 for entry in entries {
                     let copy = KeyRequest.store(entry.record, isNew: false)

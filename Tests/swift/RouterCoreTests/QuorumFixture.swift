@@ -177,7 +177,8 @@ struct QuorumFixture {
             content = .page(
                 RecordPage(
                     entries: keys.prefix(page.count).map { .init(key: $0, record: held[$0]!) },
-                    hasMore: keys.count > page.count, floor: replica.agreed))
+                    end: keys.count > page.count ? keys[page.count - 1] : nil, floor: replica.agreed
+                ))
         default: break
         }
         return QuorumAnswer(number: request.number, epoch: replica.epoch, content: content)

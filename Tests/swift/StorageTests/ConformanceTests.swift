@@ -208,6 +208,11 @@ import Testing
             for number in 0..<9_990 as Range<UInt32> { batch.delete(key(number)) }
         }
         let left = (9_990..<10_000 as Range<UInt32>).map { Record(key: key($0), value: [1]) }
+        let snapshot = try engine.snapshot()
+        defer { snapshot.release() }
+        let (seen, looks) = try snapshot.records(passing: 1_000)
+        #expect(
+            seen == left && (kind == .memory ? 1...1 : 9...21).contains(looks), "\(looks) scans")
         let (first, scans) = try engine.records(passing: 1_000)
         #expect(first == left)
         #expect(kind == .memory ? scans == 1 : (9...21).contains(scans), "\(scans) scans")

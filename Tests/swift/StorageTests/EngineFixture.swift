@@ -132,9 +132,7 @@ extension EngineReader {
         if let failure { throw failure }
         return records
     }
-}
 
-extension StorageEngine {
     /// All records of a range by scans that give up after so many deleted ones, and how many it took.
     func records(
         from: Bytes = [], to: Bytes? = nil, passing deletedMax: Int

@@ -17,7 +17,7 @@ import Threads
 final class DiskProbes {
     /// How often an idle disk is asked.
     static let interval = Nanoseconds.seconds(1)
-    /// A disk that takes longer is slow. Twice a leader's lease: a sync on a healthy disk takes some
+    /// A disk that takes longer is slow. Twice a leader's longest lease: a sync on a healthy disk takes some
     /// 10 ms, and within this time and the next heartbeat a controller has a whole second left to
     /// move the leaders elsewhere.
     static let slowBound = Nanoseconds.milliseconds(500)
@@ -65,8 +65,8 @@ final class DiskProbes {
         let read = read
         read.begin(at: now)
         worker.submit {
-            // What cannot be read is found by whoever needs it.
-            try? view.scan(range) { _, _ in false }
+            // What cannot be read is found by whoever needs it. Millions of deleted records are no slow disk.
+            _ = try? view.scan(range, passing: ListMerge.deletedMax) { _, _ in false }
             view.release()
             read.end()
         }

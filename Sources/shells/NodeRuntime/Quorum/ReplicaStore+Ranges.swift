@@ -241,10 +241,10 @@ extension ReplicaStore {
     /// What one answer may read on the loop, in bytes.
     private static let readMax = 8 << 20
 
-    private func page(
+    func page(
         _ request: PageRequest, of held: HeldRange
     ) throws(DatabaseError) -> RecordPage {
-        var page = RecordPage(entries: [], hasMore: false, floor: held.core.agreed)
+        var page = RecordPage(entries: [], end: nil, floor: held.core.agreed)
         guard held.shard.range.contains(request.range.start), !request.range.isEmpty else {
             return page
         }
@@ -258,11 +258,12 @@ extension ReplicaStore {
         // Values are read also where they are not asked for.
         var readBytes = 0
         var failure: DatabaseError?
-        try engine.scan(StorageLayout.range(id, held.shard.table, range)) { key, value in
+        let stored = StorageLayout.range(id, held.shard.table, range)
+        let stop = try engine.scan(stored, passing: ListMerge.deletedMax) { key, value in
             guard page.entries.count < countMax,
                 page.entries.isEmpty || bytes < bytesMax && readBytes < Self.readMax
             else {
-                page.hasMore = true
+                page.end = page.entries.last?.key
                 return false
             }
             do throws(DatabaseError) {
@@ -279,6 +280,7 @@ extension ReplicaStore {
             }
         }
         if let failure { throw failure }
+        if let stop { page.end = Bytes(stop[StorageLayout.keyPrefixByteCount...]) }
         return page
     }
 }

@@ -254,7 +254,7 @@ private func virtualRanges(of range: KeyRange, count: UInt16) -> Range<UInt16> {
     return first..<max(first, range.end.map(virtualRange) ?? count)
 }
 
-extension StorageEngine {
+extension EngineReader {
     func scan(
         _ range: KeyRange, passing deletedMax: Int,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
