@@ -48,8 +48,11 @@ def test_follower_that_lags_far_gets_a_snapshot(small_log_cluster, engine):
     lagging = follower_of(cluster, "t")
     cluster.kill(lagging)
     records |= fill(client, "t", 8000, prefix="later")
-    client.hdel("t", "k000007")
-    del records[b"k000007"]
+    # More in a row than one chunk passes over.
+    gone = [b"k000007", *(b"later%06d" % number for number in range(1000, 6000))]
+    client.hdel("t", *gone)
+    for key in gone:
+        del records[key]
     cluster.start(lagging)
     log = cluster.directory / "logs" / f"{lagging}.log"
     wait_for(lambda: "snapshot installed" in log.read_text(), what="an installed snapshot")

@@ -95,8 +95,8 @@ public struct QuorumAnswer: Hashable, Sendable {
         case key(KeyReply)
         case floors(Floors)
         case parts([KeyPart])
-        /// In order of their keys, at most `keptMax`; fewer are the last ones.
-        case kept([KeptKey])
+        /// In order of their keys, at most `keptMax`. `end`: as that of a page.
+        case kept([KeptKey], end: Bytes?)
         case page(RecordPage)
     }
 
@@ -258,17 +258,17 @@ extension QuorumAnswer {
                 writer.write(part.sum)
                 writer.write(UInt32(clamping: part.count))
             }
-        case .kept(let keys):
+        case .kept(let keys, let end):
             writer.write(UInt8(7))
             writer.write(list: keys) { writer, kept in
                 writer.write(kept.key)
                 writer.write(list: kept.marks) { $0.write($1) }
             }
+            writer.write(end)
         case .page(let page):
             writer.write(UInt8(9))
             writer.write(page.entries)
-            writer.write(page.end != nil)
-            if let end = page.end { writer.write(end) }
+            writer.write(page.end)
             writer.write(page.floor)
         case .key(.refused(let error)):
             writer.write(UInt8(8))
@@ -305,7 +305,7 @@ extension QuorumAnswer {
             content = .kept(
                 try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
                     KeptKey(key: try reader.readBytes(), marks: try reader.readSequencers())
-                })
+                }, end: try reader.readOptionalBytes())
         case 8:
             guard let error = try reader.readError() else {
                 throw DatabaseError(.malformed, "a refusal without an error")
@@ -315,7 +315,7 @@ extension QuorumAnswer {
             content = .page(
                 RecordPage(
                     entries: try reader.readEntries(),
-                    end: try reader.readBool() ? try reader.readBytes() : nil,
+                    end: try reader.readOptionalBytes(),
                     floor: try reader.readSequencer()))
         case let code: throw DatabaseError(.malformed, "quorum answer of kind \(code)")
         }

@@ -72,7 +72,7 @@ public struct RangeKeeper: Sendable {
         /// To be mended, with the marks that a substitute keeps of them.
         var due: [KeptKey] = []
         var mending: [Mending] = []
-        /// The last key that the substitute told; nil: it has not been asked yet.
+        /// The last key that the substitute looked at; nil: it has not been asked yet, or has told all.
         var lastKept: Bytes?
         /// It keeps nothing more behind that.
         var hasAllKept = false
@@ -210,11 +210,11 @@ public struct RangeKeeper: Sendable {
                 let keys = job?.comparison?.mending ?? []
                 job?.due = keys.map { KeptKey(key: $0, marks: []) }
             }
-        case (.kept, .kept(let keys)):
+        case (.kept, .kept(let keys, let end)):
             forget(question, now: now)
             job?.due += keys
-            if let last = keys.last { job?.lastKept = last.key }
-            job?.hasAllKept = keys.count < QuorumAnswer.keptMax
+            job?.lastKept = end
+            job?.hasAllKept = end == nil
         default: return
         }
         proceed(now: now, into: &effects)

@@ -60,6 +60,8 @@ extension LSMStore {
         rocksdb_block_based_options_set_partition_filters(table, 1)
         // What leads to those blocks grows with the keys, and would be beyond the cache's bound.
         rocksdb_block_based_options_set_pin_top_level_index_and_filter(table, 0)
+        // Otherwise it has each key whole, and long ones may differ at their ends only.
+        rocksdb_block_based_options_set_index_block_restart_interval(table, 16)
         rocksdb_block_based_options_set_format_version(table, 5)
         rocksdb_block_based_options_set_cache_index_and_filter_blocks(table, 1)
         rocksdb_block_based_options_set_pin_l0_filter_and_index_blocks_in_cache(table, 1)

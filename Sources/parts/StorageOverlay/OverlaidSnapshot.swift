@@ -36,7 +36,8 @@ final class OverlaidSnapshot: EngineSnapshot {
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?,
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
     ) throws(DatabaseError) {
-        _ = try scan(from: from, to: to, passing: .max, body)
+        var scan = LayeredScan(writes)
+        try scan.run(base, from: from, to: to, body)
     }
 
     func scan(
@@ -44,7 +45,16 @@ final class OverlaidSnapshot: EngineSnapshot {
         _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
     ) throws(DatabaseError) -> Bytes? {
         var scan = LayeredScan(writes, passing: deletedMax)
-        try scan.run(base, from: from, to: to, body)
-        return scan.stop
+        var given = Bytes()
+        try scan.run(base, from: from, to: to) { key, value in
+            given.replaceSubrange(0..<given.count, with: key)
+            return body(key, value)
+        }
+        guard let stop = scan.stop, stop != given else { return scan.stop }
+        // RocksDB also passes over what was written since, and may give up between that and the record as it was.
+        let goesOn = try stop.withRawBytes { (key) throws(DatabaseError) in
+            try get(key) { value in value.map { body(key, $0) } ?? true }
+        }
+        return goesOn ? stop : nil
     }
 }

@@ -67,7 +67,8 @@ extension QuorumSimulation {
         case .key(let reply): content = .key(reply)
         case .floors(let floors): content = .floors(floors)
         case .parts(let parts): content = .parts(parts)
-        case .kept(let kept): content = .kept(kept.map { KeptKey(key: $0.0, marks: $0.1) })
+        case .kept(let kept):
+            content = .kept(kept.map { KeptKey(key: $0.0, marks: $0.1) }, end: nil)
         case .page(let page): content = .page(page)
         case .adopted: return
         }

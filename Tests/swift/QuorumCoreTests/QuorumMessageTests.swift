@@ -62,7 +62,8 @@ import Testing
             .key(.refused(DatabaseError(.tooLarge, "no"))),
             .floors(Floors(sealed: Self.second, agreed: Self.first)),
             .parts([KeyPart(start: [1], sum: 2, count: 3)]),
-            .kept([KeptKey(key: [1], marks: [Self.first, Self.second])]),
+            .kept([KeptKey(key: [1], marks: [Self.first, Self.second])], end: [2]),
+            .kept([], end: nil),
             .page(
                 RecordPage(
                     entries: [.init(key: [1], record: record)], end: [2], floor: Self.first)),

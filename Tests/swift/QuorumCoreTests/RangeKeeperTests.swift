@@ -34,12 +34,14 @@ import Testing
                     parts.add(key, sum: records[key]!.sum(of: key))
                 }
                 return .parts(parts.parts)
+            // As an engine that has deleted records in front.
+            case .kept(nil): return .kept([], end: [])
             case .kept(let last):
+                let keptMax = QuorumAnswer.keptMax
                 let behind = sorted.filter { key in last.map { compareBytes($0, key) < 0 } ?? true }
                 return .kept(
-                    behind.prefix(QuorumAnswer.keptMax).map {
-                        KeptKey(key: $0, marks: records[$0]!.marks)
-                    })
+                    behind.prefix(keptMax).map { KeptKey(key: $0, marks: records[$0]!.marks) },
+                    end: behind.count > keptMax ? behind[keptMax - 1] : nil)
             case .page(let page):
                 let keys = sorted.filter(page.range.contains)
                 return .page(

@@ -229,6 +229,27 @@ import Testing
         #expect(scansLast <= (kind == .memory ? 1 : 12))
     }
 
+    /// What was written since is passed over like what is deleted, but has a record below it.
+    @Test(arguments: EngineKind.allCases)
+    func aBoundedScanOfASnapshotMissesNothingThatWasWrittenAgain(kind: EngineKind) throws {
+        let fixture = try EngineFixture(kind)
+        func write(_ value: UInt8, every step: Int) throws {
+            try fixture.apply { batch in
+                for number in stride(from: 1_000, to: 3_000, by: step) {
+                    batch.put(Bytes("\(number)".utf8), [value])
+                }
+            }
+            try fixture.engine.checkpoint()
+        }
+        try write(1, every: 21)
+        let (before, snapshot) = (try fixture.engine.records(), try fixture.engine.snapshot())
+        defer { snapshot.release() }
+        try write(2, every: 1)
+        for deletedMax in 2...12 {
+            #expect(try snapshot.records(passing: deletedMax).records == before, "\(deletedMax)")
+        }
+    }
+
     /// One of them costs a scan as much as a deleted record, or more.
     @Test(arguments: [EngineKind.lsm, .btree])
     func deletedRangesAreNotPassedOverInOneGo(kind: EngineKind) throws {

@@ -150,6 +150,22 @@ import Testing
         #expect(LSMReadCounts.ofThisThread().misses == cold.misses)
     }
 
+    /// Each of them has a part of the filter to itself, and what leads to the parts is not compressed.
+    @Test func longKeysThatBeginAlikeAreNotWholeInTheFilter() throws {
+        let directory = TemporaryDirectory()
+        let path = directory.path + "/engine"
+        let engine = try LSMEngine(path: path)
+        defer { engine.close() }
+        let keys = (0..<32 as Range<UInt8>).map { Bytes(repeating: 1, count: 100_000) + [$0] }
+        var batch = EngineBatch()
+        for key in keys { batch.put(key, [2]) }
+        try engine.apply(batch)
+        try engine.checkpoint()
+        let file = try #require(engine.store.liveFiles().first)
+        #expect(try Data(contentsOf: URL(filePath: path + file)).count < 1_000_000)
+        #expect(try keys.allSatisfy { try engine.value(of: $0) == [2] })
+    }
+
     @Test func fullOverlayMakesACheckpoint() throws {
         let directory = TemporaryDirectory()
         var options = BTreeOptions()

@@ -211,7 +211,8 @@ extension ReplicaStore {
                 PageRequest(
                     range: range, count: QuorumAnswer.keptMax, bytes: Limits.pieceBytesMax,
                     withValues: false), of: held)
-            return .kept(page.entries.map { KeptKey(key: $0.key, marks: $0.record.marks) })
+            return .kept(
+                page.entries.map { KeptKey(key: $0.key, marks: $0.record.marks) }, end: page.end)
         case .page(let page): return .page(try self.page(page, of: held))
         case .copies: return .key(.notTaken)
         }

@@ -130,7 +130,7 @@ final class SnapshotSender {
         while let (range, isOwned) = ranges.first, bytes < bytesMax {
             var last: Bytes?
             var isCut = false
-            try view.scan(range) { key, value in
+            let stop = try view.scan(range, passing: ListMerge.deletedMax) { key, value in
                 if bytes >= bytesMax {
                     isCut = true
                     return false
@@ -145,11 +145,11 @@ final class SnapshotSender {
                 bytes += key.count + value.count
                 return true
             }
-            if isCut, let last {
-                ranges[0].range.start = last + [0]
-            } else {
-                ranges.removeFirst()
+            if let end = isCut ? last : stop {
+                ranges[0].range.start = end + [0]
+                break
             }
+            ranges.removeFirst()
         }
         isRead = ranges.isEmpty
         sentBytes += bytes
