@@ -1,5 +1,6 @@
 """Data at rest: what rots where nobody reads is found, named, and made anew from the peers."""
 
+import re
 import shutil
 import signal
 from pathlib import Path
@@ -37,6 +38,12 @@ def filled(cluster, count=20000, engine="LSM"):
     records = fill(client, "t", count)
     cluster.wait_until_equal()
     return records, follower_of(cluster, "t")
+
+
+def rot(tree, value):
+    """In each copy: pages that were written anew have left some behind."""
+    for found in re.finditer(value, tree.read_bytes()):
+        flip_byte(tree, found.start())
 
 
 def is_at_rest(daemon):
@@ -89,13 +96,10 @@ def test_rot_in_the_tree_is_found_and_repaired(repaired_cluster):
     tree = Path(daemon["data"][0], "btree", "data.mdb")
     # In a record: what no tree holds any more, or not yet, means nothing.
     before = records[b"k000100"]
-
-    def place():
-        return tree.read_bytes().find(before)
-    wait_for(lambda: place() >= 0, what="records in the tree")
+    wait_for(lambda: before in tree.read_bytes(), what="records in the tree")
     passed = cluster.kvctl("node", "scrub", victim)
     assert passed.returncode == 0, passed.stdout + passed.stderr
-    flip_byte(tree, place())
+    rot(tree, before)
     result = cluster.kvctl("node", "scrub", victim)
     assert result.returncode == 1, result.stdout + result.stderr
     assert "damaged" in result.stdout and str(tree) in result.stdout
@@ -111,7 +115,7 @@ def test_a_read_of_rot_in_the_tree_is_not_answered(repaired_cluster):
     tree = Path(daemon["data"][0], "btree", "data.mdb")
     key = b"k000100"
     wait_for(lambda: tree.read_bytes().find(records[key]) >= 0, what="records in the tree")
-    flip_byte(tree, tree.read_bytes().find(records[key]))
+    rot(tree, records[key])
     # By the next leader, once this one has given its disk up.
     assert wait_for(lambda: cluster.redis().hget("t", key), what="an answer") == records[key]
     assert failures(daemon, "engine") == 1

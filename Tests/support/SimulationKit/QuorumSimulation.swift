@@ -171,11 +171,8 @@ public final class QuorumSimulation {
     }
 
     private func run(until end: UInt64) throws(Violation) {
-        while let (time, event) = heap.pop() {
-            if time > end {
-                heap.push(event, at: time)
-                break
-            }
+        // One that was taken out and put back would come behind others of its time.
+        while heap.nextTime ?? .max <= end, let (time, event) = heap.pop() {
             now = max(now, time)
             report.events += 1
             try handle(event)

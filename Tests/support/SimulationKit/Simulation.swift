@@ -151,11 +151,7 @@ public final class Simulation {
     }
 
     private func runEvents(until end: UInt64, stop: () -> Bool) throws(Violation) {
-        while !stop(), let (at, event) = heap.pop() {
-            if at > end {
-                heap.push(event, at: at)
-                break
-            }
+        while !stop(), heap.nextTime ?? .max <= end, let (at, event) = heap.pop() {
             time = max(time, at)
             report.events += 1
             try handle(event)
