@@ -127,7 +127,7 @@ def main() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (4_096, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
     resting = []
     print("| grows | to | puts/s | p99 ms | CPU us | gets/s | p99 ms | CPU us |\n|---|---|---|---|---|---|---|---|")
-    for name, step in ((name, step) for name in options.names for step in STEPS.get(name, ())):
+    for name, step in [(one, step) for one in options.names for step in STEPS.get(one, ())]:
         work = Work(**{name: step})
         if name == "bytes":
             work.records = min(work.records, BYTES_MAX // step)
