@@ -24,7 +24,7 @@ struct Lease: Sendable {
 
     init(since: Instant) { troubledAt = since }
 
-    /// A follower may have accepted a brief heartbeat at `basis` or later, and nothing else.
+    /// From `basis` on. Brief as long as the newest heartbeat that one of the majority accepted may have been.
     func length(_ tuning: Tuning) -> Nanoseconds {
         guard let basis, let briefAt else { return tuning.leaseLength(isBrief: false) }
         return tuning.leaseLength(isBrief: basis <= briefAt)
