@@ -6,7 +6,7 @@ Written after docs/internals/quorum-tables.md, as another program would be: it s
 import bisect
 import struct
 
-from fake_cluster import FakeCluster, blob, optional, frame, optional, sequence
+from fake_cluster import FakeCluster, blob, frame, optional, sequence
 
 QUORUM_REQUESTS, QUORUM_ANSWERS, TABLE_RESPONSE = 56, 57, 19
 ASK, STORE_NEW, STORE_COPY, PUT, PAGE = 1, 2, 3, 4, 13
