@@ -18,6 +18,7 @@ import time
 from collections.abc import Iterator
 
 from conftest import BINARIES, Cluster, wait_for
+from test_node_commands import do
 
 
 @dataclasses.dataclass
@@ -33,11 +34,6 @@ STEPS = {"records": (10_000, 100_000, 1_000_000, 10_000_000), "tables": (10, 100
          "connections": (10, 100, 1_000), "bytes": (100, 1_000, 10_000, 100_000)}
 #: Of all values: larger ones are fewer.
 BYTES_MAX = 100_000_000
-
-
-def do(cluster: Cluster, *words: object) -> None:
-    result = cluster.kvctl(*words)
-    assert result.returncode == 0, result.stderr
 
 
 @contextlib.contextmanager
