@@ -139,7 +139,7 @@ sanitize: .build/venv ## Swift tests, hostile bytes and drawn sessions under the
 	scripts/sanitize $(ARGS)
 
 .PHONY: mutations
-mutations: ## put known faults back, one at a time: which of them do the simulators find? ARGS="--seconds 60"
+mutations: .build/venv ## put known faults back, one at a time: which of them do the machines find? ARGS="--seconds 60"
 	scripts/mutations.py $(ARGS)
 
 .PHONY: scale

@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
-"""Puts known faults back, one at a time, and tells which of them the simulators find.
+"""Puts known faults back, one at a time, and tells which of them the machines find.
 
-    scripts/mutations.py [--only NAME ...] [--seconds 150] [--check] [--list]
+    scripts/mutations.py [--only NAME ...] [--seconds 300] [--check] [--list]
 
 The faults are in Tests/mutations, each as text of the sources and what takes its place. They go into a copy of
-the sources below .build/mutations, all at once: the program there has the one that its environment names.
-Each machine (kvsim, kvsim moves, kvsim cluster, kvsim quorum) looks for --seconds of CPU time at most, without being told
-where; without a fault they must find nothing. --check only sees whether every fault still fits the sources.
+the sources below .build/mutations, all at once: the programs there have the one that their environment names.
+All simulators look for a fault, each for --seconds of CPU time at most. One that is out of their sight, in a shell
+or a parser, names a test that draws what it does: that runs with seed after seed for so long. No machine is told
+where to look, and without a fault it must find nothing. --check only sees whether every fault still fits the sources.
 
 Exit status: 0 when 95 % are found, 1 when fewer are or a machine finds something without a fault, 2 when a
 fault does not fit the sources.
@@ -14,21 +15,27 @@ fault does not fit the sources.
 
 import argparse
 import contextlib
+import functools
+import itertools
 import os
+import re
 import resource
 import signal
 import subprocess
 import sys
 import tempfile
+import time
+import zlib
 from dataclasses import dataclass, field
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 COPY = ROOT / ".build" / "mutations"
+PROGRAMS = COPY / ".build" / "release"
 SWITCH = "RANGEKEEPER_FAULT"
 SHARE = 0.95
 #: Arguments of kvsim; more seeds than the time is for.
-MACHINES = {
+SIMULATORS = {
     "kvsim": ["--seeds", "1000000"],
     "kvsim moves": ["moves", "--seeds", "1000000"],
     "kvsim cluster": ["cluster", "--seeds", "1000000", "--whole"],
@@ -53,26 +60,34 @@ class Change:
 class Fault:
     name: str
     meaning: str
+    #: `test_...` of Tests/integration or a suite in Swift; empty for the simulators.
+    test: str
     changes: list[Change] = field(default_factory=list)
+
+    @property
+    def number(self) -> int:
+        """By its name: a fault that is added changes no other file of the copy."""
+        return zlib.crc32(self.name.encode())
 
 
 @dataclass
 class Finding:
     machine: str
-    #: Of CPU time.
+    #: Of CPU time for a simulator; by the clock for a test, which has many processes.
     seconds: float
     text: str
 
 
 def read_faults(directory: Path) -> list[Fault]:
-    """A paragraph for each: its name, what it does, and for each change a path, old and new lines."""
+    """A paragraph for each: `NAME` or `NAME by TEST`, what it does, and for each change a path, old and new lines."""
     faults = []
     for path in sorted(directory.glob("*.txt")):
         for paragraph in path.read_text().split("\n\n"):
             lines = [line for line in paragraph.splitlines() if line]
             if not lines or lines[0].startswith("#"):
                 continue
-            fault = Fault(lines[0], lines[1])
+            name, _, test = lines[0].partition(" by ")
+            fault = Fault(name, lines[1], test)
             for line in lines[2:]:
                 if line[0] not in "+-":
                     fault.changes.append(Change(line))
@@ -88,13 +103,13 @@ def changed_sources(faults: list[Fault]) -> dict[str, str]:
     """The text of every file that faults change, with all of them; ends the program when one does not fit."""
     texts: dict[str, str] = {}
     misfits = []
-    for number, fault in enumerate(faults, 1):
+    for fault in faults:
         for change in fault.changes:
             text = texts.get(change.path) or (ROOT / change.path).read_text()
             old = "\n".join(change.old) + "\n"
             if text.count(old) != 1:
                 misfits.append(f"{fault.name}: {text.count(old)} places in {change.path} fit:\n{old}")
-            new = "\n".join(change.new).replace("FAULT", f"(knownFault == {number})") + "\n"
+            new = "\n".join(change.new).replace("FAULT", f"(knownFault == {fault.number})") + "\n"
             texts[change.path] = text.replace(old, new)
     if misfits:
         print("\n".join(misfits), file=sys.stderr)
@@ -102,8 +117,8 @@ def changed_sources(faults: list[Fault]) -> dict[str, str]:
     return texts
 
 
-def build(texts: dict[str, str]) -> Path:
-    """Writes only what differs, so that little is built anew."""
+def build(texts: dict[str, str], wanted_faults: list[Fault]) -> None:
+    """Writes only what differs, so that little is built anew, and builds only what these faults need."""
     folders = ("Sources", "Tests/support", "Tests/swift")
     wanted = {
         str(source.relative_to(ROOT)): source.read_bytes()
@@ -120,19 +135,59 @@ def build(texts: dict[str, str]) -> Path:
         if not target.exists() or target.read_bytes() != content:
             target.parent.mkdir(parents=True, exist_ok=True)
             target.write_bytes(content)
-    subprocess.run(
-        ["swift", "build", "-c", "release", "--product", "kvsim", "--package-path", COPY], check=True)
-    return COPY / ".build/release/kvsim"
+    tests = {fault.test for fault in wanted_faults} - {""}
+    parts = ["--build-tests"] if any(map(is_swift, tests)) else [] if tests else ["--product", "kvsim"]
+    subprocess.run(["swift", "build", "-c", "release", *parts, "--package-path", COPY], check=True)
 
 
-def look(program: Path, fault: int, seconds: int) -> Finding | None:
-    """What the first machine finds. All look at once: most faults take one of them a second, and the others never."""
+def is_swift(test: str) -> bool:
+    return not test.startswith("test_")
+
+
+def environment(fault: int) -> dict[str, str]:
+    return {**os.environ, SWITCH: str(fault), "SWIFT_BACKTRACE": "enable=no"}
+
+
+@functools.cache
+def failure(test: str, seed: int, fault: int) -> str | None:
+    """What the test says first when it fails."""
+    command: list[str | Path] = [
+        ROOT / ".build/venv/bin/python", "-m", "pytest", "--exitfirst", "-m", "", ROOT / f"Tests/integration/{test}.py"]
+    if is_swift(test):
+        command = ["swift", "test", "-c", "release", "--skip-build", "--package-path", COPY, "--filter", test]
+    ended = subprocess.run(
+        command, env=environment(fault) | {"RANGEKEEPER_BIN": str(PROGRAMS), "RANGEKEEPER_SEED": str(seed)}, cwd=ROOT,
+        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", check=False)
+    if ended.returncode == 0:
+        return None
+    said = re.search(r"^(?:E +|_+ .* _+\n(?=\S)|✘ )(.+)", ended.stdout, re.MULTILINE)
+    return said[1][:200] if said else f"it ended with {ended.returncode}"
+
+
+def draw(fault: Fault, seconds: int) -> Finding | None:
+    """What the fault's test finds. A seed that fails without the fault too ends the program."""
+    start = time.monotonic()
+    # Those in Swift have many seeds in one run.
+    for seed in [1] if is_swift(fault.test) else itertools.count(1):
+        text = failure(fault.test, seed, fault.number)
+        spent = time.monotonic() - start
+        if spent > seconds:
+            break
+        if text:
+            if anyway := failure(fault.test, seed, 0):
+                raise SystemExit(f"{fault.test} finds something without a fault: seed {seed}: {anyway}")
+            return Finding(fault.test, spent, f"seed {seed}: {text}")
+    return None
+
+
+def simulate(fault: int, seconds: int) -> Finding | None:
+    """What the first simulator finds. All look at once: most faults take one of them a second, and the others never."""
     with contextlib.ExitStack() as stack:
         looking = {}
-        for machine, arguments in MACHINES.items():
+        for machine, arguments in SIMULATORS.items():
             output = stack.enter_context(tempfile.TemporaryFile("w+", errors="replace"))
             process = stack.enter_context(subprocess.Popen(
-                [program, *arguments], env={**os.environ, SWITCH: str(fault), "SWIFT_BACKTRACE": "enable=no"},
+                [PROGRAMS / "kvsim", *arguments], env=environment(fault),
                 stdout=output, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL))
             stack.callback(process.kill)
             resource.prlimit(process.pid, resource.RLIMIT_CPU, (seconds, seconds + 5))
@@ -154,7 +209,7 @@ def look(program: Path, fault: int, seconds: int) -> Finding | None:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", nargs="+", metavar="NAME", help="these faults")
-    parser.add_argument("--seconds", type=int, default=150, help="CPU time of one machine for one fault")
+    parser.add_argument("--seconds", type=int, default=300, help="time of one machine for one fault")
     parser.add_argument("--check", action="store_true", help="see whether the faults fit the sources, and end")
     parser.add_argument("--list", action="store_true", help="list the faults, and end")
     arguments = parser.parse_args()
@@ -170,19 +225,17 @@ def main() -> int:
     if arguments.check:
         print(f"{len(faults)} faults fit the sources")
         return 0
-    program = build(texts)
-    if found := look(program, 0, arguments.seconds):
+    wanted = [fault for fault in faults if not arguments.only or fault.name in arguments.only]
+    build(texts, wanted)
+    if not all(fault.test for fault in wanted) and (found := simulate(0, arguments.seconds)):
         print(f"{found.machine} finds something without a fault: {found.text}")
         return 1
-    wanted = [
-        (number, fault) for number, fault in enumerate(faults, 1)
-        if not arguments.only or fault.name in arguments.only]
     caught = 0
-    for number, fault in wanted:
-        found = look(program, number, arguments.seconds)
+    for fault in wanted:
+        found = draw(fault, arguments.seconds) if fault.test else simulate(fault.number, arguments.seconds)
         caught += found is not None
         found = found or Finding("nobody", arguments.seconds, fault.meaning)
-        print(f"{found.machine:14} {found.seconds:5.1f} s  {fault.name:36} {found.text}", flush=True)
+        print(f"{found.machine:24} {found.seconds:5.1f} s  {fault.name:36} {found.text}", flush=True)
     print(f"{caught} of {len(wanted)} faults were found")
     return 0 if caught >= SHARE * len(wanted) else 1
 
