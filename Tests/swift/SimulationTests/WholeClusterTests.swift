@@ -12,8 +12,9 @@ import Testing
     /// Every rule holds, and everything that was begun ends. The seeds are the first ones: chosen ones would hide
     /// that others fail.
     @Test func holdsUnderDisturbances() {
-        var total = (writes: 0, reads: 0, operations: 0, hidden: 0, paused: 0)
+        var total = (writes: 0, reads: 0, operations: 0, paused: 0)
         var missing = Set(Disturbance.allCases)
+        var untried = Set(Trial.allCases)
         for seed: UInt64 in 1...16 {
             let report = WholeCluster.run(ClusterOptions(seed: seed))
             check(report)
@@ -23,7 +24,7 @@ import Testing
             total.writes += report.writes
             total.reads += report.reads
             total.operations += report.operationsDone
-            total.hidden += report.hidFollower ? 1 : 0
+            if let trial = report.trial { untried.remove(trial) }
             total.paused += report.leftWorkPaused ? 1 : 0
         }
         // Runs in which little happened show little.
@@ -31,7 +32,7 @@ import Testing
         #expect(total.writes > 1_000)
         #expect(total.reads > 1_000)
         #expect(total.operations > 2)
-        #expect(total.hidden > 0 && total.paused > 0)
+        #expect(untried.isEmpty && total.paused > 0)
     }
 
     @Test func equalSeedsGiveEqualRuns() {

@@ -21,6 +21,7 @@ extension Controller {
             rules.repairClaims = []
             return
         }
+        noteWhoIsHeard(now: now)
         let repair = Repair(of: self, now: now)
         rules.repairTriedAt = rules.repairTriedAt.filter { now - $0.value < .seconds(600) }
         rules.repairClaims = repair.claims
@@ -70,14 +71,24 @@ extension Controller {
         return members.contains { $0.replica == place.replica } && !silent.contains(place.replica)
     }
 
+    /// A leader that has just begun has heard nobody yet, and any follower may be late once. So the grace of such a
+    /// replica counts from when a leader heard it last.
+    private mutating func noteWhoIsHeard(now: Instant) {
+        let grace = runtime.time(.repairAfter)
+        rules.heardByLeaderAt = rules.heardByLeaderAt.filter { now - $0.value < grace }
+        for node in nodes.elements where node.health == .down {
+            for place in placesHeardByLeaders(on: node.record.id) {
+                rules.heardByLeaderAt[place.replica] = now
+            }
+        }
+    }
+
     /// Whether the leader of any of its groups hears a node.
-    public func isHeardByLeaders(_ id: NodeID) -> Bool {
-        (nodes[id]?.groups ?? []).contains { group in
-            groups[group].map { status in
-                status.record.placements.contains {
-                    $0.node == id && isHeardByLeader($0, in: status)
-                }
-            } ?? false
+    public func isHeardByLeaders(_ id: NodeID) -> Bool { !placesHeardByLeaders(on: id).isEmpty }
+
+    private func placesHeardByLeaders(on id: NodeID) -> [Placement] {
+        (nodes[id]?.groups ?? []).compactMap { groups[$0] }.flatMap { group in
+            group.record.placements.filter { $0.node == id && isHeardByLeader($0, in: group) }
         }
     }
 

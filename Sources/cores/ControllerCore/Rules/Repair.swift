@@ -100,7 +100,7 @@ struct Repair: Sendable {
                 let index = group.placementIndex(node: node.record.id)
             else { return }
             let old = group.record.placements[index]
-            guard !cluster.isHeardByLeader(old, in: group) else {
+            guard node.health != .down || cluster.rules.heardByLeaderAt[old.replica] == nil else {
                 if heard.last != node.record.name { heard.append(node.record.name) }
                 return
             }

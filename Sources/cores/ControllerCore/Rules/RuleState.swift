@@ -95,4 +95,7 @@ struct RuleState: Sendable {
     var repairClaims: [(group: GroupID, node: NodeID)] = []
     /// When no node could take a replica of a group last. For look-up only.
     var repairTriedAt: [GroupID: Instant] = [:]
+    /// Replicas on nodes that are down here, while their leader heard them less than `repair.after` ago: when that was.
+    /// For look-up only.
+    var heardByLeaderAt: [ReplicaID: Instant] = [:]
 }

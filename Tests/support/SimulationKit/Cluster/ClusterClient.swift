@@ -119,7 +119,14 @@ extension WholeCluster {
             guard let (error, sequencer) = asked.answers[place], error == nil else {
                 // What it knew of the key is perhaps old: it looks anew.
                 client.seen[seen] = .zero
-                if asked.answers[place]?.error != .conditionFailed { report.errors += 1 }
+                let error = asked.answers[place]?.error
+                guard error != .conditionFailed else { continue }
+                report.errors += 1
+                if areErrorsWrong {
+                    fail(
+                        .service,
+                        "a \(command.code) ends with \(error.map { "\($0)" } ?? "no answer")")
+                }
                 continue
             }
             client.succeeded += 1
@@ -137,7 +144,7 @@ extension WholeCluster {
             }
         }
         // At rest the cluster has little to do, so that time passes quickly.
-        let most = options.thinkMillisMax * (isDisturbed ? 1_000 : 10_000)
+        let most = options.thinkMillisMax * (isDisturbed || areErrorsWrong ? 1_000 : 10_000)
         later(.microseconds(100 + clientRandom.below(most))) { [self] in begin(client) }
     }
 }

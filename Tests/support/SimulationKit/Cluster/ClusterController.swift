@@ -31,6 +31,7 @@ final class ClusterController {
     /// As in `ControllerServer`.
     private static let leaseDuration = Nanoseconds.seconds(3)
     private static let retryInterval = Nanoseconds.milliseconds(500)
+    private static let clockBound = Nanoseconds.milliseconds(300)
 
     private unowned let cluster: WholeCluster
     let process: SimulatedProcess
@@ -122,6 +123,7 @@ final class ClusterController {
 
     private func housekeep() {
         tellClock()
+        step(.clocksAhead(clocksAhead))
         if let core, cluster.options.raisesLevels, cluster.isTableThere {
             step(.daemons(cluster.daemons(marked: core.rise.closing?.number ?? 0)))
         }
@@ -308,6 +310,17 @@ final class ClusterController {
     }
 
     private func tellClock() { step(.clock(cluster.wallClock(of: process) / 1_000_000)) }
+
+    func isAhead(_ node: ClusterNode) -> Bool {
+        node.process.wallSkew > process.wallSkew + Self.clockBound
+    }
+
+    private var clocksAhead: [ConnectionID] {
+        sessions.compactMap { number, session in
+            guard case .node(let node, _) = session.peer, isAhead(node) else { return nil }
+            return ConnectionID(UInt64(number))
+        }
+    }
 
     private func standDown() {
         step(.leaseLost)

@@ -25,6 +25,7 @@ final class ClusterNode {
     unowned let cluster: WholeCluster
     let process: SimulatedProcess
     let isSpare: Bool
+    let zone: String
 
     // On the disk.
     private(set) var id = NodeID.none
@@ -34,6 +35,8 @@ final class ClusterNode {
     private(set) var buried: Set<ReplicaID> = []
     private(set) var levels = NodeLevels(DiskLevels())
     var isDiskFull = false
+    /// A thousandth of it is free.
+    var isDiskTight = false
     /// True time: until then its disk takes seconds for a write.
     var isDiskSlowUntil: UInt64 = 0
 
@@ -57,10 +60,11 @@ final class ClusterNode {
     /// On its way to the disk.
     private var writing: [Write] = []
 
-    init(_ cluster: WholeCluster, _ process: SimulatedProcess, isSpare: Bool) {
+    init(_ cluster: WholeCluster, _ process: SimulatedProcess, isSpare: Bool, zone: String) {
         self.cluster = cluster
         self.process = process
         self.isSpare = isSpare
+        self.zone = zone
         process.endTurn = { [unowned self] in endTurn() }
     }
 
@@ -352,7 +356,7 @@ final class ClusterNode {
         controllers[place]?.isAsked = true
         var registration = NodeRegistration(
             node: id, cluster: clusterNumber, incarnation: incarnation, name: process.name,
-            rpcAddress: "\(process.name):7400", adminAddress: "\(process.name):7401", zone: "",
+            rpcAddress: "\(process.name):7400", adminAddress: "\(process.name):7401", zone: zone,
             isSpare: isSpare, diskPaths: ["/disk"])
         registration.levels = .own(from: level)
         let controller = cluster.controllers[place]
@@ -457,7 +461,7 @@ final class ClusterNode {
         let isSlow = cluster.time < isDiskSlowUntil
         let disk = DiskReport(
             path: "/disk", state: isDiskFull ? .full : isSlow ? .slow : .healthy,
-            totalBytes: 1 << 40, freeBytes: 1 << 39, dataBytes: 1 << 20)
+            totalBytes: 1 << 40, freeBytes: isDiskTight ? 1 << 30 : 1 << 39, dataBytes: 1 << 20)
         return NodeHeartbeat(
             node: id, incarnation: incarnation, sequence: sequence, mapRevision: map.revision,
             loopDelay: .zero, disks: [disk], replicas: replicas.elements.map { $0.report() },

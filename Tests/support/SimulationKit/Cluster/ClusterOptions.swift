@@ -43,6 +43,21 @@ public enum Disturbance: String, Sendable, CaseIterable {
     }
 }
 
+/// What a cluster at rest is put through, one thing alone: so more can be asked than that nothing wrong happens.
+public enum Trial: String, Sendable, CaseIterable {
+    /// Operators work. That costs time, and never an answer.
+    case plannedWork
+    /// A node that leads freezes. That costs no answer either, once writes are numbered.
+    case frozenLeader
+    /// The controllers lose a node that the others hear, while leaders change. Its replicas stay.
+    case hiddenNode
+    /// More nodes than `repair.lost.max` are away, or have slow disks. Their replicas stay.
+    case manyLost
+    case manySlow
+    /// A node dies while a copy for its group gets nowhere. Repair does not wait for that.
+    case lossBesideCopy
+}
+
 /// A fault in the driver, not in the cores, that must be noticed: proof that the checks can fail.
 public enum ClusterCanary: String, Sendable, CaseIterable {
     /// Writes are answered when they are proposed.
@@ -75,8 +90,13 @@ public struct ClusterOptions: Sendable {
     /// The cluster rises to the highest level while it is disturbed. From the second one on routers number writes, so
     /// that the next leader can tell what became of them.
     var raisesLevels = false
-    /// At rest the controllers lose a node that the others hear.
-    var hidesFollower = false
+    /// 0: nodes name none.
+    var zones = 0
+    var trial: Trial?
+    /// Some disks are nearly full when a node is lost for good.
+    var hasTightDisks = false
+    /// At the end nothing happens for minutes.
+    var idles = false
     /// An operation is paused when a node is lost for good.
     var leavesWorkPaused = false
     /// Of the groups.
@@ -110,7 +130,12 @@ public struct ClusterOptions: Sendable {
         pauseMillisMax = pick([600, 2_000, 6_000])
         thinkMillisMax = pick([5, 20, 100])
         raisesLevels = coin()
-        hidesFollower = random.chance(1, in: 4)
+        // In turn, so that a few seeds have them all.
+        let turn = Int(seed % UInt64(Trial.allCases.count + 1))
+        trial = turn < Trial.allCases.count ? Trial.allCases[turn] : nil
+        zones = pick([0, 0, 3])
+        hasTightDisks = random.chance(1, in: 4)
+        idles = hasTightDisks && random.chance(1, in: 4)
         leavesWorkPaused = coin()
         if coin() {
             // Small bounds, so that their edges and snapshots come soon.
@@ -139,8 +164,10 @@ public enum ClusterRule: String, Sendable {
     case ownership
     /// What clients were told.
     case history
+    /// Clients got an error that nothing excuses.
+    case service
     case metadata
-    /// What the controller takes away.
+    /// What the controller takes away, where it puts it, and what it says of that.
     case repair
     /// Everything healed, and something did not end.
     case progress
@@ -169,8 +196,9 @@ public struct ClusterReport: Sendable {
     public var disturbances = [Int](repeating: 0, count: Disturbance.allCases.count)
     /// Of the operators, that ended well.
     public var operationsDone = 0
-    /// Whether the controllers lost a follower for a while, and whether a node was lost beside paused work.
-    public var hidFollower = false
+    /// Nil also when the cluster had nothing to do it with.
+    public var trial: Trial?
+    /// Whether a node was lost beside paused work.
     public var leftWorkPaused = false
     public var controllersActed = 0
     public var snapshots = 0

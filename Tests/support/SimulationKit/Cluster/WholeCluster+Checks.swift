@@ -55,6 +55,9 @@ extension WholeCluster {
         if homes[replica.id] != nil {
             fail(.metadata, "replica \(replica.id) was made twice")
         }
+        if node.isDiskTight {
+            fail(.repair, "replica \(replica.id) is made on a disk that is nearly full")
+        }
         homes[replica.id] = node
         if truths[replica.group] == nil {
             truths.set(GroupTruth(newest: replica.engine), for: replica.group)
@@ -176,7 +179,7 @@ extension WholeCluster {
             replica.stored.promisedTerm = max(replica.stored.promisedTerm, term)
         default: break
         }
-        guard let target = homes[id] else { return }
+        guard let target = homes[id], id != starved else { return }
         trace.add(message)
         let (group, sender) = (replica.group, replica.id)
         post(from: replica.node.process, to: target.process) {

@@ -1,33 +1,25 @@
-// What a cluster that has come to rest must get over: it must leave alone what only the controllers have lost, and
-// mend what is really gone.
+// What a cluster that has come to rest must get over: it must mend what is really gone, as far as there is room.
 
 import ControllerCore
 import KVBase
 import ShardCore
 
 extension WholeCluster {
-    /// Twice as long as repair waits.
-    private static let blindTime = Nanoseconds.seconds(20)
+    /// Disks of which less is free than `disks.reserved`: they get no replica.
+    func tightenDisks() {
+        for node in nodes { node.isDiskTight = disturbanceRandom.chance(1, in: 2) }
+        pass(.seconds(1))
+    }
 
-    /// No controller hears a node that leads nothing. Its leaders do, so its replicas stay.
-    func hideFollower() {
-        let followers = nodes.filter { node in
-            !node.replicas.elements.isEmpty && !node.replicas.elements.contains(where: \.isLeader)
-        }
-        guard let node = followers.first else { return }
-        let known = Set(acting?.core?.storedOperations.map(\.record.id) ?? [])
-        for controller in controllers {
-            blocked[node.process.place][controller.process.place] = true
-            blocked[controller.process.place][node.process.place] = true
-        }
-        report.hidFollower = true
-        pass(Self.blindTime)
-        healLinks()
-        for record in acting?.core?.storedOperations.map(\.record) ?? []
-        where !known.contains(record.id) && record.origin == "repair"
-            && record.old.node == node.id
-        {
-            fail(.repair, "operation \(record.id) replaces a good replica: \(record.reason)")
+    /// What cannot be mended is said once. Said again and again, it pushes all else out of `kvctl why`.
+    func idle() {
+        let known = report.story.last
+        pass(.seconds(200))
+        let said = report.story.reversed().prefix { $0 != known }.map { $0.filter { !$0.isNumber } }
+        // Without its figures the same may be said of each group.
+        let most = 2 * (acting?.core?.groups.count ?? 0)
+        if let text = said.first(where: { text in said.count { $0 == text } > most }) {
+            fail(.repair, "nothing happens, and this is said again and again:\(text)")
         }
     }
 
@@ -49,8 +41,7 @@ extension WholeCluster {
         pass(.milliseconds(1 + disturbanceRandom.below(500)))
         _ = work(.pause, &disturbanceRandom)
         pass(.milliseconds(100))
-        report.leftWorkPaused =
-            acting?.core?.storedOperations.contains(where: \.record.isPaused) == true
+        report.leftWorkPaused = operations.contains(where: \.isPaused)
     }
 
     /// Nil when clients are served, and no group lacks a replica that a node could take.
@@ -61,7 +52,7 @@ extension WholeCluster {
             let hosts = group.placements.compactMap { node($0.node) }
             guard let gone = hosts.first(where: { !$0.process.isUp }),
                 let free = nodes.first(where: { node in
-                    node.process.isUp && core.nodes[node.id]?.isHeld == false
+                    node.process.isUp && core.nodes[node.id]?.isHeld == false && !node.isDiskTight
                         && !hosts.contains { $0 === node }
                 })
             else { continue }

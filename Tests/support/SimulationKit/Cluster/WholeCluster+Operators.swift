@@ -6,6 +6,7 @@ import ShardCore
 
 extension WholeCluster {
     var acting: ClusterController? { controllers.first(where: \.isActing) }
+    var operations: [OperationRecord] { acting?.core?.storedOperations.map(\.record) ?? [] }
 
     /// The controller may have fallen before it hears that.
     private func request(_ event: (RequestID) -> ControllerEvent) -> RequestID? {
@@ -29,6 +30,7 @@ extension WholeCluster {
             // Rules try again soon what failed, or was taken from them.
             { .operationRequest($0, .configure(name: "hold.cancel", value: "1s")) },
             { .operationRequest($0, .configure(name: "hold.transfer", value: "1s")) },
+            { .operationRequest($0, .configure(name: "rebalance.quiet", value: "1s")) },
             {
                 .tableRequest(
                     $0,
@@ -65,11 +67,10 @@ extension WholeCluster {
 
     /// False when there is nothing to do it with.
     func work(_ kind: Disturbance, _ random: inout SeededRandom) -> Bool {
-        func pick<T>(_ choices: [T]) -> T? {
-            choices.isEmpty ? nil : choices[Int(random.below(UInt64(choices.count)))]
-        }
-        guard let core = acting?.core, let group = pick(Array(core.groups.elements.map(\.record))),
-            let shard = pick(Array(core.shards.elements)), let place = pick(group.placements),
+        guard let core = acting?.core,
+            let group = random.any(of: Array(core.groups.elements.map(\.record))),
+            let shard = random.any(of: Array(core.shards.elements)),
+            let place = random.any(of: group.placements),
             let node = core.nodes[place.node]?.record.name
         else { return false }
         let wanted: OperationRequest?
@@ -78,7 +79,7 @@ extension WholeCluster {
             let inner = MigrationSimulation.keys.filter {
                 shard.range.contains($0) && $0 != shard.range.start
             }
-            wanted = pick(inner).map {
+            wanted = random.any(of: inner).map {
                 .split(SplitRequest(table: Self.table, shard: shard.id, at: $0, to: .any))
             }
         case .move: wanted = .move(shard.id, to: .group(group.id))
@@ -88,7 +89,7 @@ extension WholeCluster {
         case .drain: wanted = .drain(node: node)
         default:
             let open = core.storedOperations.filter { !$0.record.isFinished }
-            wanted = pick(open).map {
+            wanted = random.any(of: open).map {
                 kind == .pause ? .pause($0.record.id) : .cancel($0.record.id)
             }
         }
@@ -99,7 +100,7 @@ extension WholeCluster {
     /// Operators resume what they have paused, and give back the nodes that they have emptied.
     func letGo() {
         guard let core = acting?.core else { return }
-        let open = core.storedOperations.map(\.record).filter { !$0.isFinished }
+        let open = operations.filter { !$0.isFinished }
         var wanted: [OperationRequest] = open.filter(\.isPaused).map { .resume($0.id) }
         if open.isEmpty {
             wanted = core.nodes.elements.filter(\.isHeld).map { .endDrain(node: $0.record.name) }
@@ -107,9 +108,7 @@ extension WholeCluster {
         for wanted in wanted { _ = request { .operationRequest($0, wanted) } }
     }
 
-    var operationsDone: Int {
-        acting?.core?.storedOperations.count { $0.record.step == .done } ?? 0
-    }
+    var operationsDone: Int { operations.count { $0.step == .done } }
 
     // MARK: What is asked of a healthy cluster
 
@@ -155,6 +154,33 @@ extension WholeCluster {
         if let retired = core.leftovers.retired.elements.first {
             return "replica \(retired.replica) is not deleted"
         }
-        return nil
+        return core.groups.elements.lazy.compactMap(misplacement).first
+    }
+
+    /// Nil when the group is led by a right clock and spread over zones, as far as that can be.
+    private func misplacement(of group: GroupStatus) -> String? {
+        let hosts = group.record.placements.compactMap { node($0.node) }
+        if let acting, let leader = node(group.leader.node), acting.isAhead(leader),
+            !hosts.allSatisfy(acting.isAhead)
+        {
+            return
+                "\(leader.process.name) leads group \(group.record.id) with a clock that is ahead"
+        }
+        let zones = Set(hosts.map(\.zone))
+        guard options.zones > 0, zones.count < hosts.count else { return nil }
+        let usual = nodes.filter { acting?.core?.nodes[$0.id]?.record.isSpare == false }
+        let replicas = usual.reduce(0) { $0 + $1.replicas.count }
+        let better = usual.first {
+            !zones.contains($0.zone) && $0.replicas.count * usual.count <= replicas
+        }
+        return better.map {
+            "group \(group.record.id) shares a zone, and not on \($0.process.name)"
+        }
+    }
+}
+
+extension SeededRandom {
+    mutating func any<T>(of choices: [T]) -> T? {
+        choices.isEmpty ? nil : choices[Int(below(UInt64(choices.count)))]
     }
 }

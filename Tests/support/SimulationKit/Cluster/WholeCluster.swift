@@ -47,6 +47,10 @@ public final class WholeCluster {
     var homes: [ReplicaID: ClusterNode] = [:]
     /// A replica that lacks what it had: no other may until the group has got over it.
     var damaged: StoredReplica?
+    /// A new replica that gets nothing, as if its copy took hours.
+    var starved = ReplicaID.none
+    /// Nothing is amiss that would excuse one.
+    var areErrorsWrong = false
     /// Of writes that took effect.
     var numbers: Set<RequestNumber> = []
     /// By revision. For look-up only.
@@ -94,7 +98,9 @@ public final class WholeCluster {
         }
         routers = (1...options.routers).map { ClusterRouter(self, process("router-\($0)")) }
         nodes = (1...options.nodes + options.spares).map {
-            ClusterNode(self, process("node-\($0)"), isSpare: $0 > options.nodes)
+            ClusterNode(
+                self, process("node-\($0)"), isSpare: $0 > options.nodes,
+                zone: options.zones == 0 ? "" : "zone-\($0 % options.zones)")
         }
         clients = (0..<options.clients).map { ClusterClient($0) }
         blocked = Array(repeating: Array(repeating: false, count: places), count: places)
@@ -115,12 +121,14 @@ public final class WholeCluster {
             heal()
             if settle() {
                 report.operationsDone = operationsDone
-                if options.hidesFollower { hideFollower() }
+                if let trial = options.trial, undergo(trial) { report.trial = trial }
             }
             if settle() {
+                if options.hasTightDisks { tightenDisks() }
                 if options.leavesWorkPaused { leaveWorkPaused() }
                 loseMinority()
                 if wait(Self.settlesMax, for: { self.whatIsLost }) { scan() }
+                if options.idles { idle() }
             }
         }
         report.digest = trace.value

@@ -1,0 +1,103 @@
+// One trouble alone, for a cluster that has come to rest, and what operators may expect of it: see `Trial`.
+
+import ControllerCore
+import KVBase
+import ShardCore
+
+extension WholeCluster {
+    /// Twice as long as repair waits for a silent node.
+    private static let silence = Nanoseconds.seconds(20)
+    /// `repair.lost.max`, as the manual has it.
+    private static let lostPercentMax = 35
+
+    /// False when there is nothing to do it with.
+    func undergo(_ trial: Trial) -> Bool {
+        guard let core = acting?.core else { return false }
+        let hosts = nodes.filter { !$0.replicas.elements.isEmpty }
+        let leaders = hosts.filter { $0.replicas.elements.contains(where: \.isLeader) }
+        let many = Array(hosts.prefix(nodes.count * Self.lostPercentMax / 100 + 1))
+        switch trial {
+        case .plannedWork:
+            expectAnswers { keepWorking(Disturbance.allCases.filter(\.isWork), for: .seconds(6)) }
+        case .frozenLeader:
+            guard core.level >= .second, let node = disturbanceRandom.any(of: leaders) else {
+                return false
+            }
+            expectAnswers {
+                pass(.milliseconds(200))
+                freeze([node], for: .seconds(6))
+            }
+        case .hiddenNode:
+            let followers = hosts.filter { host in !leaders.contains { $0 === host } }
+            guard let node = followers.first else { return false }
+            for controller in controllers {
+                blocked[node.process.place][controller.process.place] = true
+                blocked[controller.process.place][node.process.place] = true
+            }
+            expectReplicasStay(on: [node]) { keepWorking([.transfer], for: Self.silence) }
+            healLinks()
+        case .manyLost: expectReplicasStay(on: many) { freeze(many, for: Self.silence) }
+        case .manySlow:
+            let length = core.settings.illAfter + .seconds(10)
+            for node in many { node.isDiskSlowUntil = time + length.count }
+            expectReplicasStay(on: many) { pass(length) }
+        case .lossBesideCopy: return loseNodeBesideCopy()
+        }
+        return true
+    }
+
+    private func keepWorking(_ kinds: [Disturbance], for length: Nanoseconds) {
+        let end = time + length.count
+        while time < end, report.failure == nil, let kind = disturbanceRandom.any(of: kinds) {
+            if work(kind, &disturbanceRandom) { tell(kind.rawValue) }
+            pass(.milliseconds(20 + disturbanceRandom.below(400)))
+        }
+    }
+
+    private func freeze(_ victims: [ClusterNode], for length: Nanoseconds) {
+        for node in victims { node.process.pause() }
+        pass(length)
+        for node in victims { node.process.resume() }
+    }
+
+    /// Longer than a router tries, so that what is stuck fails within it.
+    private func expectAnswers(_ trouble: () -> Void) {
+        areErrorsWrong = true
+        trouble()
+        areErrorsWrong = false
+    }
+
+    private func expectReplicasStay(on victims: [ClusterNode], _ trouble: () -> Void) {
+        let begun = repairs(during: trouble)
+        for record in begun where victims.contains(where: { $0.id == record.old.node }) {
+            fail(.repair, "operation \(record.id) replaces a good replica: \(record.reason)")
+        }
+    }
+
+    private func repairs(during trouble: () -> Void) -> [OperationRecord] {
+        let known = operations.map(\.id)
+        trouble()
+        return operations.filter { !known.contains($0.id) && $0.origin == "repair" }
+    }
+
+    private func loseNodeBesideCopy() -> Bool {
+        guard work(.drain, &disturbanceRandom) else { return false }
+        var copy: OperationRecord?
+        for _ in 0..<1_000 where copy == nil {
+            pass(.milliseconds(1))
+            copy = operations.first { $0.step == .creating && $0.parent != .none }
+        }
+        guard let copy, let places = acting?.core?.groups[copy.group]?.record.placements,
+            let victim = places.first(where: { $0 != copy.old }).flatMap({ node($0.node) })
+        else { return false }
+        starved = copy.new.replica
+        pass(.seconds(1))
+        victim.crash()
+        if !repairs(during: { pass(Self.silence) }).contains(where: { $0.group == copy.group }) {
+            fail(.repair, "group \(copy.group) is not repaired beside operation \(copy.id)")
+        }
+        starved = .none
+        victim.start()
+        return true
+    }
+}
