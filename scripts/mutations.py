@@ -119,7 +119,7 @@ def changed_sources(faults: list[Fault]) -> dict[str, str]:
 
 def build(texts: dict[str, str], wanted_faults: list[Fault]) -> None:
     """Writes only what differs, so that little is built anew, and builds only what these faults need."""
-    folders = ("Sources", "Tests/support", "Tests/swift")
+    folders = ("Sources", "Tests/support", "Tests/swift", "dashboards/console")
     wanted = {
         str(source.relative_to(ROOT)): source.read_bytes()
         for folder in folders for source in (ROOT / folder).rglob("*") if source.is_file()}
