@@ -104,6 +104,13 @@ extension Settings {
         return SocketAddress(host: own.host, port: port ?? own.port).description
     }
 
+    /// Whether one of the `declared` ports is on every interface, but not in both families.
+    func listensOnIPv4Only(_ declared: [Setting]) -> Bool {
+        declared.contains {
+            $0.name.hasPrefix("listen.") && (try? address($0.name))?.host == "0.0.0.0"
+        }
+    }
+
     /// A list of addresses, empty when unset.
     public func addresses(_ name: String) throws(DatabaseError) -> [SocketAddress] {
         var addresses: [SocketAddress] = []

@@ -3,6 +3,7 @@
 import AdminHTTP
 import BuildInfo
 import Configuration
+import EventLoop
 import Glibc
 import KVBase
 import Metrics
@@ -91,6 +92,7 @@ public final class DaemonContext: Sendable {
                 exit(0)
             case .settings(let settings):
                 let warnings = try check(settings, validate)
+                if settings.listensOnIPv4Only(loader.settings) { AddressOrder.putIPv4First() }
                 let daemon = DaemonContext(
                     loader: loader, settings: settings, validate: validate, arguments: arguments)
                 daemon.tell(warnings)

@@ -3,6 +3,22 @@
 import CUV
 import Glibc
 import KVBase
+import Synchronization
+
+/// Which of the addresses of a name is tried first, in the whole process.
+public enum AddressOrder {
+    private static let isIPv4First = Atomic(false)
+
+    /// Others know a daemon by the address from which it comes. One that listens on IPv4 only has to come by that.
+    public static func putIPv4First() { isIPv4First.store(true, ordering: .relaxed) }
+
+    /// `addresses`: in the order of the system.
+    static func sorted(_ addresses: [sockaddr_storage]) -> [sockaddr_storage] {
+        guard isIPv4First.load(ordering: .relaxed) else { return addresses }
+        return addresses.filter { $0.ss_family == AF_INET }
+            + addresses.filter { $0.ss_family != AF_INET }
+    }
+}
 
 /// One look-up of a host name on libuv's thread pool. Keeps its connection alive; the answer is
 /// dropped if the connection was closed meanwhile.

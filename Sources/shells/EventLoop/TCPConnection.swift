@@ -157,7 +157,7 @@ public final class TCPConnection: LoopHandle {
         // One that was closed after writes still connects, to write them.
         guard connectTimer != nil else { return }
         limit("connect to", to: timeout)
-        connect(to: addresses)
+        connect(to: AddressOrder.sorted(addresses))
     }
 
     private func connect(to addresses: [sockaddr_storage]) {

@@ -58,6 +58,9 @@ final class ControllerLink {
     /// Whether any controller can be asked.
     var isConnected: Bool { ends.indices.contains { connection(to: $0) != nil } }
 
+    /// Whether one that acts would tell this router of new leaders.
+    var hearsActing: Bool { acting != nil }
+
     /// Why a controller does not speak with this router, as it said at the last attempt.
     var refusal: String? {
         ends.lazy.compactMap(\.lastError).first { $0.code == .unauthenticated }?.message

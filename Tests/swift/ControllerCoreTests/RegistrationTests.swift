@@ -174,6 +174,15 @@ import Testing
         #expect(refusal(old) == nil)
     }
 
+    @Test func aNodeIsNotPlacedInAFamilyInWhichItDoesNotListen() throws {
+        let bench = try Bench()
+        let narrow = register(bench, 1, "a", at: "0.0.0.0:7400", from: "fd00::2", host: "fd00::2")
+        #expect(refusal(narrow)?.contains("listen.rpc = :7400") == true)
+        let wide = register(bench, 2, "a", at: "[::]:7400", from: "fd00::2", host: "fd00::2")
+        #expect(refusal(wide) == nil)
+        #expect(bench.store.durable.nodes.map(\.rpcAddress) == ["[fd00::2]:7400"])
+    }
+
     @Test func whoIsHeardAndNotReachedIsTold() throws {
         let bench = try Bench()
         for (connection, name) in [(1, "a"), (2, "b")] as [(UInt64, String)] {

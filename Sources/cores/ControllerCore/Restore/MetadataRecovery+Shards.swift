@@ -114,16 +114,11 @@ extension MetadataRecovery {
             }
             tables.update(table.id) { $0.state = .active }
         }
-        // Tables are numbered in the order of their creation.
-        if isBookNewer, let known = book?.tables, !known.contains(where: { $0.id == table.id }),
-            known.contains(where: { $0.id > table.id })
-        {
+        if isBookNewer, book?.tables.contains(where: { $0.id == table.id }) == false {
             note(
                 "changed",
-                "table \(table.name) is kept, though the newest map knows later tables and not this "
-                    + "one: it was being dropped, perhaps, while nodes of it were away; drop it "
-                    + "again if it was"
-            )
+                "table \(table.name) is kept, though the newest map does not know it: it was being "
+                    + "dropped, perhaps, while nodes of it were away; drop it again if it was")
         }
         take(own, as: .active)
         for hole in missing { fill(hole, table, stored) }

@@ -57,6 +57,17 @@ extension Controller {
                 + ":\(address.port)")
     }
 
+    /// Why a node cannot be placed, as it registers: it listens in one family, and is seen in the other.
+    func wrongFamily(of request: NodeRegistration) -> DatabaseError? {
+        guard let address = try? SocketAddress.parse(request.rpcAddress), address.host == "0.0.0.0",
+            let host = request.sighting?.host, host.contains(":")
+        else { return nil }
+        return DatabaseError(
+            .invalidRequest,
+            "node \(request.name) listens on IPv4 only, and is seen at \(host); let it listen on both "
+                + "families, or say where it is: listen.rpc = :\(address.port), announce.rpc")
+    }
+
     private func knownAddress(of node: NodeID) -> SocketAddress? {
         nodes[node].flatMap { try? SocketAddress.parse($0.record.rpcAddress) }
     }

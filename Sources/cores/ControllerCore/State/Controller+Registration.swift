@@ -10,7 +10,7 @@ extension Controller {
     ) {
         guard isActing else { return effects.append(.reject(connection, notActing)) }
         let registration = placed(request)
-        if let objection = objection(to: registration, now: now) {
+        if let objection = objection(to: registration, now: now) ?? wrongFamily(of: request) {
             effects.append(.reject(connection, objection))
             return note(objection, to: registration, now: now, into: &effects)
         }

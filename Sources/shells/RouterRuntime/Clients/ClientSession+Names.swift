@@ -255,6 +255,7 @@ extension ClientSession {
             guard ring.isEmpty || reopened != nil else {
                 return postpone(command, .waitingForEarlier)
             }
+            if let late = lateForControllers { return reply(late) }
             holdClient()
         } else if count == 1, let route = router.core.map.route(ofName: command[1]) {
             return submit(
@@ -285,11 +286,12 @@ extension ClientSession {
             let destination = Destination(client, slot, table.part)
             guard isWaiting(for: destination) else { return }
             if let error, error.code != .tableNotFound {
-                answer(destination, Self.refusal(error))
+                answer(destination, failure(ofRequest: error))
             } else {
                 answer(destination, error == nil ? .found(Self.nothing) : .nothing)
             }
-            drop(tables.dropFirst(), slot)
+            guard let late = lateForControllers else { return drop(tables.dropFirst(), slot) }
+            for (_, part) in tables.dropFirst() { answer(Destination(client, slot, part), late) }
         }
     }
 }

@@ -203,11 +203,15 @@ extension ClientSession {
         _ id: CommandID, _ request: TableRequest,
         _ success: @escaping (inout RESPWriter) -> Void
     ) {
+        if let late = lateForControllers { return reply(late) }
         let slot = openSlot(id)
         mode = .working
         router.controllers.request(request) { [weak self] error in
             guard let self, isWaiting(for: Destination(client, slot, 0)) else { return }
-            end(slot, error.map(Self.refusal), success)
+            let told = error.map {
+                id == .kvCreate ? self.failure(ofCreation: $0) : self.failure(ofRequest: $0)
+            }
+            end(slot, told, success)
         }
     }
 

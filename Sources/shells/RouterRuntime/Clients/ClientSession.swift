@@ -133,6 +133,8 @@ final class ClientSession {
     private var reader = CommandReader()
     /// When the commands that are here had come, at the latest.
     private(set) var arrivedAt: Instant
+    /// One of the commands that came then got no answer of a controller. Others may have got theirs since.
+    private var hasAskedInVain = false
     /// More had come than one reading holds.
     private var isReadBufferFull = false
     /// The bytes of the command at hand.
@@ -288,7 +290,7 @@ final class ClientSession {
             isHash || name == ClusterMap.namesTable
                 || name.withUnsafeBytes({ checkRights(.create, on: $0) })
         else { return }
-        if let late = lateAnswer(since: router.controllers.silentSince) { return reply(late) }
+        if let late = lateForControllers { return reply(late) }
         if name != awaitedTable { (awaitedTable, deferredAttempts) = (name, 0) }
         deferredAttempts += 1
         guard deferredAttempts <= 3 else {
@@ -313,9 +315,10 @@ final class ClientSession {
                 return goOn()
             }
             // Whatever became of the table, the record was not written.
+            let told = failure(ofCreation: error)
             giveUp(
-                error.code == .unknownOutcome
-                    ? DatabaseError(.unavailable, "no table to write to: \(error.message)") : error)
+                told.code == .unknownOutcome
+                    ? DatabaseError(.unavailable, "no table to write to: \(error.message)") : told)
         }
     }
 
@@ -339,7 +342,7 @@ final class ClientSession {
     func confirmMap(_ command: ParsedCommand) {
         // Where there is a table of names, a name that is too long is refused when it is sent.
         guard command.count < 2 || checkSizes(key: command[1], value: Self.nothing) else { return }
-        if let late = lateAnswer(since: router.controllers.silentSince) { return reply(late) }
+        if let late = lateForControllers { return reply(late) }
         router.statistics.unknownTables += 1
         postpone(command, .waitingForTable)
         confirmMap()
@@ -350,6 +353,7 @@ final class ClientSession {
         router.controllers.request(.confirmMap) { [weak self] error in
             guard let self, mode == .waitingForTable else { return }
             if let error {
+                hasAskedInVain = true
                 giveUp(
                     DatabaseError(
                         .unavailable, "no controller to ask about the table: \(error.message)"))
@@ -436,6 +440,23 @@ final class ClientSession {
         return DatabaseError(
             .deadlineExceeded,
             "its time went by behind other commands of its connection; nothing was applied")
+    }
+
+    /// The same for a command that would ask a controller.
+    var lateForControllers: DatabaseError? {
+        lateAnswer(since: hasAskedInVain ? arrivedAt : router.controllers.silentSince)
+    }
+
+    /// What the client is told of a request to a controller that has failed.
+    func failure(ofRequest error: DatabaseError) -> DatabaseError {
+        if [.unknownOutcome, .deadlineExceeded].contains(error.code) { hasAskedInVain = true }
+        return Self.refusal(error)
+    }
+
+    /// A table that is not found when it is made was dropped meanwhile: the command is right, and may come again.
+    func failure(ofCreation error: DatabaseError) -> DatabaseError {
+        error.code == .tableNotFound
+            ? DatabaseError(.overloaded, error.message) : failure(ofRequest: error)
     }
 
     // MARK: Going on
@@ -758,7 +779,7 @@ extension ClientSession: TCPConnectionDelegate {
         router.tick()
         router.statistics.receivedBytes += UInt64(bytes.count)
         receivedBytes += UInt64(bytes.count)
-        if !isReadBufferFull { arrivedAt = router.now }
+        if !isReadBufferFull { (arrivedAt, hasAskedInVain) = (router.now, false) }
         isReadBufferFull = bytes.count == EventLoop.readBytesMax
         if !isIdentified {
             identify()

@@ -68,13 +68,24 @@ extension RouterLoop {
     var uselessness: String? {
         guard !isStopping else { return "the router stops" }
         guard core.map.revision != .none else { return "no cluster map yet" }
-        let leaders = Set(
-            core.map.groups.elements.compactMap { core.map.leader(of: $0.id)?.node }
-                .filter { $0 != .none })
-        // One whose connection broke just now may have led everything, and is being replaced.
-        let reached = leaders.count { answered($0) }
+        var (leaders, served): (Set<NodeID>, Set<NodeID>) = ([], [])
+        for group in core.map.groups.elements {
+            guard let leader = core.map.leader(of: group.id)?.node, leader != .none else {
+                continue
+            }
+            leaders.insert(leader)
+            // One whose connection broke just now may have led everything, and is being replaced.
+            if answered(leader), !isCutOff(from: group) { served.insert(leader) }
+        }
+        let reached = served.count
         guard 2 * reached < leaders.count else { return nil }
         return "\(leaders.count - reached) of \(leaders.count) nodes that lead groups do not answer"
+    }
+
+    /// On the small side of a cut: a node there answers, though it leads no longer, and nobody can say so.
+    private func isCutOff(from group: Group) -> Bool {
+        !controllers.hearsActing
+            && 2 * group.placements.count { answered($0.node) } <= group.placements.count
     }
 
     private func isReached(_ node: NodeID) -> Bool { core.isOpen(node) && answered(node) }
@@ -127,6 +138,9 @@ extension RouterLoop {
             } else if !isReached(leader.node) {
                 let name = core.map.nodes[leader.node]?.name ?? "\(leader.node)"
                 problems.append("no answer from \(name), which leads group \(group.id)")
+            } else if isCutOff(from: group) {
+                problems.append(
+                    "most nodes of group \(group.id) do not answer, and no controller that acts")
             } else {
                 groupsUnroutable -= 1
             }
