@@ -204,7 +204,8 @@ class Judge:
                 continue
             if name == b"EXEC" and queue and answer is not None and (not is_error(answer) or str(answer).startswith("UNKNOWN")):
                 yield from zip(queue, answer if isinstance(answer, list) else [answer] * len(queue))
-            queue = [] if name == b"MULTI" and not is_error(answer) else None
+            # Also behind one that is refused: its client has sent the rest before it hears that.
+            queue = [] if name == b"MULTI" else None
             yield words, answer
 
     def check_error(self, words, answer):

@@ -1,0 +1,53 @@
+"""How much work nodes do in one turn of their loops, in which they answer nobody."""
+
+import re
+import threading
+from pathlib import Path
+
+from test_metrics import fetch
+
+
+class TurnWatch:
+    """Looks on while it is entered. It counts time of the processor, so a machine that has other work adds nothing."""
+
+    def __init__(self, cluster):
+        #: Seconds, by name of the node: some turn took at least so many.
+        self.longest = {}
+        self._nodes = cluster.info["nodes"]
+        self._end = threading.Event()
+        self._thread = threading.Thread(target=self._watch)
+
+    def __enter__(self):
+        self._thread.start()
+        return self
+
+    def __exit__(self, *details):
+        self._end.set()
+        self._thread.join()
+
+    def _watch(self):
+        loops = {node["name"]: loop_thread(node) for node in self._nodes}
+        #: The turn that was seen last, and the work that was done when it was first seen.
+        seen = {}
+        while not self._end.wait(0.05):
+            for node in self._nodes:
+                name = node["name"]
+                before, turn, after = worked(loops[name]), turns(node), worked(loops[name])
+                if seen.get(name, (None,))[0] == turn:
+                    self.longest[name] = max(self.longest.get(name, 0), before - seen[name][1])
+                else:
+                    seen[name] = turn, after
+
+
+def loop_thread(node):
+    """Threads that it starts inherit its name."""
+    threads = sorted(Path(f"/proc/{node['pid']}/task").iterdir(), key=lambda path: int(path.name))
+    return next(thread for thread in threads if (thread / "comm").read_text() == "loop\n")
+
+
+def worked(thread):
+    return int((thread / "schedstat").read_text().split()[0]) / 1e9
+
+
+def turns(node):
+    return re.search(rb"^kv_loop_turns_total (\S+)", fetch(node, "/metrics")[2], re.MULTILINE)[1]
