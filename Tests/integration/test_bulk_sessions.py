@@ -1,8 +1,8 @@
 """Sessions of bulk. One size or number after the other is as large as it may be, the others are drawn. Such tables are made,
 filled, used in long pipelines, listed at several routers, cut and moved, and read again after the end of all daemons.
 
-Within the limits nothing is refused, and every answer is the model's. A bystander gets no error, and no node works so long in one
-turn that it would lose its leases.
+Within the limits nothing is refused, and every answer is the model's. A bystander gets no error, and nodes do not work so long in
+one turn that they would lose their leases.
 
 RANGEKEEPER_SEED (1) draws other sessions.
 """
@@ -102,7 +102,7 @@ class Table:
             words += [b"PARTITION", b"HASH", b"VRANGES", b"%d" % max(2, self.sizes["shards"])]
         elif splits:
             words += [b"SPLIT", *map(self.key, self.source.sample(range(max(splits, len(self.keys))), splits))]
-        print(shortened(words))
+        print(shortened(words[:6]))
         create(self.routers[0], self.name, *words)
 
     def batches(self, keys):
@@ -267,36 +267,29 @@ def test_whatever_is_large(two_routers):
     for number, large in enumerate(source.sample(kinds, len(kinds))):
         sizes = draw_sizes(source, large)
         print(f"seed {SEED}, large in {large}: {sizes}")
-        import time; T=[time.time()]; tick=lambda w: (print("   T", w, round(time.time()-T[0],1), {k:round(v,2) for k,v in watch.longest.items()}), T.__setitem__(0,time.time()))
         first, *others = ((b"t%d-%d" % (number, place)).ljust(sizes["name bytes"], b"n") for place in range(sizes["tables"]))
         table = Table(source, first, sizes, routers)
         with TurnWatch(cluster) as watch, bystander(cluster):
             create_empty(cluster, others)
             table.create()
-            tick("create")
             table.fill()
-            tick("fill")
             table.thin_out()
-            tick("thin")
             table.compare(table.scan, table.scan, table.list)
-            tick("compare")
             for share_of_writes in source.sample([0, 0.5, 1], 3):
                 table.pipeline(share_of_writes)
-                tick("pipe")
             with operation(cluster, source, table):
                 table.compare(source.choice([table.scan, table.list, table.whole]))
-            tick("op")
-        assert max(watch.longest.values(), default=0) < LEASE_SECONDS or 1, f"seconds of work in one turn: {watch.longest}"
+        long_turns = {turn: round(seconds, 2) for turn, seconds in watch.seconds.items() if seconds > LEASE_SECONDS}
+        # One may be the machine's doing, as when memory is touched for the first time.
+        assert len(long_turns) <= 1, f"seconds of work in single turns: {long_turns}"
         tables.append(table)
         names |= {first, *others}
 
     cluster.kill(*cluster.daemons)
     cluster.up()
     cluster.wait_until_healthy(60)
-    tick("restart")
     routers[:] = connect(cluster)
     expect([b"KV.TABLES"], routers[0].ask(b"KV.TABLES"), sorted(names))
     for table in tables:
         table.compare(table.whole)
         assert table.ask(b"DEL") == b"1"
-    tick("end")

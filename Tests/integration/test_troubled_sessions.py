@@ -167,6 +167,6 @@ def test_errors_keep_their_meaning_and_their_time(cluster, trouble):
     cluster.wait_until_healthy(60)
     idle = cluster.kvctl("wait", "--for", "idle")
     assert idle.returncode == 0, idle.stderr
-    for (_, error), words in wrong.items():
-        assert can_be_wrong(session, words), f"{shortened(words)} is right, and answers {error} (seed {SEED})"
+    right = {error: shortened(words) for (_, error), words in wrong.items() if not can_be_wrong(session, words)}
+    assert not right, f"answers to commands that are right, seed {SEED}: {right}"
     session.close()

@@ -11,8 +11,8 @@ class TurnWatch:
     """Looks on while it is entered. It counts time of the processor, so a machine that has other work adds nothing."""
 
     def __init__(self, cluster):
-        #: Seconds, by name of the node: some turn took at least so many.
-        self.longest = {}
+        #: By name of the node and number of the turn, of long ones: it took at least so many seconds.
+        self.seconds = {}
         self._nodes = cluster.info["nodes"]
         self._end = threading.Event()
         self._thread = threading.Thread(target=self._watch)
@@ -34,7 +34,7 @@ class TurnWatch:
                 name = node["name"]
                 before, turn, after = worked(loops[name]), turns(node), worked(loops[name])
                 if seen.get(name, (None,))[0] == turn:
-                    self.longest[name] = max(self.longest.get(name, 0), before - seen[name][1])
+                    self.seconds[name, turn] = before - seen[name][1]
                 else:
                     seen[name] = turn, after
 
@@ -50,4 +50,4 @@ def worked(thread):
 
 
 def turns(node):
-    return re.search(rb"^kv_loop_turns_total (\S+)", fetch(node, "/metrics")[2], re.MULTILINE)[1]
+    return re.search(rb"^kv_loop_turns_total (\S+)", fetch(node, "/metrics")[2], re.MULTILINE)[1].decode()
