@@ -99,6 +99,10 @@ class Table:
         words = [b"ENGINE", self.source.choice([b"LSM", b"LSM", b"BTREE"]), b"IFMISSING"]
         splits = self.sizes["shards"] - 1
         if self.source.random() < 0.3:
+            # Keys bound no shard of such a table: one in which they do comes and goes first.
+            if splits:
+                create(self.routers[0], self.name, *words, b"SPLIT", *map(self.key, range(splits)))
+                assert accepted(self.routers[0], b"DEL", self.name) == b"1"
             words += [b"PARTITION", b"HASH", b"VRANGES", b"%d" % max(2, self.sizes["shards"])]
         elif splits:
             words += [b"SPLIT", *map(self.key, self.source.sample(range(max(splits, len(self.keys))), splits))]
