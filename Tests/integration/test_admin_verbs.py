@@ -1,8 +1,18 @@
-"""The admin protocol as it is, beyond what kvctl sends: numbers that cannot be, and dry runs of every verb."""
+"""The admin protocol as it is, beyond what kvctl sends: numbers that cannot be, and dry runs of every verb.
+
+RANGEKEEPER_SEED (1) draws other arguments.
+"""
+
+import os
+import random
+import re
 
 import pytest
 from admin_client import AdminClient
+from conftest import REPOSITORY
 
+SEED = int(os.environ.get("RANGEKEEPER_SEED", "1"))
+MESSAGES = REPOSITORY / "Sources/shells/ControllerRuntime/Verbs/AdminMessages.swift"
 #: For every argument that is a number, or has one in it.
 NUMBERS = {
     "group": [0, 2**32 - 1], "shard": [0, 2**32 - 1], "operation": [0, 2**32 - 1],
@@ -34,6 +44,41 @@ def address(cluster):
     return cluster.daemons["controller-1"]["rpc"]
 
 
+def state(cluster):
+    # Rates change by themselves.
+    tables = [{key: value for key, value in table.items() if key not in ("reads", "writes")}
+              for table in cluster.json("table", "list")["tables"]]
+    return (cluster.json("config", "list"), tables, cluster.json("ops", "list"), cluster.json("audit"), cluster.json("user", "list"),
+            [(node["name"], node["state"], node["weight"], node.get("maintenanceUntil")) for node in cluster.json("nodes")["nodes"]])
+
+
+def drawable(cluster):
+    """Values for every argument that the protocol has: by its type, or what the cluster has of that name."""
+    nodes = [node["name"] for node in cluster.json("nodes")["nodes"]]
+    settings = [setting["name"] for setting in cluster.json("config", "list")["settings"]]
+    by_type = {"Bool": [True, False], "Int": [-(2**63), 0, 1, 3, 2**63 - 1], "UInt32": [0, 1, 2, 2**32 - 1], "UInt64": [0, 1, 2**64 - 1],
+               "Double": [-1, 60, 1e308], "String": ["", "t", "1"], "[String]": [[], ["t"]], "[[String]]": [[], [["t"]]]}
+    arguments = re.findall(r"var (\w+): (\S+)\?", MESSAGES.read_text().partition("var verb: String\n")[0])
+    # `verb` is for the audit log only. Those that name a place name none but the cluster's own.
+    return {name: by_type[kind] for name, kind in arguments if name != "verb"} | {
+        "table": ["t"], "name": ["t", "new", *settings[:3]], "node": nodes, "with": nodes, "value": ["default", "off", "77s"],
+        "address": [address(cluster)], "endpoints": [[]], "move": [""], "dryRun": [True]}
+
+
+@pytest.mark.long
+def test_a_dry_run_changes_nothing_whatever_its_arguments(backed_up):
+    source = random.Random(SEED)
+    values = drawable(backed_up)
+    backed_up.wait_until_risen()
+    before = state(backed_up)
+    with AdminClient(address(backed_up)) as client:
+        for verb in verbs(client):
+            for _ in range(30):
+                names = {"dryRun", *source.sample(sorted(values), source.randrange(len(values) // 2))}
+                client.call(verb, **{name: source.choice(values[name]) for name in sorted(names)})
+            assert state(backed_up) == before, f"a dry run of {verb} has changed something"
+
+
 def test_no_number_ends_the_acting_controller(backed_up):
     pid = backed_up.pid("controller-1")
     with AdminClient(address(backed_up)) as client:
@@ -56,18 +101,11 @@ def test_a_dry_run_changes_nothing_whatever_the_verb(backed_up):
         "config.set": {"name": "repair.after", "value": "77s"},
         "node.weight": {"node": "node-1", "weight": 50}, "node.spare.end": {"node": "node-4"},
         "node.maintenance": {"node": "node-1", "seconds": 60}, "drain.end": {"node": "node-1"},
-        "controller.add": {"name": "c", "address": "127.0.0.1:1"}, "split": {"table": "t", "at": "k"},
+        "controller.add": {"name": "c", "address": address(cluster)}, "split": {"table": "t", "at": "k"},
         "drain": {"node": "node-1"}, "move": {"shard": 1}, "metadata.migrate": {"to": "etcd"},
     }
 
-    def state():
-        # Rates change by themselves.
-        tables = [{key: value for key, value in table.items() if key not in ("reads", "writes")}
-                  for table in cluster.json("table", "list")["tables"]]
-        return (cluster.json("config", "list"), tables,
-                cluster.json("ops", "list"), cluster.json("audit"),
-                [(node["name"], node["state"], node["weight"]) for node in cluster.json("nodes")["nodes"]])
-    before = state()
+    before = state(cluster)
     planned = set()
     with AdminClient(address(cluster)) as client:
         for verb in verbs(client):
@@ -78,4 +116,4 @@ def test_a_dry_run_changes_nothing_whatever_the_verb(backed_up):
                 assert (answer["code"], "no plan" in answer["message"]) == ("refused", True), answer
     assert {"split", "drain", "move", "status"} <= planned, planned
     assert not planned & {"table.drop", "config.set", "node.remove", "apply", "ops.cancel"}, planned
-    assert state() == before
+    assert state(cluster) == before

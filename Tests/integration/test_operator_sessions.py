@@ -1,6 +1,7 @@
 """A session of an operator, drawn from kvctl's own table of commands (`kvctl help -o json`): every command with every flag, made of its
 examples, of what the cluster has, and of wrong words. What a small model knows is compared: records and settings. Of all else, whatever
 it is: it ends in time with a documented code, says why it failed, prints JSON where that is asked for, and no daemon ends unless told to.
+The long sessions take each number in any value to its extremes, and give commands input and output that fail.
 
 RANGEKEEPER_SEED (1) draws another session.
 """
@@ -28,15 +29,22 @@ WRONG = ["", "-1", "0", "99999999999999999999", "ä", "a b", "\\", "x" * 200, "1
 NO_JSON = {"completion", "data-backup key", "debug page", "export"}
 #: Whoever runs them waits no longer.
 PATIENCE = 3
+#: The most that integers hold, widest first.
+TOPS = [2**bits - 1 for bits in (64, 63, 32, 31, 16, 8)]
+#: What the file `drawn` holds.
+INPUT = "a good long password\n"
+#: As a shell writes them.
+BAD_INPUTS = ["< .", "<&-", "0> /dev/null"]
+BAD_OUTPUTS = ["> /dev/full", ">&-", "1< /dev/null"]
 
 
 class Table:
     """The commands of kvctl, each with its examples as words, and what stands for the values of flags."""
 
-    def __init__(self, told, shown, directory, controller, node):
+    def __init__(self, told, shown, directory, controller, node, page):
         self.commands = told["commands"]
         self.global_flags = told["flags"]
-        self.directory, self.controller, self.node = directory, controller, node
+        self.directory, self.controller, self.node, self.page = directory, controller, node, page
         #: Files that examples write, which others read.
         self.written = {}
         self.lines = {command["name"]: [] for command in self.commands}
@@ -49,6 +57,8 @@ class Table:
                 self.learn(command, shlex.split(line)[len(command["name"].split()):])
                 if " > " in example and re.fullmatch(r"[\w.]+", file[0]):
                     self.written[file[0]] = [*command["name"].split(), *self.lines[command["name"]][-1], "-o", "json"]
+        # Those that end daemons have tests of their own.
+        self.commands = [command for command in self.commands if not command["name"].startswith("playground")]
 
     def learn(self, command, words):
         line, rest = [], iter(words)
@@ -67,7 +77,7 @@ class Table:
     def harmless(self, value):
         """Names nothing outside the test's own directory and cluster."""
         if value.startswith("http"):
-            return "http://127.0.0.1:1"
+            return f"http://{self.page}"
         value = re.sub(r"\w+://[^ ,]*|(?<!\w)[/~][\w./-]+",
                        lambda path: str(self.directory / ("backup" if "backup" in path[0] else "drawn")), value)
         return re.sub(r"[\w.-]+:(\d{4,5})\b", lambda address: self.node if address[1] == "7400" else self.controller, value)
@@ -79,18 +89,21 @@ class Operator:
         # What no example can know.
         shown = {"ID": str(cluster.json("status")["cluster"]), "NUMBER:SEAL": cluster.json("audit", "verify")["head"],
                  "SEQUENCER": cluster.json("get", "stocks", "A")["sequencer"], "HEX": "0" * 64}
-        self.table = Table(cluster.json("help"), shown, directory, *(cluster.daemons[name]["rpc"] for name in ("controller-1", "node-1")))
-        self.environment = os.environ | {"HOME": str(directory)}
+        self.table = Table(cluster.json("help"), shown, directory, *(cluster.daemons[name]["rpc"] for name in ("controller-1", "node-1")),
+                           cluster.daemons["node-1"]["admin"])
+        self.environment = os.environ | cluster.environment | {"HOME": str(directory)}
         self.live = {}
         self.story = []
-        (directory / "drawn").write_text("a good long password\n")
+        (directory / "drawn").write_text(INPUT)
         (directory / "stocks.csv").write_text("key,value\nB,2\n")
         for file, words in self.table.written.items():
             (directory / file).write_text(self.run(*words)[1])
 
-    def run(self, *words):
+    def run(self, *words, streams=""):
         """Exit code and output of a command; one that waits is ended by Ctrl-C."""
         line = [BINARIES / "kvctl", *words, "--dir", self.cluster.directory]
+        if streams:
+            line = ["sh", "-c", f'exec "$@" {streams}', "sh", *line]
         with subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
                               cwd=self.directory, env=self.environment) as process:
             try:
@@ -100,7 +113,7 @@ class Operator:
                 output, errors = process.communicate(timeout=PATIENCE)
         # As a shell counts one that left Ctrl-C to the system.
         code = 130 if process.returncode == -signal.SIGINT else process.returncode
-        self.story.append(f"{code}: kvctl {shlex.join(words)} {errors[:300]!r}")
+        self.story.append(f"{code}: kvctl {shlex.join(words)} {streams} {errors[:300]!r}")
         return code, output, errors
 
     def offered(self, command, place):
@@ -112,7 +125,16 @@ class Operator:
         return self.live[kind]
 
     def draw(self, command, wanted):
-        """An example of the command, with that flag, and with what there is in the cluster."""
+        """As `example`; now and then with a wrong word, or in JSON."""
+        words = self.example(command, wanted)
+        if words and self.source.random() < 0.1:
+            words[self.source.randrange(len(words))] = self.source.choice(WRONG)
+        if self.source.random() < 0.3:
+            words += ["-o", "json"]
+        return [*command["name"].split(), *words]
+
+    def example(self, command, wanted):
+        """The words of an example behind the command's name, with that flag, and with what there is in the cluster."""
         words = [*self.source.choice(self.table.lines[command["name"]])]
         if wanted and self.source.random() < 0.5:
             # Not every flag goes with those of the example.
@@ -126,11 +148,35 @@ class Operator:
             if wanted["value"]:
                 assert wanted["choices"] or wanted["value"] in self.table.values, f"no example shows a {wanted['value']}: {command['name']}"
                 words.append(self.source.choice(wanted["choices"] or self.table.values[wanted["value"]]))
-        if words and self.source.random() < 0.1:
-            words[self.source.randrange(len(words))] = self.source.choice(WRONG)
-        if self.source.random() < 0.3:
-            words += ["-o", "json"]
-        return [*command["name"].split(), *words]
+        return words
+
+    def numbers(self, command):
+        """For each number in a value of an example the words before it, what its word has around it, and the words behind."""
+        seen = set()
+        for wanted in [None, *(flag for flag in command["flags"] if flag["value"])]:
+            words = [*command["name"].split(), *self.example(command, wanted)]
+            for place, word in enumerate(words):
+                # With another number these would name what is not the test's.
+                if "127.0.0.1" in word or "/" in word:
+                    continue
+                for number in re.finditer(r"(?<![a-zA-Z\d])\d+(?![a-f\d]{2})", word):
+                    slot = (words[place - 1] if words[place - 1].startswith("--") else place, word[:number.start()])
+                    if slot not in seen:
+                        seen.add(slot)
+                        yield words[:place], (word[:number.start()], word[number.end():]), words[place + 1:]
+
+    def reading(self, command):
+        """Examples with `-` in each place where the help offers standard input."""
+        name = command["name"].split()
+        for place, argument in enumerate(command["arguments"]):
+            if "-" in argument["name"].split("|"):
+                words = self.example(command, None)
+                yield [*name, *words[:place], "-", *words[place + 1:]]
+        for flag in command["flags"]:
+            if "-" in (flag["value"] or "").split("|"):
+                words = self.example(command, flag)
+                words[words.index("--" + flag["name"]) + 1] = "-"
+                yield [*name, *words]
 
 
 class Judge:
@@ -141,6 +187,8 @@ class Judge:
         self.pids = {name: operator.cluster.pid(name) for name in operator.cluster.daemons}
         self.records = {"stocks": {"A": "1"}, "users": {"A": "1"}, "logs": {"A": "1"}}
         self.settings = {}
+        #: What standard input holds.
+        self.input = ""
 
     def judge(self, command, words, code, output, errors):
         name, story = command["name"], self.operator.story[-1]
@@ -159,13 +207,18 @@ class Judge:
     def follow(self, name, words):
         match name, words:
             case "put", [table, key, value, *_]:
-                self.records.setdefault(table, {})[key] = value
+                self.records.setdefault(table, {})[key] = self.input if value == "-" else value
             case "del", [table, key, *_]:
                 self.records.get(table, {}).pop(key, None)
             case "table drop", [table, *_]:
                 self.records.pop(table, None)
             case "config set", [setting, value, *_]:
                 self.settings[setting] = value
+
+    def attempt(self, command, words, streams=""):
+        code, output, errors = self.operator.run(*words, streams=streams)
+        self.judge(command, words, code, output, errors)
+        return code, output
 
     def end(self):
         """Whatever else was done: nothing is lost."""
@@ -179,13 +232,16 @@ class Judge:
 
 @pytest.fixture
 def cluster(tmp_path):
-    """With backups, so that their commands have something to do."""
-    cluster = Cluster(tmp_path / "cluster", "--backup-to", tmp_path / "backup", "--data-backup-to", tmp_path / "data-backup")
+    """With backups, so that their commands have something to do. At every other seed its routers want a password."""
+    password = dict.fromkeys(["KVROUTER_AUTH_PASSWORD", "REDISCLI_AUTH"], "open sesame") if SEED % 2 else {}
+    cluster = Cluster(tmp_path / "cluster", "--backup-to", tmp_path / "backup", "--data-backup-to", tmp_path / "data-backup",
+                      environment=password)
     try:
         cluster.up()
         cluster.wait_until_risen()
         for table in ("stocks", "users", "logs"):
-            assert cluster.kvctl("put", table, "A", "1").returncode == 0
+            result = cluster.kvctl("put", table, "A", "1")
+            assert result.returncode == 0, result.stderr
         yield cluster
     finally:
         cluster.kvctl("playground", "down")
@@ -196,16 +252,12 @@ def test_every_command_and_flag_ends_as_documented(cluster, tmp_path):
     operator = Operator(cluster, tmp_path, source)
     judge = Judge(operator)
     never = []
-    # Those that end daemons have tests of their own.
     for command in operator.table.commands:
-        if command["name"].startswith("playground"):
-            continue
         missing = {None, *(flag["name"] for flag in command["flags"])}
         for _ in range(10 * len(missing)):
             wanted = next((flag for flag in command["flags"] if flag["name"] in missing), None)
             words = operator.draw(command, wanted)
-            code, output, errors = operator.run(*words)
-            judge.judge(command, words, code, output, errors)
+            code, _ = judge.attempt(command, words)
             if code != USAGE:
                 missing -= {None, *(word[2:] for word in words if word.startswith("--"))}
             if not missing:
@@ -213,3 +265,38 @@ def test_every_command_and_flag_ends_as_documented(cluster, tmp_path):
         never += [(command["name"], flag) for flag in missing]
     judge.end()
     assert not never, "\n".join([f"never taken, seed {SEED}: {never}", *operator.story])
+
+
+@pytest.mark.long
+def test_every_number_may_be_at_its_extremes(cluster, tmp_path):
+    source = random.Random(SEED)
+    operator = Operator(cluster, tmp_path, source)
+    judge = Judge(operator)
+    for command in operator.table.commands:
+        for before, (head, tail), behind in operator.numbers(command):
+            # One that is taken goes furthest into the programs: so down to the first of those.
+            for numbers in [0], TOPS, [source.choice([-1, *(top + step for top in TOPS for step in (-1, 1))])]:
+                for number in numbers:
+                    if judge.attempt(command, [*before, f"{head}{number}{tail}", *behind])[0] not in (USAGE, REFUSED):
+                        break
+    judge.end()
+
+
+@pytest.mark.long
+def test_input_and_output_may_fail(cluster, tmp_path):
+    """Who is told that all went well has given the input and got the output."""
+    source = random.Random(SEED)
+    operator = Operator(cluster, tmp_path, source)
+    judge = Judge(operator)
+    judge.input = INPUT
+    for command in operator.table.commands:
+        name = command["name"].split()
+        words = [*name, *operator.example(command, source.choice([None, *command["flags"]])), "-o", "json"]
+        code, output = judge.attempt(command, words, "< drawn")
+        # Twice the same, so that it is known what there is to tell, and the records are as before whatever comes of it.
+        if code == 0 and output:
+            assert judge.attempt(command, words, "< drawn " + source.choice(BAD_OUTPUTS))[0] != 0, operator.story[-1]
+        for words in operator.reading(command):
+            judge.attempt(command, words, "< drawn")
+            assert judge.attempt(command, words, source.choice(BAD_INPUTS))[0] != 0, operator.story[-1]
+    judge.end()
