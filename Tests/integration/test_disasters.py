@@ -22,6 +22,8 @@ SEED = int(os.environ.get("RANGEKEEPER_SEED", "1"))
 CONTROLLERS = ("controller-1", "controller-2", "controller-3")
 KEYS = "aejmqw"
 REFUSED = 7
+#: How many nodes of a group are away before a disaster. Without a majority most is left half done.
+ABSENCES = [0, 1, 2, 2, 2]
 #: For whatever has to come, on a machine that has much else to do.
 PATIENCE = 60
 
@@ -42,6 +44,8 @@ class Site(Cluster):
         #: What a restore said.
         self.findings = []
         self.away = []
+        #: Tables of which records were on their way lately, and those of which they may have gone with lost nodes.
+        self.moved, self.may_lack = set(), set()
 
     def attempt(self, *words):
         result = self.kvctl(*words)
@@ -88,11 +92,13 @@ class Site(Cluster):
         arguments = {"split": [shard["table"], "--at", self.source.choice(KEYS)], "move": [shard["id"]], "merge": [shard["id"]],
                      "drain": [node], "replace": [node], "transfer": [group["id"], node]}[kind]
         begun = self.attempt(kind, *arguments, "--no-wait", "-o", "json", *flags)
+        if kind in ("split", "move", "merge") and begun.returncode != REFUSED:
+            self.moved.add(shard["table"])
         if begun.returncode == 0 and self.source.random() < 0.5:
             self.attempt("ops", "pause", json.loads(begun.stdout)["id"], *flags)
 
-    def work(self):
-        """Tables and records in good times; then a step of every kind, while some nodes of a group are away."""
+    def work(self, absences):
+        """Tables and records in good times; then a step of every kind, while so many nodes of a group are away. Returns all of that group."""
         while len(self.tables) < 4:
             self.create()
         with self.redis() as client:
@@ -102,7 +108,7 @@ class Site(Cluster):
         self.wait_until_equal(PATIENCE)
         self.insist("backup", "now")
         holders = [replica["node"] for replica in self.source.choice(self.groups())["replicas"]]
-        self.away = self.source.sample(holders, self.source.choice([0, 1, 2, 2, 2]))
+        self.away = self.source.sample(holders, absences)
         print("away:", self.away)
         self.kill(*self.away)
         # What needs those nodes gets no answer.
@@ -110,6 +116,7 @@ class Site(Cluster):
         steps = ["create", "drop", "drop", "split", "move", "merge", "drain", "replace", "transfer"]
         for step in self.source.sample(steps, len(steps)):
             getattr(self, step)(*hurry) if step in ("create", "drop") else self.operate(step, *hurry)
+        return holders
 
     def bring_back(self):
         """Does not wait for a cluster that serves."""
@@ -164,7 +171,10 @@ class Site(Cluster):
         with self.redis(decode_responses=True) as client:
             for table, records in self.tables.items():
                 self.insist("table", "describe", table)
-                assert wait_for(lambda: [client.hgetall(table)], PATIENCE, f"the records of {table}") == [records], table
+                found, = wait_for(lambda: [client.hgetall(table)], PATIENCE, f"the records of {table}")
+                assert found == records or table in self.may_lack and found.items() < records.items(), (table, found, records)
+                self.tables[table] = found
+        self.moved, self.may_lack = set(), set()
 
 
 def lose_metadata(site, *command):
@@ -186,6 +196,7 @@ def lose_metadata(site, *command):
 
 
 def lose_metadata_with_a_backup(site):
+    site.work(site.source.choice(ABSENCES))
     if site.source.random() < 0.8:
         site.insist("backup", "now")
     site.kill(*CONTROLLERS)
@@ -193,19 +204,31 @@ def lose_metadata_with_a_backup(site):
 
 
 def lose_metadata_and_its_backup(site):
+    site.work(site.source.choice(ABSENCES))
     site.kill(*CONTROLLERS)
     shutil.rmtree(site.backup)
     lose_metadata(site, "recover")
 
 
 def lose_a_majority(site):
-    """Runbooks/lose-a-quorum.md; the new machines have the names of the lost ones."""
+    site.work(site.source.choice(ABSENCES))
     site.bring_back()
     holders = [replica["node"] for replica in site.source.choice(site.groups())["replicas"]]
-    lost = site.source.sample(holders, 2)
+    lose_nodes(site, site.source.sample(holders, 2))
+
+
+def lose_a_majority_and_keep_who_lags(site):
+    holders = site.work(1)
+    lose_nodes(site, [name for name in holders if name not in site.away])
+
+
+def lose_nodes(site, lost):
+    """Runbooks/lose-a-quorum.md; the new machines have the names of the lost ones."""
     print("lost:", lost)
+    site.may_lack = site.moved
     site.kill(*lost)
     site.wipe(*lost)
+    site.bring_back()
     wait_for(lambda: all(site.nodes()[name]["state"] == "down" for name in lost), PATIENCE, "nodes that are down")
 
     def led():
@@ -229,6 +252,7 @@ def lose_a_majority(site):
 
 def change_all_addresses(site):
     """docs/network.md: the new ones go into the settings of all daemons, which a playground makes of its first port."""
+    site.work(site.source.choice(ABSENCES))
     site.kill(*(name for name in site.daemons if name not in site.away))
     site.away = []
     file = site.directory / "playground-state.json"
@@ -240,7 +264,8 @@ def change_all_addresses(site):
     site.up()
 
 
-DISASTERS = [lose_metadata_with_a_backup, lose_metadata_and_its_backup, lose_a_majority, change_all_addresses]
+DISASTERS = [lose_metadata_with_a_backup, lose_metadata_and_its_backup, lose_a_majority, lose_a_majority_and_keep_who_lags,
+             change_all_addresses]
 
 
 @pytest.fixture
@@ -257,6 +282,5 @@ def site(tmp_path):
 def test_the_runbooks_lead_out_of_every_disaster(site):
     for disaster in site.source.sample(2 * DISASTERS, 2 * len(DISASTERS)):
         print(f"--- seed {SEED}: {disaster.__name__}")
-        site.work()
         disaster(site)
         site.check()

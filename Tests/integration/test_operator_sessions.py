@@ -170,8 +170,7 @@ class Operator:
         name = command["name"].split()
         for place, argument in enumerate(command["arguments"]):
             if "-" in argument["name"].split("|"):
-                words = self.example(command, None)
-                yield [*name, *words[:place], "-", *words[place + 1:]]
+                yield from ([*name, *words[:place], "-", *words[place + 1:]] for words in self.table.lines[command["name"]])
         for flag in command["flags"]:
             if "-" in (flag["value"] or "").split("|"):
                 words = self.example(command, flag)

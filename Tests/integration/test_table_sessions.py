@@ -68,7 +68,7 @@ class Table:
         bounds = [shard["start"] for shard in shards]
         assert [shard["end"] for shard in shards] == [*bounds[1:], None] and bounds[0] in ("", "hash:0"), self.name
         bounds += [f"hash:{self.ranges}"] if self.ranges else []
-        assert len(set(bounds)) == len(bounds), f"a shard of {self.name} can hold no key: {[bound[:50] for bound in bounds]}"
+        assert len(set(bounds)) == len(bounds), f"a shard of {self.name} can hold no key: {[bound[:50] for bound in bounds[:9]]}"
         with self.cluster.redis(timeout=30) as client:
             is_whole = dict(client.hscan_iter(self.name)) == self.records
         assert is_whole, f"{self.name} has other records"
@@ -111,7 +111,7 @@ def test_tables_are_cut_and_shown_whatever_their_keys(fresh_cluster):
     for setting, value in ("merge.bytes", f"{LARGE // 2}B"), ("split.bytes", f"{LARGE}B"):
         assert cluster.kvctl("config", "set", setting, value).returncode == 0
     for table in tables:
-        wait_for(table.is_cut_small, 90, "small shards")
+        wait_for(table.is_cut_small, 60, "small shards")
         table.check()
     for words in views(cluster, tables):
         check_width(words, cluster.kvctl(*words))
