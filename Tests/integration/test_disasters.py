@@ -141,7 +141,7 @@ class Site(Cluster):
         for operation in under_way:
             if operation["paused"]:
                 self.attempt("ops", "resume", operation["id"], "--no-wait")
-        assert not under_way, under_way
+        assert not under_way, str(under_way)
         return True
 
     def is_healthy(self):
@@ -213,13 +213,10 @@ def lose_metadata_and_its_backup(site):
 def lose_a_majority(site):
     site.work(site.source.choice(ABSENCES))
     site.bring_back()
+    # Who is left and lags: test_disasters_lagging.
+    site.wait_until_equal(PATIENCE)
     holders = [replica["node"] for replica in site.source.choice(site.groups())["replicas"]]
     lose_nodes(site, site.source.sample(holders, 2))
-
-
-def lose_a_majority_and_keep_who_lags(site):
-    holders = site.work(1)
-    lose_nodes(site, [name for name in holders if name not in site.away])
 
 
 def lose_nodes(site, lost):
@@ -264,12 +261,10 @@ def change_all_addresses(site):
     site.up()
 
 
-DISASTERS = [lose_metadata_with_a_backup, lose_metadata_and_its_backup, lose_a_majority, lose_a_majority_and_keep_who_lags,
-             change_all_addresses]
+DISASTERS = [lose_metadata_with_a_backup, lose_metadata_and_its_backup, lose_a_majority, change_all_addresses]
 
 
-@pytest.fixture
-def site(tmp_path):
+def running_site(tmp_path):
     site = Site(tmp_path / "cluster", random.Random(SEED))
     try:
         site.up()
@@ -277,6 +272,11 @@ def site(tmp_path):
         yield site
     finally:
         site.kvctl("playground", "down")
+
+
+@pytest.fixture
+def site(tmp_path):
+    yield from running_site(tmp_path)
 
 
 def test_the_runbooks_lead_out_of_every_disaster(site):
