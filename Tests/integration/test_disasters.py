@@ -85,7 +85,7 @@ class Site(Cluster):
             self.unsure.add(name)
 
     def operate(self, kind, *flags):
-        """Begins an operation, if the cluster takes it. Some are paused, to be under way for sure."""
+        """Whether the cluster takes a drawn operation. Most are paused: with so few records they would be over at once."""
         shard = self.source.choice(self.json("shards")["shards"])
         group = self.source.choice(self.groups())
         node = self.source.choice(group["replicas"])["node"]
@@ -94,8 +94,9 @@ class Site(Cluster):
         begun = self.attempt(kind, *arguments, "--no-wait", "-o", "json", *flags)
         if kind in ("split", "move", "merge") and begun.returncode != REFUSED:
             self.moved.add(shard["table"])
-        if begun.returncode == 0 and self.source.random() < 0.5:
+        if begun.returncode == 0 and self.source.random() < 0.7:
             self.attempt("ops", "pause", json.loads(begun.stdout)["id"], *flags)
+        return begun.returncode != REFUSED
 
     def work(self, absences):
         """Tables and records in good times; then a step of every kind, while so many nodes of a group are away. Returns all of that group."""
@@ -115,13 +116,22 @@ class Site(Cluster):
         hurry = ("--request-timeout", "1s")
         steps = ["create", "drop", "drop", "split", "move", "merge", "drain", "replace", "transfer"]
         for step in self.source.sample(steps, len(steps)):
-            getattr(self, step)(*hurry) if step in ("create", "drop") else self.operate(step, *hurry)
+            if step in ("create", "drop"):
+                getattr(self, step)(*hurry)
+            elif not self.operate(step, *hurry):
+                self.operate(step, *hurry)
         return holders
 
     def bring_back(self):
         """Does not wait for a cluster that serves."""
         while self.away:
             self.insist("playground", "start", self.away.pop(), "--timeout", "500ms")
+
+    def have_voters_all(self):
+        for group in self.groups():
+            voters = [replica for replica in group["replicas"] if replica["role"] != "learner"]
+            assert group["leader"] and all(one["state"] == "active" and one["lag"] == 0 for one in voters), str(group)
+        return True
 
     def wipe(self, *names):
         for name in names:
@@ -214,7 +224,7 @@ def lose_a_majority(site):
     site.work(site.source.choice(ABSENCES))
     site.bring_back()
     # Who is left and lags: test_disasters_lagging.
-    site.wait_until_equal(PATIENCE)
+    wait_for(site.have_voters_all, PATIENCE, "voters without lag")
     holders = [replica["node"] for replica in site.source.choice(site.groups())["replicas"]]
     lose_nodes(site, site.source.sample(holders, 2))
 
