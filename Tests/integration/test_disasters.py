@@ -28,6 +28,11 @@ ABSENCES = [0, 1, 2, 2, 2]
 PATIENCE = 60
 
 
+def answer(command, table, **arguments):
+    """Repeats a client's command until it is served."""
+    return wait_for(lambda: [command(table, **arguments)], PATIENCE, f"an answer of {table}")[0]
+
+
 class Site(Cluster):
     """A cluster, and what its operator knows of it."""
 
@@ -105,7 +110,7 @@ class Site(Cluster):
         with self.redis() as client:
             for table, records in self.tables.items():
                 records |= {key: str(self.source.random()) for key in self.source.sample(KEYS, 4)}
-                wait_for(lambda: [client.hset(table, mapping=records)], PATIENCE, f"a write to {table}")
+                answer(client.hset, table, mapping=records)
         self.wait_until_equal(PATIENCE)
         self.insist("backup", "now")
         holders = [replica["node"] for replica in self.source.choice(self.groups())["replicas"]]
@@ -181,7 +186,7 @@ class Site(Cluster):
         with self.redis(decode_responses=True) as client:
             for table, records in self.tables.items():
                 self.insist("table", "describe", table)
-                found, = wait_for(lambda: [client.hgetall(table)], PATIENCE, f"the records of {table}")
+                found = answer(client.hgetall, table)
                 assert found == records or table in self.may_lack and found.items() < records.items(), (table, found, records)
                 self.tables[table] = found
         self.moved, self.may_lack = set(), set()
