@@ -4,7 +4,7 @@ It has the only replicas, so no other one hides what it does. Whatever was damag
 
 - the node starts, and serves all that is on its other disk;
 - every way of reading gives exactly what was written, or an error;
-- with an empty directory in the place of that disk it starts too, and no disk is failed.
+- with an empty directory in the place of that disk it starts too, and no disk has failed.
 
 Each damage meets a copy of the same cluster.
 """
@@ -36,6 +36,11 @@ def cluster(tmp_path):
         environment={"KVROUTER_REQUEST_DEADLINE": "200ms"})
 
 
+def insist(command, *arguments, **options):
+    """The router gives up soon, so that tables on a lost disk take little time."""
+    wait_for(lambda: command(*arguments, **options) >= 0, 60, "a write")
+
+
 def write_tables(cluster, generator):
     """Of both engines, on both disks: {table: records}."""
     client, tables = cluster.redis(timeout=60), {}
@@ -47,10 +52,9 @@ def write_tables(cluster, generator):
                    for _ in range(LARGE_BYTES // size if number == 0 else 2_000)}
         keys = list(records)
         for start in range(0, len(keys), 50):
-            some = {key: records[key] for key in keys[start:start + 50]}
-            wait_for(lambda: client.hset(table, mapping=some) >= 0, 60, "a write")
+            insist(client.hset, table, mapping={key: records[key] for key in keys[start:start + 50]})
         gone = generator.sample(keys, 20)
-        wait_for(lambda: client.hdel(table, *gone) >= 0, 60, "a deletion")
+        insist(client.hdel, table, *gone)
         tables[table] = {key: records[key] for key in sorted(records.keys() - gone)}
     return tables
 
@@ -157,7 +161,7 @@ def check_reads(cluster, tables, spared, generator):
         return is_read(client, table, tables[table], generator)
 
     for table in spared:
-        wait_for(lambda: is_served(table), 60, f"the records of {table}")
+        wait_for(lambda table=table: is_served(table), 60, f"the records of {table}")
     for table in sorted(tables.keys() - spared):
         is_served(table)
 

@@ -28,13 +28,14 @@ pytestmark = [pytest.mark.fault, pytest.mark.long]
 
 KINDS = ("controller", "node", "router")
 MACHINES = (1, 2, 3)
+HOSTS = {f"{kind}-{number}": 10 * place + number for place, kind in enumerate(KINDS) for number in MACHINES}
 #: Of each daemon: few, so that a test can take them all.
 OPEN_FILES = 160
 TABLES = {"lsm": ("ENGINE", "LSM"), "tree": ("ENGINE", "BTREE")}
 
 
 class Machines(ControllerNetwork):
-    HOSTS = {f"{kind}-{number}": 10 * place + number for place, kind in enumerate(KINDS) for number in MACHINES}
+    HOSTS = HOSTS
 
     def __init__(self, directory, clock_library):
         # Engines make new files all the time.
