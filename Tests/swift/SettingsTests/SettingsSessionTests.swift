@@ -54,13 +54,17 @@ struct DaemonSettings: CustomTestStringConvertible, Sendable {
             let sheet = SettingsSheet(
                 daemon.loader, mayBeWrong: seed % 3 > 0, path: directory.path + "/settings.ini",
                 &random)
-            directory.write("settings.ini", Array(sheet.file.utf8))
+            directory.write("settings.ini", sheet.file)
             let outcome = Result { () throws(ConfigurationError) in
                 try daemon.loader.load(arguments: sheet.arguments, environment: sheet.environment)
             }
             switch outcome {
             case .success(.settings(let settings)):
                 #expect(sheet.refusals.isEmpty, "seed \(seed)")
+                for start in sheet.warnings {
+                    let isGiven = settings.warnings.contains { $0.hasPrefix(start) }
+                    #expect(isGiven, "seed \(seed): no warning of \(start)")
+                }
                 for (line, setting) in zip(settings.lines, daemon.loader.settings) {
                     let value = sheet.values[setting.name]?.written(as: setting.kind)
                     guard value != nil || setting.defaultValue == nil else { continue }

@@ -6,7 +6,7 @@ import TestKit
 @testable import Configuration
 
 struct SettingsSheet {
-    private(set) var file = ""
+    private(set) var file: Bytes = []
     private(set) var environment: [String: String] = [:]
     private(set) var arguments: [String]
     /// What holds if nothing is refused.
@@ -15,6 +15,8 @@ struct SettingsSheet {
     private(set) var wrong: Set<String> = []
     /// How the messages about them begin.
     private(set) var refusals: Set<String> = []
+    /// How warnings must begin: nobody sees that a secret was read as less than its line has.
+    private(set) var warnings: [String] = []
 
     private typealias Entry = (setting: Setting, drawn: DrawnSetting)
 
@@ -64,9 +66,16 @@ struct SettingsSheet {
         func add(_ entry: Entry, as key: String) {
             var text = entry.drawn.text
             if !entry.setting.isList, random.chance(1, in: 4) { text = "\"\(text)\"" }
-            if random.chance(1, in: 6) { text += "  # as asked" }
+            if random.chance(1, in: 6) {
+                text += random.pick(["  # as asked", "\t# as asked", " ; as asked", " ;asked"])
+                if entry.setting.isSecret {
+                    warnings.append("\(path):\(lines.count + 1): \(entry.setting.name)")
+                }
+            }
             let written = random.pick([key, "  " + key, key.uppercased()])
-            lines.append(written + random.pick(["=", " = ", ": "]) + text)
+            // What is copied from a page has spaces that do not break.
+            let separator = random.pick(["=", " = ", ": ", "\t=\t", " =\u{A0}"])
+            lines.append(written + separator + text)
             take(entry.drawn, entry.setting, from: "\(path):\(lines.count)")
         }
         // Above all sections a name stands in full.
@@ -84,6 +93,18 @@ struct SettingsSheet {
                 add(entry, as: random.pick([entry.setting.key, entry.setting.name]))
             }
         }
-        file = lines.joined(separator: random.pick(["\n", "\r\n", "\r"]))
+        let text = lines.joined(separator: random.pick(["\n", "\r\n", "\r"]))
+        file = Self.saved(text, &random)
+    }
+
+    /// In one of the codes that editors offer.
+    private static func saved(_ text: String, _ random: inout SeededRandom) -> Bytes {
+        let marked = "\u{FEFF}" + text
+        switch random.below(6) {
+        case 0: return Bytes(marked.utf8)
+        case 1: return marked.utf16.flatMap { [UInt8($0 & 0xFF), UInt8($0 >> 8)] }
+        case 2: return marked.utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] }
+        default: return Bytes(text.utf8)
+        }
     }
 }
