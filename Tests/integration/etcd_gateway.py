@@ -4,11 +4,21 @@
 import http.client
 import json
 import threading
+from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import NamedTuple
 
 INVALID_TOKEN = 16
 #: Reads a key that need not be there: whether the token counts is in the answer.
 PROBE = b'{"key":"cmFuZ2VrZWVwZXIvaGVhZA=="}'
+
+
+class Fault(NamedTuple):
+    #: 0: the connection breaks.
+    status: int
+    body: bytes
+    #: The request took effect all the same.
+    is_carried_out: bool
 
 
 class EtcdGateway:
@@ -17,6 +27,10 @@ class EtcdGateway:
     def __init__(self, port: int) -> None:
         self.port = port
         self.refused = 0
+        #: Keep-alives of leases that were passed on.
+        self.kept_alive = 0
+        #: Is asked with each request, by its path and token: a `Fault` in place of etcd's answer, or None.
+        self.fault: Callable[[str, str], Fault | None] = lambda path, token: None
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), _handler(self))
         self._server.daemon_threads = True
         threading.Thread(target=self._server.serve_forever, daemon=True).start()
@@ -55,6 +69,12 @@ def _handler(gateway: EtcdGateway) -> type[BaseHTTPRequestHandler]:
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
             try:
+                if fault := gateway.fault(self.path, self.headers.get("Authorization", "")):
+                    if fault.is_carried_out:
+                        self.ask(self.path, body).close()
+                    if not fault.status:
+                        raise ConnectionResetError
+                    return self.answer(fault.status, fault.body)
                 if self.path == "/v3/lease/keepalive":
                     seen = json.loads(self.ask("/v3/kv/range", PROBE).read())
                     if seen.get("code") == INVALID_TOKEN:
@@ -62,6 +82,7 @@ def _handler(gateway: EtcdGateway) -> type[BaseHTTPRequestHandler]:
                         error = {"grpc_code": INVALID_TOKEN, "http_code": 401, "message": seen["message"],
                                  "http_status": "Unauthorized"}
                         return self.answer(401, json.dumps({"error": error}).encode())
+                    gateway.kept_alive += 1
                 answer = self.ask(self.path, body)
                 if self.path != "/v3/watch":
                     return self.answer(answer.status, answer.read())

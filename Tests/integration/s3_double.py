@@ -29,6 +29,8 @@ class S3Double:
         self.busy = 0
         #: Objects of this kind may not be read.
         self.denied = None
+        #: Is asked with each request, by the name of its action: the status and code of an error, or None.
+        self.error = lambda action: None
         #: Seconds until an answer comes.
         self.delay = 0
         #: Keys of one listing.
@@ -129,6 +131,8 @@ class S3Double:
                 bucket, _, key = unquote(url.path).lstrip("/").partition("/")
                 if bucket != double.bucket:
                     return self.answer(404, b"<Error><Code>NoSuchBucket</Code></Error>")
+                if error := double.error(self.command if key else "LIST"):
+                    return self.answer(error[0], f"<Error><Code>{error[1]}</Code></Error>".encode())
                 if double.denied and self.command == "GET" and double.denied in key:
                     return self.answer(403, b"<Error><Code>AccessDenied</Code></Error>")
                 if double.is_locked and self.command == "DELETE":
