@@ -12,6 +12,7 @@ RANGEKEEPER_SEED (1) draws other sessions.
 import os
 import random
 from dataclasses import dataclass, field
+from functools import partial
 
 import pytest
 from conftest import wait_for
@@ -52,11 +53,11 @@ class Daemon:
 
 
 class Session:
-    def __init__(self, site, seed):
-        self.site, self.random = site, random.Random(seed)
+    def __init__(self, machines, seed):
+        self.site, self.random = machines, random.Random(seed)
         self.families = self.random.choice([(4, 6), (4, 6), (4, 6), (4,), (6,)])
         if self.families != (4, 6):
-            (without_ipv6 if self.families == (4,) else without_ipv4)(site)
+            (without_ipv6 if self.families == (4,) else without_ipv4)(self.site)
         #: Lines for /etc/hosts of all machines.
         self.names = []
         self.controller = self.draw("m1", "kvcontrollerd", "controller-1")
@@ -64,8 +65,8 @@ class Session:
                         *(self.draw(machine, "kvrouter", f"router-{machine}") for machine in self.random.sample(["m1", "m2", "m3"], 2))]
         for daemon in self.random.sample(self.daemons[1:], self.random.randrange(4)):
             self.err(daemon)
-        site.controllers = f"{self.outward(self.controller, 'rpc')[0]}:7300"
-        for machine in site.machines.machines.values():
+        self.site.controllers = f"{self.outward(self.controller, 'rpc')[0]}:7300"
+        for machine in self.site.machines.machines.values():
             machine.write("/etc/hosts", machine.path("/etc/hosts").read_text() + "".join(self.names))
 
     # Drawing
@@ -193,10 +194,10 @@ class Session:
             daemon.mistake = {}
             self.start(daemon)
         for daemon in self.daemons:
-            wait_for(lambda: self.check_listening(daemon), what="listening as it is meant")
+            wait_for(partial(self.check_listening, daemon), what="listening as it is meant")
         wait_for(self.check_shown, what="addresses for everybody")
         for router in self.daemons[-2:]:
-            wait_for(lambda: self.check_serving(router), what="a write")
+            wait_for(partial(self.check_serving, router), what="a write")
         wait_for(lambda: self.site.kvctl("status").returncode == 0, what="a healthy cluster")
 
 
