@@ -181,6 +181,10 @@ final class Tree: @unchecked Sendable {
             mdb_env_close(environment)
             throw error(code, "open", path)
         }
+        guard !TreeFile(environment).isCutShort() else {
+            mdb_env_close(environment)
+            throw DatabaseError(.damaged, "open \(path): data.mdb is shorter than its tree")
+        }
         return (environment, database)
     }
 }

@@ -1,0 +1,61 @@
+// Whether the file of a tree has all its pages. LMDB maps it, and a page behind its end ends the process.
+
+import CLMDB
+import Glibc
+
+struct TreeFile {
+    private let environment: OpaquePointer
+
+    init(_ environment: OpaquePointer) { self.environment = environment }
+
+    /// A whole file may end early too: pages that a transaction took and gave back are never written. Those are free.
+    func isCutShort() -> Bool {
+        var (info, tree, file) = (MDB_envinfo(), MDB_stat(), stat())
+        var descriptor: Int32 = -1
+        guard mdb_env_info(environment, &info) == 0, mdb_env_stat(environment, &tree) == 0,
+            mdb_env_get_fd(environment, &descriptor) == 0, fstat(descriptor, &file) == 0
+        else { return false }
+        let (there, wanted) = (file.st_size / Int(tree.ms_psize), info.me_last_pgno + 1)
+        guard there < wanted else { return false }
+        // The list of free pages may lie in what is missing. Zeros there are an error of LMDB, and no signal.
+        guard ftruncate(descriptor, wanted * Int(tree.ms_psize)) == 0 else { return false }
+        defer { _ = ftruncate(descriptor, file.st_size) }
+        return freePages(from: there) < wanted - there
+    }
+
+    /// How many there are from this one on, as far as their list can be read.
+    private func freePages(from first: Int) -> Int {
+        var (transaction, cursor): (OpaquePointer?, OpaquePointer?) = (nil, nil)
+        guard mdb_txn_begin(environment, nil, UInt32(MDB_RDONLY), &transaction) == 0 else {
+            return 0
+        }
+        defer { mdb_txn_abort(transaction) }
+        // Database 0: by the number of a transaction, how many pages it freed and their numbers.
+        guard mdb_cursor_open(transaction, 0, &cursor) == 0 else { return 0 }
+        defer { mdb_cursor_close(cursor) }
+        var (key, value) = (MDB_val(), MDB_val())
+        func number(at end: MDB_cursor_op) -> Int? {
+            mdb_cursor_get(cursor, &key, &value, end) == 0
+                ? key.bytes.loadUnaligned(as: Int.self) : nil
+        }
+        guard let oldest = number(at: MDB_FIRST), let newest = number(at: MDB_LAST) else {
+            return 0
+        }
+        var count = 0
+        // Each from the root: a step to a neighbour that is zeros fails an assertion of LMDB.
+        for number in stride(from: oldest, through: newest, by: 1) {
+            let isFound = withUnsafeBytes(of: number) { bytes in
+                key = MDB_val(bytes)
+                return mdb_cursor_renew(transaction, cursor) == 0
+                    && mdb_cursor_get(cursor, &key, &value, MDB_SET) == 0
+            }
+            guard isFound, value.mv_size >= 8 else { continue }
+            let list = value.bytes
+            let length = min(list.loadUnaligned(as: Int.self), list.count / 8 - 1)
+            count += stride(from: 1, through: length, by: 1).count {
+                list.loadUnaligned(fromByteOffset: 8 * $0, as: Int.self) >= first
+            }
+        }
+        return count
+    }
+}
