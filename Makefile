@@ -102,16 +102,24 @@ PYTEST = RANGEKEEPER_BIN="$$($(SWIFT) build -c release --show-bin-path $(SWIFT_F
 test-integration: build .build/venv
 	$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder Tests/integration
 
+# Tests that draw what users do, and what happens to them.
+DRAWN := $(wildcard $(addprefix Tests/integration/test_,*_sessions.py disasters*.py damaged_files.py \
+    drawn_loads.py passing_troubles.py))
+
 .PHONY: upgrades
 upgrades: build .build/venv ## mixed clusters with work after each step; chaos of controllers, tables without a leader under kills and changes of owners; rare troubles of backups; newer forms given to released programs; a long outage of etcd; names while leaders are cut off
-	$(PYTEST) -m long Tests/integration
+	$(PYTEST) -m long $(addprefix --ignore=,$(DRAWN)) Tests/integration
 
-# How long `make chaos` takes, and which faults it draws.
+# How long `make chaos` takes, and what it and `make sessions` draw.
 MINUTES ?= 10
 SEED ?= $(shell echo $$RANDOM)
 .PHONY: chaos
 chaos: build .build/venv ## two faults at once, again and again, while clients and operators work; MINUTES=60 SEED=7
 	CHAOS_MINUTES=$(MINUTES) RANGEKEEPER_SEED=$(SEED) $(PYTEST) -s Tests/integration/test_chaos.py
+
+.PHONY: sessions
+sessions: build .build/venv ## drawn sessions, troubles and disasters, the long ones too; SEED=7
+	RANGEKEEPER_SEED=$(SEED) $(PYTEST) -m "" $(DRAWN)
 
 .PHONY: lint
 lint: .build/venv ## check the format of all Swift sources, and newer Python

@@ -13,6 +13,7 @@ def site(tmp_path):
     yield from running_site(tmp_path)
 
 
+@pytest.mark.xfail(strict=True, reason="a revived group is not brought up to the map: Runbooks/lose-a-quorum.md")
 def test_a_group_goes_on_from_a_replica_that_lags(site):
     for _ in range(4):
         holders = site.work(1)

@@ -18,7 +18,7 @@ struct TreeFile {
         let (there, wanted) = (file.st_size / Int(tree.ms_psize), info.me_last_pgno + 1)
         guard there < wanted else { return false }
         // The list of free pages may lie in what is missing. Zeros there are an error of LMDB, and no signal.
-        guard ftruncate(descriptor, wanted * Int(tree.ms_psize)) == 0 else { return false }
+        guard ftruncate(descriptor, wanted * Int(tree.ms_psize)) == 0 else { return true }
         defer { _ = ftruncate(descriptor, file.st_size) }
         return freePages(from: there) < wanted - there
     }
@@ -35,7 +35,7 @@ struct TreeFile {
         defer { mdb_cursor_close(cursor) }
         var (key, value) = (MDB_val(), MDB_val())
         func number(at end: MDB_cursor_op) -> Int? {
-            mdb_cursor_get(cursor, &key, &value, end) == 0
+            mdb_cursor_get(cursor, &key, &value, end) == 0 && key.mv_size == 8
                 ? key.bytes.loadUnaligned(as: Int.self) : nil
         }
         guard let oldest = number(at: MDB_FIRST), let newest = number(at: MDB_LAST) else {

@@ -119,7 +119,7 @@ private final class CountedPace: ScrubPace {
                 defer { engine.close() }
                 #expect(try keys.allSatisfy { try engine.value(of: $0) == [1] }, "byte \(place)")
                 #expect(try engine.records().count == keys.count, "byte \(place)")
-            } catch let error as DatabaseError {
+            } catch {
                 #expect(error.fault == .damaged, "byte \(place): \(error)")
             }
             try overwrite(table, place, content[place])
@@ -199,6 +199,39 @@ private final class CountedPace: ScrubPace {
         try engine.apply(batch)
         let error = #expect(throws: DatabaseError.self) { try engine.checkpoint() }
         #expect(error?.fault == .damaged)
+    }
+
+    /// Free pages may be missing at its end, as LMDB leaves it at times; no other may.
+    @Test func aTreeThatIsCutShortIsWholeOrDamaged() throws {
+        let directory = TemporaryDirectory()
+        let path = directory.path + "/engine"
+        let engine = try EngineKind.btree.open(path)
+        // Small values in the end, on pages that the large ones have left.
+        for size in [3_000, 10, 11, 12, 13, 14] {
+            var batch = EngineBatch()
+            for number in 0..<40 as Range<UInt8> {
+                batch.put([1, number], Bytes(repeating: 2, count: size))
+            }
+            try engine.apply(batch)
+            try engine.checkpoint()
+        }
+        engine.close()
+        let whole = directory.read("engine/data.mdb")
+        var (opened, refused) = (0, 0)
+        for length in stride(from: 2 * 4_096, to: whole.count, by: 4_096) {
+            directory.write("engine/data.mdb", Bytes(whole.prefix(length)))
+            do {
+                let cut = try EngineKind.btree.open(path)
+                defer { cut.close() }
+                #expect(try cut.scrub(CountedPace()), "\(length) bytes")
+                opened += 1
+            } catch {
+                #expect(error.fault == .damaged, "\(length) bytes")
+                #expect(directory.read("engine/data.mdb").count == length)
+                refused += 1
+            }
+        }
+        #expect(opened > 0 && refused > 0)
     }
 
     private func overwrite(_ path: String, _ place: Int, _ byte: UInt8) throws {

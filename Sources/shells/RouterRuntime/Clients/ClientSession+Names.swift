@@ -286,12 +286,14 @@ extension ClientSession {
             let destination = Destination(client, slot, table.part)
             guard isWaiting(for: destination) else { return }
             if let error, error.code != .tableNotFound {
-                answer(destination, failure(ofRequest: error))
-            } else {
-                answer(destination, error == nil ? .found(Self.nothing) : .nothing)
+                let told = failure(ofRequest: error)
+                // The others would wait as long in vain.
+                let given = lateForControllers == nil ? tables.prefix(1) : tables
+                for (_, part) in given { answer(Destination(client, slot, part), told) }
+                return drop(tables.dropFirst(given.count), slot)
             }
-            guard let late = lateForControllers else { return drop(tables.dropFirst(), slot) }
-            for (_, part) in tables.dropFirst() { answer(Destination(client, slot, part), late) }
+            answer(destination, error == nil ? .found(Self.nothing) : .nothing)
+            drop(tables.dropFirst(), slot)
         }
     }
 }

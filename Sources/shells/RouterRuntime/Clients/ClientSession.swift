@@ -133,7 +133,7 @@ final class ClientSession {
     private var reader = CommandReader()
     /// When the commands that are here had come, at the latest.
     private(set) var arrivedAt: Instant
-    /// One of the commands that came then got no answer of a controller. Others may have got theirs since.
+    /// A command of the last read got no answer of a controller. Others may have got theirs since.
     private var hasAskedInVain = false
     /// More had come than one reading holds.
     private var isReadBufferFull = false
@@ -315,7 +315,7 @@ final class ClientSession {
                 return goOn()
             }
             // Whatever became of the table, the record was not written.
-            let told = failure(ofCreation: error)
+            let told = error.code == .refused ? error : failure(ofCreation: error)
             giveUp(
                 told.code == .unknownOutcome
                     ? DatabaseError(.unavailable, "no table to write to: \(error.message)") : told)
@@ -779,7 +779,8 @@ extension ClientSession: TCPConnectionDelegate {
         router.tick()
         router.statistics.receivedBytes += UInt64(bytes.count)
         receivedBytes += UInt64(bytes.count)
-        if !isReadBufferFull { (arrivedAt, hasAskedInVain) = (router.now, false) }
+        if !isReadBufferFull { arrivedAt = router.now }
+        hasAskedInVain = false
         isReadBufferFull = bytes.count == EventLoop.readBytesMax
         if !isIdentified {
             identify()
