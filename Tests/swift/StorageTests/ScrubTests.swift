@@ -119,7 +119,7 @@ private final class CountedPace: ScrubPace {
                 defer { engine.close() }
                 #expect(try keys.allSatisfy { try engine.value(of: $0) == [1] }, "byte \(place)")
                 #expect(try engine.records().count == keys.count, "byte \(place)")
-            } catch {
+            } catch let error as DatabaseError {
                 #expect(error.fault == .damaged, "byte \(place): \(error)")
             }
             try overwrite(table, place, content[place])
