@@ -143,9 +143,6 @@ import Testing
 
     @Test func whomOthersCannotReachIsRefused() throws {
         let bench = try Bench()
-        func refusal(_ effects: [ControllerEffect]) -> String? {
-            effects.rejections.first?.message
-        }
         let alone = register(
             bench, 1, "a", at: "127.0.0.1:7400", from: "10.0.0.1", host: "10.0.0.1")
         #expect(refusal(alone) == nil, "all that there is may be on one machine")
@@ -172,6 +169,10 @@ import Testing
             bench, 5, "a", at: "127.0.0.1:7400", from: "10.0.0.1", host: "10.0.0.1",
             node: NodeID(1), incarnation: 2)
         #expect(refusal(old) == nil)
+    }
+
+    private func refusal(_ effects: [ControllerEffect]) -> String? {
+        effects.rejections.first?.message
     }
 
     @Test func aNodeIsNotPlacedInAFamilyInWhichItDoesNotListen() throws {
