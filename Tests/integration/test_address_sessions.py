@@ -104,6 +104,7 @@ class Session:
         daemon = Daemon(machine, program, name, {"name": name})
         if program != "kvrouter":
             daemon.settings["data"] = f"/var/lib/rangekeeper/{name}"
+        is_narrow = False
         for key, port in PORTS[program].items():
             host, daemon.answers[key] = self.draw_place(machine)
             if key == "resp" and self.random.random() < 0.4:
@@ -111,7 +112,8 @@ class Session:
                 daemon.handed, daemon.answers[key] = (host.strip("[]"), port, self.random.choice([128, 1024, 4096])), {host}
             else:
                 daemon.settings[f"listen.{key}"] = f"{host}:{port}"
-            if self.random.random() < 0.2:
+            is_narrow |= host == "0.0.0.0"
+            if self.random.random() < 0.2 or host == "0.0.0.0" and not self.may_come_by_ipv4(daemon):
                 daemon.settings[f"announce.{key}"] = f"{self.draw_way(daemon, key)}:{port}"
         if program != "kvcontrollerd":
             ways = [self.draw_way(self.controller, "rpc")]
@@ -119,8 +121,17 @@ class Session:
                 ways.append("m1")
             elif LOOPBACK[4] in self.controller.answers["rpc"]:
                 ways += ["m1", "localhost"]
+            if is_narrow and self.may_come_by_ipv4(daemon):
+                ways = [self.name_of(*self.own("m1").values())]
             daemon.settings["controllers"] = f"{self.random.choice(ways)}:7300"
         return daemon
+
+    def may_come_by_ipv4(self, daemon):
+        """Else a port on 0.0.0.0 needs `announce`: docs/network.md."""
+        first = next(iter(PORTS[daemon.program]))
+        return 6 not in self.families or (
+            daemon.machine != "m1" and self.site["m1"].ipv4 in self.controller.answers["rpc"]
+            and self.site[daemon.machine].ipv4 in daemon.answers[first] and f"announce.{first}" not in daemon.settings)
 
     def err(self, daemon):
         family = self.random.choice(self.families)
