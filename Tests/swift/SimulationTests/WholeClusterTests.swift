@@ -35,6 +35,9 @@ import Testing
         #expect(untried.isEmpty && total.paused > 0)
     }
 
+    /// Repair took a drain's copy back, and the drain got the only free node again.
+    @Test func holdsWhereItFailedOnce() { check(WholeCluster.run(ClusterOptions(seed: 61))) }
+
     @Test func equalSeedsGiveEqualRuns() {
         let options = ClusterOptions(seed: 3, seconds: 3)
         let (first, second) = (WholeCluster.run(options), WholeCluster.run(options))

@@ -258,7 +258,11 @@ struct Repair: Sendable {
                 in: damage.need == .misplaced ? places.withinShares() : places)
             {
             case .failure(let error):
-                claims.removeAll { $0.group == id }
+                // The node of a copy that was taken back is free in a moment: a drain must not get it again.
+                let isFreeSoon = cluster.leftovers.retired.elements.contains {
+                    $0.group == id && cluster.nodes[$0.node]?.isLive == true
+                }
+                if !isFreeSoon { claims.removeAll { $0.group == id } }
                 acts.append(.refuse(damage, error.message))
             case .success(let plan):
                 guard
