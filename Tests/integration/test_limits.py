@@ -131,6 +131,26 @@ def test_whatever_is_accepted_lives_a_whole_life(fresh_cluster):
     wait_for(lambda: not cluster.json("table", "list")["tables"], 60, "the end of the tables")
 
 
+@pytest.mark.fault
+def test_a_list_over_thousands_of_ranges_costs_no_leader(fresh_cluster):
+    """Beside the longest keys each look into an engine's files takes about a millisecond."""
+    cluster, client = fresh_cluster, fresh_cluster.redis(timeout=60)
+    cluster.wait_until_risen()
+    create(client, "long", "IFMISSING", "SPLIT", *(longest(last) for last in (b"b", b"d", b"f", b"h")))
+    for last in b"abcdefgh":
+        client.hset("long", longest(b"%c" % last), b"v")
+    create(client, "many", "PARTITION", "HASH", "VRANGES", 4096, "IFMISSING")
+    few = {b"%d" % number: b"v" for number in range(100)}
+    client.hset("many", mapping=few)
+    # What was written lately is in memory.
+    cluster.down()
+    cluster.up()
+    cluster.wait_until_healthy(60)
+    for _ in range(3):
+        assert client.hgetall("many") == few
+        assert client.hlen("many") == len(few)
+
+
 @pytest.mark.parametrize("words, reason", [
     (["SPLIT", *range(10_000, 14_096)], "TOOLARGE.*at most 4096 shards"),
     (["SPLIT", *(bytes([last]) * MEGABYTE for last in b"abcd"), "e"], "TOOLARGE.*at most 4194304"),

@@ -26,6 +26,9 @@ final class Disk {
     private let reclaimer: WorkerThread
     /// Counts shards; slow and interruptible, so apart from checkpoints.
     let surveyor: WorkerThread
+    /// Reads pages of lists over many ranges, for clients that wait; and how many it has been given.
+    let lister: WorkerThread
+    var widePages = 0
     let probes: DiskProbes
     let scrub: DiskScrub
     /// By the loop's clock; the origin while that is not settled.
@@ -101,6 +104,7 @@ final class Disk {
         worker = try WorkerThread(name: "disk\(index)-worker")
         reclaimer = try WorkerThread(name: "disk\(index)-reclaim")
         surveyor = try WorkerThread(name: "disk\(index)-survey")
+        lister = try WorkerThread(name: "disk\(index)-list")
         probes = try DiskProbes(disk: index)
         scrub = try DiskScrub(disk: index, directory: path, bytesPerSecond: scrubBytesPerSecond)
         self.recovered = recovered
@@ -364,6 +368,7 @@ final class Disk {
         for engine in allEngines { engine.endWaiting() }
         scrub.close()
         surveyor.finish()
+        lister.close()
         probes.close()
         worker.finish()
         reclaimer.finish()

@@ -94,7 +94,7 @@ extension GroupReplica {
         for part in page.parts where store.state.shards[part.request.shard]?.isImporting == true {
             overlays[part.request.from] = part.answer
         }
-        try serveList(operation, overlays: overlays, waiter: page.waiter)
+        _ = try serveList(operation, overlays: overlays, waiter: page.waiter)
     }
 
     func expirePages(_ now: Instant) {

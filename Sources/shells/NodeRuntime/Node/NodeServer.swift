@@ -83,7 +83,7 @@ final class NodeServer: LoopService {
     var expiries = ExpirySweep()
     var survey = ShardSurvey()
     var digests = ShardDigests()
-    /// Calls back what waits for the surveyors of the disks.
+    /// Calls back what waits for the surveyors and listers of the disks.
     private(set) var surveys: Completions
 
     private(set) var server: RPCServer?

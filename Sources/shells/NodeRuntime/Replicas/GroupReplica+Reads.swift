@@ -1,4 +1,4 @@
-// Reading: single records by lease or quorum, and pages of sorted lists.
+// Reading single records, by lease or quorum.
 
 import KVBase
 import Metrics
@@ -138,77 +138,5 @@ extension GroupReplica {
         excerpt.body.withUnsafeBytes {
             node.answer(waiter, flags: .found, sequencer: record.sequencer, payload: $0)
         }
-    }
-
-    /// `overlays`: what the former owners of shards that are being copied hold, once it is known.
-    func serveList(
-        _ operation: Operation, overlays: [Bytes: ShardRecords]? = nil, waiter: Waiter
-    ) throws(DatabaseError) {
-        var reader = ByteReader(operation.value)
-        let request = try ListRequest(from: &reader)
-        var parts: [OwnedShard] = []
-        for part in request.parts { parts.append(try store.state.owned(part.shard, part.epoch)) }
-        guard !parts.isEmpty, request.limit > 0, request.limit <= Limits.listPageMax,
-            request.parts.count <= Limits.initialShardsMax
-        else { throw DatabaseError(.invalidRequest, "list of no shard or with a bad limit") }
-        if overlays == nil { countList(parts, from: request.from) }
-        if !store.imports.isEmpty, overlays == nil,
-            try holds(operation, request, parts, waiter: waiter)
-        {
-            return
-        }
-        node.metrics.lists.increment()
-        // As of when it came: what ends later would have it come again and again.
-        let clock = node.versionTime
-        let arrival = clock - min(clock, waiter.age(at: node.now).count)
-        let outcome = try ListMerge(
-            engine: store.engine, store: store.id, parts: parts, request: request,
-            withoutValue: operation.flags.contains(.withoutValue),
-            time: ReadTime(floor: store.state.floor, clock: arrival), overlays: overlays ?? [:]
-        ).run()
-        switch outcome {
-        case .page(let page):
-            var writer = ByteWriter()
-            page.encode(into: &writer)
-            node.tableLoads.add(
-                to: parts[0].shard.table, records: page.records.count, sent: writer.count)
-            node.load.addList(
-                parts, group: group, records: page.records.count, bytes: writer.count)
-            writer.bytes.withUnsafeBytes {
-                node.answer(waiter, flags: .found, sequencer: .zero, payload: $0)
-            }
-        case .ending(let owned, let routedKey):
-            try waitForExpiry(of: routedKey, in: owned, operation, waiter)
-        case .damaged: throw stopDamaged()
-        }
-    }
-
-    /// The list comes again behind the next entry, whose time has passed all deadlines that it met.
-    private func waitForExpiry(
-        of routedKey: Bytes, in owned: OwnedShard, _ list: Operation, _ waiter: Waiter
-    ) throws(DatabaseError) {
-        let key = StorageLayout.key(store.id, owned.shard.table, routedKey)
-        let hash = key.withUnsafeBytes { stableHash($0) }
-        if !requests.willWrite(hash) {
-            try logExpiry(of: routedKey, hash, in: owned)
-        }
-        node.unconfirmed.forget(waiter.confirmation)
-        var waiter = waiter
-        waiter.confirmation = 0
-        listsToRepeat.append((Bytes(list.bytes), waiter))
-    }
-
-    /// Something was applied.
-    func repeatLists() {
-        guard !listsToRepeat.isEmpty else { return }
-        var lists: [(operation: Bytes, waiter: Waiter)] = []
-        swap(&lists, &listsToRepeat)
-        for (operation, waiter) in lists { node.carryOut(operation, waiter) }
-    }
-
-    /// Nothing will be.
-    func refuseLists() {
-        for (_, waiter) in listsToRepeat { answerNotLeader(waiter) }
-        listsToRepeat.removeAll()
     }
 }

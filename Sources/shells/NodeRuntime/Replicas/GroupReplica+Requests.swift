@@ -50,12 +50,12 @@ extension GroupReplica {
             }
             if waiter.acks == .all { try checkVoters() }
             // Lists and transactions run alone on their connection: all that came before them is applied.
-            var isTaken = true
-            switch operation.code {
-            case .list: try serveList(operation, waiter: waiter)
-            case .transact: isTaken = try takeTransaction(operation, waiter)
-            default: isTaken = try takeSingle(operation, waiter)
-            }
+            let isTaken =
+                switch operation.code {
+                case .list: try serveList(operation, waiter: waiter)
+                case .transact: try takeTransaction(operation, waiter)
+                default: try takeSingle(operation, waiter)
+                }
             guard isTaken else {
                 node.unconfirmed.forget(waiter.confirmation)
                 return false

@@ -7,14 +7,14 @@ import StorageAPI
 
 /// Merges the shards' records by key. Each shard (each virtual range of a HASH table) is read ahead
 /// in small chunks, so a page over many shards reads little more than it returns.
-struct ListMerge {
+struct ListMerge: Sendable {
     /// About how many deleted records a page passes over before it ends, be it empty: a few milliseconds. One
     /// that is over counts as deleted.
     static let deletedMax = 2_000
     /// Bytes of records after which a page ends that answers less than that.
     private static let readBytesMax = 8 << 20
 
-    enum Outcome {
+    enum Outcome: Sendable {
         case page(ListPage)
         /// A record is over by the leader's clock alone.
         case ending(OwnedShard, routedKey: Bytes)
@@ -41,14 +41,19 @@ struct ListMerge {
         }
     }
 
-    private let engine: any StorageEngine
+    private let engine: any EngineReader
     private let request: ListRequest
     private let withoutValue: Bool
     private let time: ReadTime
     /// Why there is no page.
     private var obstacle: Outcome?
     private var readBytes = 0
+    /// In the order of their ranges.
     private var cursors: [Cursor] = []
+    /// The cursors that are not at their end, the one with the lowest key last.
+    private var order: [(key: Bytes, position: Int)] = []
+    /// The engine has nothing between the end of the range that was begun last and this key.
+    private var emptyUpTo: Bytes = []
     private let chunkRecords: Int
     /// Most bytes of a page, and of what is read ahead of one shard. One record may exceed them.
     private let pageBytes: Int
@@ -57,7 +62,7 @@ struct ListMerge {
     /// `withoutValue`: records as `look` answers them without. `overlays`: what former owners hold, by the start
     /// of the range in `ranges`.
     init(
-        engine: any StorageEngine, store: StoreID, parts: [OwnedShard], request: ListRequest,
+        engine: any EngineReader, store: StoreID, parts: [OwnedShard], request: ListRequest,
         withoutValue: Bool, time: ReadTime, overlays: [Bytes: ShardRecords] = [:]
     ) {
         self.engine = engine
@@ -87,6 +92,15 @@ struct ListMerge {
                 cursors.append(cursor)
             }
         }
+        cursors.sort { compareBytes($0.range.start, $1.range.start) < 0 }
+    }
+
+    /// In how many places of the engine a page of these shards may have to look.
+    static func rangeCount(of parts: [OwnedShard]) -> Int {
+        parts.reduce(0) { sum, owned in
+            guard case .hash(let count) = owned.partitioning else { return sum + 1 }
+            return sum + virtualRanges(of: owned.shard.range, count: count).count
+        }
     }
 
     /// The routed ranges that a page reads of a shard.
@@ -97,8 +111,11 @@ struct ListMerge {
     consuming func run() throws(DatabaseError) -> Outcome {
         var page = ListPage(count: 0, hasMore: false, lastKey: [], records: [])
         var bytes = 0
-        for position in cursors.indices { try fill(position) }
-        while obstacle == nil, let next = lowest() {
+        for position in cursors.indices {
+            try fill(position, isFirst: true)
+            lineUp(position)
+        }
+        while obstacle == nil, let next = order.popLast()?.position {
             if page.count >= request.limit || bytes >= pageBytes
                 || page.count > 0 && readBytes >= Self.readBytesMax
             {
@@ -113,6 +130,7 @@ struct ListMerge {
             let record = cursors[next].chunk[cursors[next].position]
             cursors[next].position += 1
             if cursors[next].position == cursors[next].chunk.count { try fill(next) }
+            lineUp(next)
             page.count += 1
             page.lastKey = record.key
             if !request.isCountOnly {
@@ -123,23 +141,47 @@ struct ListMerge {
         return obstacle ?? .page(page)
     }
 
-    private func lowest() -> Int? {
-        var best: (position: Int, key: Bytes)?
-        for (position, cursor) in cursors.enumerated() {
-            guard let key = cursor.next else { continue }
-            if let current = best, compareBytes(key, current.key) >= 0 { continue }
-            best = (position, key)
+    private mutating func lineUp(_ position: Int) {
+        guard let key = cursors[position].next else { return }
+        var (low, high) = (0, order.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if compareBytes(order[middle].key, key) > 0 { low = middle + 1 } else { high = middle }
         }
-        return best?.position
+        order.insert((key, position), at: low)
     }
 
-    private mutating func fill(_ position: Int) throws(DatabaseError) {
+    /// Calls `body` as `EngineReader.scan` does for the range of a cursor. The first scan of each looks on to the next
+    /// record behind its range: finding a place is what costs, and most ranges of a small table are empty.
+    private mutating func scan(
+        _ position: Int, isFirst: Bool, passing deletedMax: Int,
+        _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Bool
+    ) throws(DatabaseError) -> Bytes? {
+        let range = cursors[position].range
+        guard isFirst, let end = range.end, let last = cursors.last?.range.end else {
+            return try engine.scan(range, passing: deletedMax, body)
+        }
+        guard compareBytes(end, emptyUpTo) > 0 else { return nil }
+        let prefixCount = cursors[position].prefixCount
+        var reached = last
+        let stop = try engine.scan(KeyRange(start: range.start, end: last), passing: deletedMax) {
+            key, value in
+            guard range.contains(key), body(key, value) else {
+                reached = Bytes(key.prefix(prefixCount))
+                return false
+            }
+            return true
+        }
+        emptyUpTo = stop ?? reached
+        return stop.flatMap { range.contains($0) ? $0 : nil }
+    }
+
+    private mutating func fill(_ position: Int, isFirst: Bool = false) throws(DatabaseError) {
         guard !cursors[position].isAtEnd else { return }
         var chunk: [ListedRecord] = []
         var bytes = 0
         var last: Bytes?
         let prefixCount = cursors[position].prefixCount
-        let range = cursors[position].range
         var isFull = false
         var overlay = cursors[position].overlay
         let (request, withoutValue, time) = (request, withoutValue, time)
@@ -169,7 +211,8 @@ struct ListMerge {
         func add(_ former: ShardRecords.Record) -> Bool {
             former.routedKey.withUnsafeBytes { key in former.withStored { add(key, $0) } }
         }
-        let passed = try engine.scan(range, passing: deletedMax) { key, value in
+        let (chunkRecords, chunkBytes) = (chunkRecords, chunkBytes)
+        let passed = try scan(position, isFirst: isFirst, passing: deletedMax) { key, value in
             if chunk.count >= chunkRecords || bytes >= chunkBytes {
                 isFull = true
                 return false
