@@ -22,11 +22,15 @@ def cluster(tmp_path_factory):
     for words in (("table", "create", "orders"), ("config", "set", "repair", "off")):
         done = cluster.kvctl(*words)
         assert done.returncode == 0, done.stderr
+    # Now, for a write on a busy machine may take longer than what the first incident is about.
+    client = cluster.redis(timeout=30)
+    client.hset("orders", "a", "1")
+    for start in range(0, 12_000, 500):
+        client.hset("events", mapping={f"e{number:06}": "v" * 4_000 for number in range(start, start + 500)})
     cluster.down()
     # Every machine answers a whole table in a tenth of a second, or later.
     cluster.environment = {"KVROUTER_SLOW_REQUEST": "100ms"}
     cluster.up()
-    cluster.redis().hset("orders", "a", "1")
     yield cluster
     cluster.down()
 
@@ -69,8 +73,6 @@ def operator(cluster, chromium):  # noqa: F811
 
 def test_one_reads_a_whole_table(cluster, operator):
     client = cluster.redis(timeout=30, client_name="analytics")
-    for start in range(0, 12_000, 500):
-        client.hset("events", mapping={f"e{number:06}": "v" * 4_000 for number in range(start, start + 500)})
     assert len(client.hgetall("events")) == 12_000
     one = operator()
     one.sees("Some had to wait", ".facts")
@@ -100,6 +102,8 @@ def test_one_key_is_hot(cluster, operator):
 
 
 def test_a_leader_hangs(cluster, operator):
+    # Of a router's first write since the nodes started, the next leader cannot tell what became.
+    cluster.redis().hset("orders", "a", "1")
     leader = cluster.group_of("orders")["leader"]
     cluster.pause(leader)
     try:
