@@ -15,10 +15,14 @@ extension WholeCluster {
     func idle() {
         let known = report.story.last
         pass(.seconds(200))
-        let said = report.story.reversed().prefix { $0 != known }.map { $0.filter { !$0.isNumber } }
-        // Without its figures the same may be said of each group.
-        let most = 2 * (acting?.core?.groups.count ?? 0)
-        if let text = said.first(where: { text in said.count { $0 == text } > most }) {
+        // Figures change all the time; the number of a group is none.
+        let said = report.story.reversed().prefix { $0 != known }.map { text in
+            let words = text.split(separator: " ")
+            return zip([""] + words, words).map { before, word in
+                before == "group" ? word : word.filter { !$0.isNumber }
+            }.joined(separator: " ")
+        }
+        if let text = said.first(where: { text in said.count { $0 == text } > 2 }) {
             fail(.repair, "nothing happens, and this is said again and again:\(text)")
         }
     }
