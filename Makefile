@@ -103,7 +103,7 @@ test-integration: build .build/venv
 	$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder Tests/integration
 
 # Tests that draw what users do, and what happens to them.
-DRAWN := $(wildcard $(addprefix Tests/integration/test_,*_sessions.py disasters*.py damaged_files.py \
+DRAWN := $(wildcard $(addprefix Tests/integration/test_,*_sessions.py disasters.py damaged_files.py \
     drawn_loads.py passing_troubles.py))
 
 .PHONY: upgrades

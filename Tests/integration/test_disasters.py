@@ -228,10 +228,14 @@ def lose_metadata_and_its_backup(site):
 def lose_a_majority(site):
     site.work(site.source.choice(ABSENCES))
     site.bring_back()
-    # Who is left and lags: test_disasters_lagging.
     wait_for(site.have_voters_all, PATIENCE, "voters without lag")
     holders = [replica["node"] for replica in site.source.choice(site.groups())["replicas"]]
     lose_nodes(site, site.source.sample(holders, 2))
+
+
+def lose_all_but_one_that_lags(site):
+    holders = site.work(1)
+    lose_nodes(site, [name for name in holders if name not in site.away])
 
 
 def lose_nodes(site, lost):
@@ -276,7 +280,7 @@ def change_all_addresses(site):
     site.up()
 
 
-DISASTERS = [lose_metadata_with_a_backup, lose_metadata_and_its_backup, lose_a_majority, change_all_addresses]
+DISASTERS = [lose_metadata_with_a_backup, lose_metadata_and_its_backup, lose_a_majority, lose_all_but_one_that_lags, change_all_addresses]
 
 
 def running_site(tmp_path):

@@ -85,6 +85,21 @@ public struct KeyRange: Hashable, Sendable {
         ).isEmpty
     }
 
+    /// What is left of it beside `others`, in order.
+    public func without(_ others: [KeyRange]) -> [KeyRange] {
+        var left: [KeyRange] = []
+        var from = start
+        for other in others.filter(overlaps).sorted(by: { compareBytes($0.start, $1.start) < 0 }) {
+            if compareBytes(from, other.start) < 0 {
+                left.append(KeyRange(start: from, end: other.start))
+            }
+            guard let reached = other.end else { return left }
+            if compareBytes(from, reached) < 0 { from = reached }
+        }
+        let rest = KeyRange(start: from, end: end)
+        return rest.isEmpty ? left : left + [rest]
+    }
+
     public var isEmpty: Bool {
         guard let end else { return false }
         return compareBytes(start, end) >= 0

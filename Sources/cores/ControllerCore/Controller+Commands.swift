@@ -29,6 +29,8 @@ extension Controller {
             case .restored(let id, let shard):
                 restoredOutcome(id, shard, outcome, now: now, into: &effects)
             case .marked(let id, let group): markOutcome(id, group, outcome, now: now)
+            case .reconciled(let id, let group):
+                reconciliationOutcome(id, group, outcome, now: now)
             case .removal(let replica):
                 removalOutcome(replica, outcome.error, now: now, into: &effects)
             case .former(let id):

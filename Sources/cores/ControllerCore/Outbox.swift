@@ -61,6 +61,8 @@ struct Outbox: Sendable {
         case restored(OperationID, ShardID)
         /// The mark that a backup of the data waits for.
         case marked(OperationID, GroupID)
+        /// What the group holds, or a command that mends that.
+        case reconciled(OperationID, GroupID)
         case hold
         case removal(ReplicaID)
         case former(OperationID)

@@ -35,9 +35,17 @@ extension SimulatedFleet {
                 group: id, replica: .none, shard: shard, epoch: epoch, index: index, digest: 1,
                 records: traffic?.records(of: shard) ?? 0)
             groups.update(id) { $0.keep(digest) }
-        case .advance, .release, .decline: break
+        case .advance, .release, .decline, .adopt: break
         }
         return (nil, .zero)
+    }
+
+    /// The answer to `tellShards`. These groups lose nothing when they are revived.
+    func shards(askedBy action: NodeCommand.Action) -> [ShardHolding]? {
+        guard case .tellShards(let group) = action else { return nil }
+        return controller.shards.elements.filter { $0.group == group }.map {
+            ShardHolding(shard: $0, partitioning: .range, standing: .owned)
+        }
     }
 
     /// Of shards that come to these groups.

@@ -342,7 +342,7 @@ public struct SimulatedFleet: Sendable {
                 let (error, floor) = carryOut(command.action, on: place)
                 return CommandOutcome(
                     id: command.id, controllerTerm: commands.controllerTerm, error: error,
-                    floor: floor)
+                    floor: floor, shards: shards(askedBy: command.action))
             }
             waiting.append(.outcomes(connection, outcomes))
         case .answer(_, let error):

@@ -1,4 +1,4 @@
-// Applying the commands that split, move, restore, merge and verify shards (docs/internals/migration.md).
+// Applying the commands that split, move, restore, merge, adopt and verify shards (docs/internals/migration.md).
 
 import KVBase
 import ShardCore
@@ -7,9 +7,9 @@ import ShardCore
 public struct CommandEffect: Hashable, Sendable {
     /// The shard whose records are garbage from here on.
     public var garbage: OwnedShard?
-    /// The shard that must start without a record: what lies in its range is left from an earlier
+    /// The shard, or the parts of it, that must start without a record: what lies there is left from an earlier
     /// stay and is deleted with this command.
-    public var cleared: OwnedShard?
+    public var cleared: [OwnedShard] = []
     /// After a fence: the floor for the new owner.
     public var floor: Sequencer = .zero
     /// The shard that was taken in by its neighbour: what is known of it means nothing any more.
@@ -18,7 +18,7 @@ public struct CommandEffect: Hashable, Sendable {
     public var verified: OwnedShard?
     /// The shard whose tombstones mean nothing from here on, if it can have any.
     public var finished: OwnedShard?
-    /// The shard that is whole now, with records that came from a backup and are in none since.
+    /// The shard that is whole now, with records that a backup cannot follow by the log.
     public var restored: OwnedShard?
 
     public init() {}
@@ -45,6 +45,8 @@ extension GroupState {
             return try merge(id, epoch, with: neighbour, at: other)
         case .restore(let shard, let partitioning, let records):
             return try restore(shard, partitioning, from: records)
+        case .adopt(let shard, let partitioning, let next):
+            return try adopt(OwnedShard(shard: shard, partitioning: partitioning), next: next)
         }
         return CommandEffect()
     }
@@ -128,8 +130,9 @@ extension GroupState {
             guard source != .none else {
                 throw DatabaseError(.refused, "shard \(shard.id) is not here to be taken back")
             }
-            effect.cleared = try take(
-                OwnedShard(shard: shard, partitioning: partitioning, phase: phase))
+            effect.cleared = [
+                try take(OwnedShard(shard: shard, partitioning: partitioning, phase: phase))
+            ]
         }
         floor = max(floor, given)
         return effect
@@ -146,12 +149,55 @@ extension GroupState {
             }
             return effect
         }
-        effect.cleared = try take(
-            OwnedShard(
-                shard: shard, partitioning: partitioning,
-                phase: .importing(
-                    from: .archive(records), floor: records.moment, cursor: shard.range.start)))
+        effect.cleared = [
+            try take(
+                OwnedShard(
+                    shard: shard, partitioning: partitioning,
+                    phase: .importing(
+                        from: .archive(records), floor: records.moment, cursor: shard.range.start)))
+        ]
         floor = max(floor, records.moment)
+        return effect
+    }
+
+    private mutating func adopt(
+        _ new: OwnedShard, next: ShardID
+    ) throws(DatabaseError) -> CommandEffect {
+        var effect = CommandEffect()
+        let (id, range) = (new.shard.id, new.shard.range)
+        try checkBar(of: new.shard)
+        if let held = shards[id], held.shard.epoch >= new.shard.epoch { return effect }
+        let earlier = shards.elements.filter {
+            $0.shard.table == new.shard.table && $0.shard.range.overlaps(range)
+        }
+        var rests: [OwnedShard] = []
+        for var held in earlier {
+            guard held.shard.epoch < new.shard.epoch else { throw outdated(held, new.shard.epoch) }
+            held.phase = .fenced(to: .none, floor: floor, isWhole: held.isWhole)
+            for part in held.shard.range.without([range]) {
+                var rest = held
+                rest.shard.range = part
+                if part.start != held.shard.range.start { rest.shard.id = next }
+                rests.append(rest)
+            }
+        }
+        // A shard keeps its first key for life, so that ids meet only when the map is not of these shards.
+        let taken = [id] + rests.map(\.shard.id)
+        guard Set(taken).count == taken.count,
+            taken.allSatisfy({ id in
+                id != .none && (shards[id] == nil || earlier.contains { $0.shard.id == id })
+            })
+        else { throw DatabaseError(.refused, "shard \(id) does not fit the shards of this group") }
+        if taken.count > earlier.count { try checkRoom(adding: new.boundsByteCount) }
+        for held in earlier { shards.remove(held.shard.id) }
+        for held in rests + [new] { shards.set(held, for: held.shard.id) }
+        effect.cleared = range.without(earlier.map(\.shard.range)).map { gap in
+            var part = new
+            part.shard.range = gap
+            return part
+        }
+        if earlier.contains(where: { !$0.isWhole }) { effect.finished = new }
+        effect.restored = new
         return effect
     }
 

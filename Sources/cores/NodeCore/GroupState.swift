@@ -45,6 +45,21 @@ public struct GroupState: Sendable {
         return try owned(id, epoch)
     }
 
+    /// Its shards, as others are told of them.
+    public var holdings: [ShardHolding] {
+        shards.elements.map { held in
+            let standing: ShardStanding =
+                switch held.phase {
+                case .owned: .owned
+                case .fenced(let group, _, let isWhole): .fenced(to: group, isWhole: isWhole)
+                case .importing(.group(let group), _, _): .importing(from: group)
+                case .importing(.archive, _, _): .importing(from: .none)
+                }
+            return ShardHolding(
+                shard: held.shard, partitioning: held.partitioning, standing: standing)
+        }
+    }
+
     /// Applies a command that was logged with `sequencer`. Repeating it changes nothing; one that
     /// comes too late, or from a controller that errs, is refused and changes nothing either.
     public mutating func apply(
@@ -128,6 +143,8 @@ public struct GroupState: Sendable {
             case .createShard(let owned) where shards[owned.shard.id] == nil:
                 owned.shard.range.byteCount
             case .shard(.activate(let shard, _, _, _)) where shards[shard.id] == nil:
+                shard.range.byteCount
+            case .shard(.adopt(let shard, _, _)) where shards[shard.id] == nil:
                 shard.range.byteCount
             case .shard(.restore(let shard, _, let records)) where shards[shard.id] == nil:
                 shard.range.byteCount + records.keys.byteCount

@@ -57,6 +57,15 @@ public struct OwnedShard: Hashable, Sendable {
         return false
     }
 
+    /// None of its records is in another group alone.
+    var isWhole: Bool {
+        switch phase {
+        case .owned: true
+        case .fenced(_, _, let isWhole): isWhole
+        case .importing: false
+        }
+    }
+
     /// What this group says about the key is the truth: no other group need be asked.
     public func isFinal(_ routedKey: UnsafeRawBufferPointer) -> Bool {
         switch phase {

@@ -19,6 +19,8 @@ extension RangeEvent {
         case .dropShard:
             // A former copy of keys that are elsewhere.
             if case .fenced = held.phase { return nil }
+            // The backup has nothing of it here, and behind a revival its table may live on.
+            if case .importing(.archive, _, _) = held.phase { return nil }
             kind = .dropped
         case .shard(.fence):
             guard case .fenced(let target, let floor, _) = held.phase else { return nil }
@@ -58,7 +60,9 @@ extension LogCommand {
     /// What such an entry did cannot be told from its end: no span reaches over it.
     public var endsSpan: Bool {
         switch self {
-        case .createShard, .dropShard, .shard(.fence), .shard(.activate), .shard(.release): true
+        case .createShard, .dropShard, .shard(.fence), .shard(.activate), .shard(.release),
+            .shard(.adopt):
+            true
         case .shard: false
         }
     }

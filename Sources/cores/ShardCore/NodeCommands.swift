@@ -52,6 +52,8 @@ public struct NodeCommand: Hashable, Sendable {
         /// To one owner of a shard without a leader that is being restored: for `holdTime`, go on giving its owners these
         /// records; none of `awaited` may lack one. Not durable. Nodes of level 4 do not know it.
         case refill(ShardID, ReplicaID, from: ArchivedRecords, awaited: [ReplicaID])
+        /// To the group's leader: answer with the shards that the group holds now. Nodes of level 4 do not know it.
+        case tellShards(GroupID)
     }
 
     /// How long one `holdCopy` or `refill` holds.
@@ -198,6 +200,9 @@ public struct NodeCommands: Hashable, Sendable {
                 writer.write(replica)
                 records.encode(into: &writer)
                 writer.write(list: awaited) { $0.write($1) }
+            case .tellShards(let group):
+                writer.write(UInt8(25))
+                writer.write(group)
             }
         }
         guard let duties else { return }
@@ -258,6 +263,7 @@ public struct NodeCommands: Hashable, Sendable {
                     awaited: try reader.readList(elementBytesMin: 4) {
                         (reader) throws(DatabaseError) in try reader.read()
                     })
+            case 25: action = .tellShards(try reader.read())
             case let kind: throw DatabaseError(.malformed, "node command of kind \(kind)")
             }
             return NodeCommand(id: id, action: action)
@@ -277,10 +283,14 @@ public struct CommandOutcome: Hashable, Sendable {
     public var error: DatabaseError?
     /// After a fence: the highest sequencer that the group issued for the shard.
     public var floor: Sequencer
+    /// The answer to `tellShards`. It may fill a frame, so such an outcome has one to itself, with them behind it.
+    public var shards: [ShardHolding]?
 
     public init(
-        id: UInt64, controllerTerm: Term, error: DatabaseError?, floor: Sequencer = .zero
+        id: UInt64, controllerTerm: Term, error: DatabaseError?, floor: Sequencer = .zero,
+        shards: [ShardHolding]? = nil
     ) {
+        self.shards = shards
         self.floor = floor
         self.id = id
         self.controllerTerm = controllerTerm
@@ -300,6 +310,25 @@ public struct CommandOutcome: Hashable, Sendable {
         error = try reader.readError()
         floor = try reader.readSequencer()
     }
+
+    /// The body of a frame. Precondition: only the last one has `shards`.
+    public static func encode(_ outcomes: [CommandOutcome], into writer: inout ByteWriter) {
+        writer.write(list: outcomes) { writer, outcome in outcome.encode(into: &writer) }
+        guard let shards = outcomes.last?.shards else { return }
+        writer.write(list: shards) { writer, shard in shard.encode(into: &writer) }
+    }
+
+    public static func list(from reader: inout ByteReader) throws(DatabaseError) -> [CommandOutcome]
+    {
+        var outcomes = try reader.readList(elementBytesMin: 17) { (reader) throws(DatabaseError) in
+            try CommandOutcome(from: &reader)
+        }
+        guard !reader.isAtEnd, !outcomes.isEmpty else { return outcomes }
+        outcomes[outcomes.count - 1].shards = try reader.readList(elementBytesMin: 20) {
+            (reader) throws(DatabaseError) in try ShardHolding(from: &reader)
+        }
+        return outcomes
+    }
 }
 
 extension NodeCommand {
@@ -309,7 +338,8 @@ extension NodeCommand {
         func bytes(_ placements: Int) -> Int { 64 + 9 * placements }
         return switch action {
         case .createShard(let shard, _), .dropShard(let shard): 64 + bytes(shard.range)
-        case .shard(_, .activate(let shard, _, _, _)): 96 + bytes(shard.range)
+        case .shard(_, .activate(let shard, _, _, _)), .shard(_, .adopt(let shard, _, _)):
+            96 + bytes(shard.range)
         case .shard(_, .restore(let shard, _, let records)):
             128 + bytes(shard.range) + bytes(records.keys)
         case .shard(_, .split(_, _, let key, _)): 64 + key.count
@@ -324,7 +354,8 @@ extension NodeCommand {
         case .refill(_, _, let records, let awaited): 128 + bytes(records.keys) + 4 * awaited.count
         case .write(let operation): 64 + operation.count
         case .removeReplica(_, _, let reason), .setAside(_, _, let reason): 64 + reason.utf8.count
-        case .nominate, .transferLeadership, .addLearner, .removeLearner, .shard, .holdCopy, .mark:
+        case .nominate, .transferLeadership, .addLearner, .removeLearner, .shard, .holdCopy, .mark,
+            .tellShards:
             64
         }
     }

@@ -28,6 +28,14 @@ public struct ShardHolding: Hashable, Sendable {
     /// Its records are still coming from a backup.
     public var isRestoring: Bool { standing == .importing(from: .none) }
 
+    /// The group that has those of its records which are not here; `.none` for a backup. Nil: all are here.
+    public var partner: GroupID? {
+        switch standing {
+        case .owned, .fenced(_, isWhole: true): nil
+        case .fenced(let group, isWhole: false), .importing(let group): group
+        }
+    }
+
     /// Answers requests.
     public var isServing: Bool {
         if case .fenced = standing { return false }

@@ -37,6 +37,10 @@ public enum ShardCommand: Hashable, Sendable {
     /// The group takes the shard over with the shard's epoch, and its records from a backup. Until `finish` it serves
     /// nobody. Logged from level 4 on.
     case restore(Shard, Partitioning, from: ArchivedRecords)
+    /// The group owns the shard as the map has it, with whatever records it holds of these keys under lower epochs: a
+    /// revival has lost the commands in between. What it holds beside them is frozen, behind them under the id `next`,
+    /// that of the map's shard which begins there. Logged from level 5 on.
+    case adopt(Shard, Partitioning, next: ShardID)
 
     public var shard: ShardID {
         switch self {
@@ -44,7 +48,8 @@ public enum ShardCommand: Hashable, Sendable {
             .finish(let shard, _), .release(let shard, _), .decline(let shard, _),
             .verify(let shard, _), .merge(let shard, _, _, _):
             shard
-        case .activate(let shard, _, _, _), .restore(let shard, _, _): shard.id
+        case .activate(let shard, _, _, _), .restore(let shard, _, _), .adopt(let shard, _, _):
+            shard.id
         }
     }
 
@@ -54,13 +59,18 @@ public enum ShardCommand: Hashable, Sendable {
             .finish(_, let epoch), .release(_, let epoch), .decline(_, let epoch),
             .verify(_, let epoch), .merge(_, let epoch, _, _):
             epoch
-        case .activate(let shard, _, _, _), .restore(let shard, _, _): shard.epoch
+        case .activate(let shard, _, _, _), .restore(let shard, _, _), .adopt(let shard, _, _):
+            shard.epoch
         }
     }
 
     /// The level of the cluster from which on a log may hold it.
     public var level: Level {
-        if case .restore = self { .fourth } else { .first }
+        switch self {
+        case .restore: .fourth
+        case .adopt: .fifth
+        default: .first
+        }
     }
 
     public func encode(into writer: inout ByteWriter) {
@@ -95,6 +105,11 @@ public enum ShardCommand: Hashable, Sendable {
             shard.encode(into: &writer)
             partitioning.encode(into: &writer)
             records.encode(into: &writer)
+        case .adopt(let shard, let partitioning, let next):
+            writer.write(UInt8(11))
+            shard.encode(into: &writer)
+            partitioning.encode(into: &writer)
+            writer.write(next)
         }
     }
 
@@ -125,6 +140,9 @@ public enum ShardCommand: Hashable, Sendable {
             self = .restore(
                 try Shard(from: &reader), try Partitioning(from: &reader),
                 from: try ArchivedRecords(from: &reader))
+        case 11:
+            self = .adopt(
+                try Shard(from: &reader), try Partitioning(from: &reader), next: try reader.read())
         case let kind: throw DatabaseError(.malformed, "shard command of kind \(kind)")
         }
     }

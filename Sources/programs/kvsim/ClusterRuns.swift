@@ -10,6 +10,7 @@ struct ClusterRuns {
     private var kinds: [Disturbance]?
     private var disturbancesMax = Int.max
     private var canary: ClusterCanary?
+    private var revives = false
     private var isVerbose = false
     private var shrinks = true
 
@@ -38,6 +39,7 @@ struct ClusterRuns {
                     refuse("no canary named \(word)")
                 }
                 self.canary = canary
+            case "--revive": revives = true
             case "--verbose": isVerbose = true
             case "--whole": shrinks = false
             case "--help":
@@ -74,7 +76,7 @@ struct ClusterRuns {
             let report = WholeCluster.run(
                 ClusterOptions(
                     seed: seed, seconds: seconds, kinds: kinds, disturbancesMax: disturbancesMax,
-                    canary: canary))
+                    canary: canary, revives: revives))
             simulated += Double(report.simulatedNanoseconds) / 1e9
             operations += report.reads + report.writes
             if isVerbose { print(describe(report)) }

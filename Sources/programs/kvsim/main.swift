@@ -8,7 +8,7 @@ let usage = """
     usage: kvsim [--seeds N] [--seed S] [--replicas 3|5] [--seconds T] [--canary NAME] [--verbose]
            kvsim moves [--seeds N] [--seed S]
            kvsim cluster [--seeds N] [--seed S] [--seconds T] [--only KINDS] [--disturbances N]
-                         [--canary NAME] [--verbose] [--whole]
+                         [--canary NAME] [--revive] [--verbose] [--whole]
            kvsim quorum [--seeds N] [--seed S] [--seconds T] [--canary NAME]
            kvsim compare [--records N] [--differing N]
            kvsim map [--shards N] [--key-bytes N] [--tables N] [--lookups N]
@@ -38,6 +38,7 @@ let usage = """
       --only KINDS      these disturbances, with commas between them, or none (default: drawn)
       --disturbances N  only the first N of them
       --canary NAME     break the driver on purpose: hastyAnswers
+      --revive          every run ends with the loss of a majority and its revival (default: drawn)
       --verbose         one line per seed
       --whole           a run that fails is not made smaller
 

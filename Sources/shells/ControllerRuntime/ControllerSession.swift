@@ -77,10 +77,7 @@ final class ControllerSession: RPCConnectionDelegate {
         case .nodeHeartbeat:
             server.step(.heartbeat(id, try NodeHeartbeat(from: &reader)))
         case .commandOutcomes:
-            let outcomes = try reader.readList(elementBytesMin: 17) {
-                (reader) throws(DatabaseError) in try CommandOutcome(from: &reader)
-            }
-            server.step(.outcomes(id, outcomes))
+            server.step(.outcomes(id, try CommandOutcome.list(from: &reader)))
         case .unreachable:
             server.step(.unreachable(id, node: try reader.read()))
         case .clientHeat:

@@ -214,7 +214,7 @@ struct MigrationReplica {
         }
         let effect = try state.apply(command, sequencer: sequencer)
         // Garbage stays until something clears it: the worst that a slow collection can do.
-        if let cleared = effect.cleared {
+        for cleared in effect.cleared {
             for key in sortedKeys(in: cleared.shard.range) { records[key] = nil }
         }
         return effect

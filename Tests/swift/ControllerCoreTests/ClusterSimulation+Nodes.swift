@@ -70,6 +70,11 @@ extension ClusterSimulation {
                     enqueue(
                         shardCommand, in: group, at: index, controllerTerm: batch.controllerTerm,
                         id: command.id)
+                } else if case .tellShards(let group) = command.action {
+                    outcomes.append(
+                        CommandOutcome(
+                            id: command.id, controllerTerm: batch.controllerTerm, error: nil,
+                            shards: states[group]?.state.holdings ?? []))
                 } else {
                     outcomes.append(
                         CommandOutcome(
@@ -193,7 +198,7 @@ extension ClusterSimulation {
                 }
             }
             return nil
-        case .shard: preconditionFailure("goes through the log")
+        case .shard, .tellShards: preconditionFailure("has an outcome of its own")
         }
     }
 }

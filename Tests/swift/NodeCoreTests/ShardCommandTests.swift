@@ -41,6 +41,53 @@ import Testing
         #expect(Array(state.shards.elements) == before, "\(command)")
     }
 
+    private func part(_ id: UInt32, _ start: Bytes, _ end: Bytes?, epoch: UInt32) -> Shard {
+        Shard(
+            id: ShardID(id), table: shard.table, range: KeyRange(start: start, end: end),
+            group: shard.group, epoch: Epoch(epoch), state: .active)
+    }
+
+    @Test func anAdoptionKeepsRecordsAndFreezesWhatLiesBeside() throws {
+        var state = try group(holding: true)
+        let middle = part(2, [3], [6], epoch: 4)
+        expectRefusal(&state, .adopt(middle, .range, next: .none), .refused)
+        expectRefusal(
+            &state, .adopt(part(2, [3], [6], epoch: 1), .range, next: ShardID(3)), .fenced)
+        let effect = try state.apply(.adopt(middle, .range, next: ShardID(3)), sequencer: low)
+        #expect(effect.cleared.isEmpty && effect.garbage == nil && effect.restored?.shard == middle)
+        #expect(
+            state.holdings.map(\.shard) == [
+                part(1, [], [3], epoch: 1), middle, part(3, [6], nil, epoch: 1),
+            ])
+        let frozen = ShardStanding.fenced(to: .none, isWhole: true)
+        #expect(state.holdings.map(\.standing) == [frozen, .owned, frozen])
+        // Repeated, and late.
+        _ = try state.apply(.split(ShardID(2), Epoch(4), at: [5], into: ShardID(9)), sequencer: low)
+        let before = state.holdings
+        #expect(
+            try state.apply(.adopt(middle, .range, next: ShardID(3)), sequencer: low)
+                == CommandEffect())
+        #expect(state.holdings == before)
+    }
+
+    @Test func anAdoptionClearsWhatTheGroupDidNotHold() throws {
+        var state = try group(holding: false)
+        let coming = part(2, [3], [6], epoch: 2)
+        _ = try state.apply(
+            .activate(coming, .range, from: GroupID(2), floor: high), sequencer: low)
+        let whole = part(1, [], nil, epoch: 5)
+        let effect = try state.apply(.adopt(whole, .range, next: .none), sequencer: low)
+        #expect(
+            effect.cleared.map(\.shard.range) == [
+                KeyRange(start: [], end: [3]), KeyRange(start: [6], end: nil),
+            ])
+        #expect(effect.finished?.shard == whole)
+        #expect(
+            state.holdings == [ShardHolding(shard: whole, partitioning: .range, standing: .owned)])
+        _ = try state.apply(.dropShard(whole), sequencer: low)
+        expectRefusal(&state, .adopt(whole, .range, next: .none), .fenced)
+    }
+
     @Test func aSplitLeavesTwoShardsThatTile() throws {
         var state = try group(holding: true)
         let split = ShardCommand.split(ShardID(1), Epoch(1), at: [5], into: ShardID(2))
@@ -94,7 +141,7 @@ import Testing
         var state = try group(holding: false)
         let id = ShardID(1)
         let activate = activated(epoch: 2, from: 2)
-        #expect(try state.apply(activate, sequencer: low).cleared?.shard.id == id)
+        #expect(try state.apply(activate, sequencer: low).cleared.map(\.shard.id) == [id])
         #expect(state.floor == high)
         #expect(try state.apply(activate, sequencer: low) == CommandEffect())
         expectRefusal(&state, .finish(id, Epoch(2)), .refused)
@@ -218,7 +265,7 @@ import Testing
     @Test func aRestoredShardServesNobodyBeforeItIsWhole() throws {
         var state = try group(holding: false)
         let id = ShardID(1)
-        #expect(try state.apply(restored(epoch: 2), sequencer: low).cleared?.shard.id == id)
+        #expect(try state.apply(restored(epoch: 2), sequencer: low).cleared.map(\.shard.id) == [id])
         #expect(state.floor == high)
         _ = try state.apply(.advance(id, Epoch(2), from: [], to: [5]), sequencer: low)
         // Repeated: the copy does not begin anew.

@@ -68,6 +68,7 @@ import Testing
             .advance(id, Epoch(10), from: [1], to: [1, 7]),
             .advance(id, Epoch(10), from: [1], to: nil),
             .finish(id, Epoch(10)), .release(id, Epoch(11)), .decline(id, Epoch(10)),
+            .adopt(shard, .range, next: ShardID(8)),
             .restore(
                 shard, .hash(virtualRanges: 8),
                 from: ArchivedRecords(
@@ -150,6 +151,7 @@ import Testing
                         ShardID(2), ReplicaID(4),
                         from: ArchivedRecords(cluster: 7, table: TableID(5), moment: .zero),
                         awaited: [ReplicaID(4), ReplicaID(6)])),
+                NodeCommand(id: 19, action: .tellShards(GroupID(4))),
             ])
         let duty = BackupDuty(
             group: GroupID(4), number: 5, stored: LogIndex(6), storedTerm: Term(7))
@@ -261,6 +263,18 @@ import Testing
         try roundTrip(
             outcome, { $0.encode(into: &$1) },
             { (reader) throws(DatabaseError) in try CommandOutcome(from: &reader) })
+        var bare = ByteWriter()
+        CommandOutcome.encode([outcome], into: &bare)
+        let held = ShardHolding(
+            shard: shard, partitioning: .range, standing: .importing(from: GroupID(2)))
+        for shards in [nil, [], [held]] {
+            var told = outcome
+            told.shards = shards
+            try roundTrip(
+                [told], { CommandOutcome.encode($0, into: &$1) },
+                ends: shards == nil ? [] : [bare.count],
+                { (reader) throws(DatabaseError) in try CommandOutcome.list(from: &reader) })
+        }
     }
 
     @Test func lists() throws {

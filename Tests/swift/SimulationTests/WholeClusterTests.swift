@@ -38,6 +38,20 @@ import Testing
     /// Repair took a drain's copy back, and the drain got the only free node again.
     @Test func holdsWhereItFailedOnce() { check(WholeCluster.run(ClusterOptions(seed: 61))) }
 
+    /// Besides the first seeds: 39, 91 and 93, on which records were given up that some group still had, or a revived
+    /// group was never looked at.
+    @Test func revivalsLoseNothingThatIsLeft() {
+        var outcomes: Set<String> = []
+        for seed: UInt64 in Array(1...20) + [39, 91, 93] {
+            let report = WholeCluster.run(
+                ClusterOptions(seed: seed, seconds: 1, kinds: [], revives: true))
+            check(report)
+            outcomes.formUnion(report.reconciled)
+        }
+        #expect(outcomes.contains("the groups hold the shards of the map"))
+        #expect(outcomes.contains { $0.hasSuffix("may lack records: t") })
+    }
+
     @Test func equalSeedsGiveEqualRuns() {
         let options = ClusterOptions(seed: 3, seconds: 3)
         let (first, second) = (WholeCluster.run(options), WholeCluster.run(options))

@@ -45,7 +45,7 @@ extension Controller {
                 group: record.group, operation: id, now: now, into: &effects)
         }
         switch record.kind {
-        case .restore: break
+        case .restore, .reconcile: break
         case .transfer, .backup, .verifyBackup, .backupData, .verifyData, .revive:
             if record.kind == .verifyBackup || record.kind == .verifyData {
                 effects.append(.verifyNoMore(id))

@@ -54,6 +54,7 @@ extension Controller {
             pumpBackup(status, now: now, into: &effects)
         case .restoreTable, .drill: pumpRestore(status, now: now, into: &effects)
         case .revive: pumpRevival(status, now: now, into: &effects)
+        case .reconcile: pumpReconciliation(status, now: now, into: &effects)
         case .restore: break
         case .transfer: pumpTransfer(status, now: now, into: &effects)
         case .split, .move, .merge: pumpShards(status, now: now, into: &effects)

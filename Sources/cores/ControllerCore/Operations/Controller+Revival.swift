@@ -110,6 +110,7 @@ extension Controller {
                     into: &effects)
             }
         }
+        forgetConfirmations(of: id)
         let lost = plan.replicas.filter { !$0.isLeft }.map { name($0.place.node) }
         var record = OperationRecord(
             id: operations.takeID(), kind: .revive, step: .moving, group: id,
@@ -146,9 +147,13 @@ extension Controller {
             var next = GroupRecord(group: group.record, wanted: group.wanted)
             next.group.placements = kept
             next.createdMask = UInt8(truncatingIfNeeded: (1 << kept.count) - 1)
-            let outcome =
+            var outcome =
                 "group \(record.group) goes on with \(kept.count) of \(group.wanted) replicas, led by "
                 + "\(name(group.leader.node)); repair adds the others"
+            if level >= .fifth {
+                guard let next = reconcile(behind: record, now: now, into: &effects) else { return }
+                outcome += ", and operation \(next) reconciles its shards with the map"
+            }
             // One that is back already is judged before it is heard again.
             for replica in replicas(of: group)
             where replica.lastIndex != nil && !kept.contains(replica.place) {
@@ -192,6 +197,22 @@ extension Controller {
                 Term(group.highestTerm.rawValue + Self.termJump),
                 voters: replicas.filter { $0.isLeft || $0.place == record.new }.map(\.place)),
             now: now)
+    }
+
+    /// What the group has confirmed may be lost with its majority: it is asked for again, as by a new controller.
+    private mutating func forgetConfirmations(of group: GroupID) {
+        for status in operations.open where !status.isStoring {
+            let id = status.record.id
+            if let work = status.record.work, work.source == group || work.target == group {
+                enter(.first, of: id)
+            } else if status.record.restore != nil, status.record.step == .copying {
+                for command in status.restore?.commands ?? [] { outbox.forget(command) }
+                operations.update(id) { $0.restore = nil }
+            }
+        }
+        for former in leftovers.former.elements {
+            leftovers.update(former.record.operation) { $0.restart() }
+        }
     }
 
     private func replicas(of group: GroupStatus) -> [Revival.Replica] {

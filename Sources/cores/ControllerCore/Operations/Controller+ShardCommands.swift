@@ -36,6 +36,10 @@ extension Controller {
         guard let leader = serving(group) else {
             return operations.note("group \(group) has no serving leader", of: id)
         }
+        guard !awaitsReconciliation(group) else {
+            return operations.note(
+                "group \(group) may hold shards as they were before a revival", of: id)
+        }
         let sent = outbox.command(leader, .shard(group, shardCommand), .operation(id))
         let again = now + (isUrgent ? settings.commandRetryDelay * 4 : settings.commandTimeout)
         operations.update(id) { status in

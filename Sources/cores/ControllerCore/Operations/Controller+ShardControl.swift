@@ -16,6 +16,12 @@ extension Controller {
                     + "\(name(record.new.node)) is gone too, go on with another node: kvctl group revive "
                     + "\(record.group) --from NODE")
         }
+        if record.kind == .reconcile {
+            return DatabaseError(
+                .refused,
+                "shards do not answer until operation \(record.id) is done; what it waits for: kvctl ops show "
+                    + "\(record.id)")
+        }
         if record.step == .swapping, groups[record.group]?.record.isLed == false {
             return DatabaseError(
                 .refused,
@@ -95,7 +101,7 @@ extension Controller {
                         + "withdraw it with kvctl ops cancel \(id)")
             }
             let restless: [OperationRecord.Kind] = [
-                .transfer, .backup, .verifyBackup, .backupData, .verifyData, .revive,
+                .transfer, .backup, .verifyBackup, .backupData, .verifyData, .revive, .reconcile,
             ]
             guard !restless.contains(record.kind) else {
                 throw DatabaseError(
@@ -203,6 +209,7 @@ extension Controller {
                 + (record.restore.flatMap { tables[$0.table]?.name } ?? "NAME")
         case .restore: "is the restore of all metadata: there is nothing to go back to"
         case .revive: "formed group \(record.group) again: what only the others had is gone"
+        case .reconcile: "mended what a revival left: there is nothing to go back to"
         case .rebalance:
             "took several steps; take back one of its moves with its own number: kvctl ops list"
         case .split, .move, .merge: "has nothing to undo"

@@ -298,6 +298,13 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         guard let left = shards[work.shard], let right = shards[work.neighbour] else { return }
+        guard left.group == right.group, left.range.end == right.range.start else {
+            return finish(
+                OperationChange(record: status.record), as: .failed,
+                "a revival has put shard \(left.id) elsewhere than beside shard \(right.id)",
+                now: now,
+                into: &effects)
+        }
         guard status.isConfirmed else {
             return tell(
                 status, left.group,

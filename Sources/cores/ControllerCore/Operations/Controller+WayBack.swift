@@ -7,6 +7,7 @@ extension Controller {
     /// The command that takes back what an operation did, or does, as things are now; nil when none does.
     public func wayBack(of id: OperationID) -> String? {
         guard let record = storedOperation(id)?.record, record.step != .proposed else { return nil }
+        guard record.kind != .reconcile else { return nil }
         guard record.isFinished else { return record.isCancelled ? nil : "kvctl ops cancel \(id)" }
         guard record.step == .done else { return nil }
         if record.kind == .transfer, let former = nodes[record.old.node]?.record.name {

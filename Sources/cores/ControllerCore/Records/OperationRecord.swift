@@ -75,6 +75,8 @@ public struct OperationRecord: Hashable, Sendable {
         case restoreTable = 16
         /// A table comes out of it, is compared with what the live one held, and goes again.
         case drill = 17
+        /// Behind a revival: groups and map are brought to agree on the shards. Not stored below level 5.
+        case reconcile = 18
 
         /// Whether it brings one new replica into a group.
         var bringsReplica: Bool { self == .replaceReplica || self == .addReplica }

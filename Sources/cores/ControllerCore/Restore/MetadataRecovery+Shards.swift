@@ -100,7 +100,7 @@ extension MetadataRecovery {
                 return
             }
         }
-        let missing = holes(in: own.map(\.shard.range))
+        let missing = KeyRange.all.without(own.map(\.shard.range))
         if table.state == .creating {
             // As the newest map has it, the name may not be the table's yet, but that of a small hash.
             let isOnItsWay = isBookNewer && book?.tables.contains { $0.id == table.id } == true
@@ -174,21 +174,6 @@ extension MetadataRecovery {
             Shard(
                 id: id, table: table.id, range: rest, group: group.group.id, epoch: Epoch(1),
                 state: .active), for: id)
-    }
-
-    /// What `ranges`, in order and disjoint, leave out of all keys.
-    private func holes(in ranges: [KeyRange]) -> [KeyRange] {
-        var holes: [KeyRange] = []
-        var reached: Bytes? = []
-        for range in ranges {
-            guard let from = reached else { break }
-            if compareBytes(from, range.start) < 0 {
-                holes.append(KeyRange(start: from, end: range.start))
-            }
-            reached = range.end
-        }
-        if let from = reached { holes.append(KeyRange(start: from, end: nil)) }
-        return holes
     }
 
     // MARK: Claims

@@ -13,6 +13,8 @@ extension Controller {
     /// that was formed last.
     mutating func dissolveEmptyGroups(now: Instant, into effects: inout ControllerEffects) {
         let grace = runtime.time(.groupsEmptyAfter)
+        // A group without shards in the map may have the last records of some.
+        let isReconciling = operations.open.contains { $0.record.kind == .reconcile }
         var due: GroupStatus?
         for group in groups.elements {
             let id = group.record.id
@@ -21,7 +23,8 @@ extension Controller {
                 isGivenUp(id)
                 && group.record.placements.allSatisfy { nodes[$0.node]?.isLive != true }
             guard shards.count(in: id) == (isLost ? droppedShards(of: id).count : 0),
-                group.record.state == .active, !isNamed(id), isLost || !isWantedSoon(group)
+                group.record.state == .active, !isNamed(id),
+                isLost || !(isWantedSoon(group) || isReconciling)
             else {
                 rules.empty.remove(id)
                 continue

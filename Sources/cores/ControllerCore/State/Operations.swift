@@ -39,6 +39,8 @@ public struct OperationStatus: Sendable {
     var restore: RestoreProgress?
     /// Of a backup of the data: how far it must reach, by group; nil until it is taken up.
     var marks: SortedRecords<GroupID, GroupMark>?
+    /// Of a reconciliation; nil until it is taken up.
+    var reconciliation: ReconciliationProgress?
 
     /// Whether an operation on shards has left its first step, or is leaving it.
     var hasBegun: Bool {
@@ -188,6 +190,7 @@ struct Operations: RecordKeeper, Sendable {
             status.progress = ShardProgress()
             status.restore = nil
             status.marks = nil
+            status.reconciliation = nil
         }
         return requests
     }

@@ -22,6 +22,7 @@ public struct Shards: RecordKeeper, Sendable {
     private var bytes: [GroupID: UInt64] = [:]
     /// Shards of which the bytes are known.
     private var sized: [GroupID: Int] = [:]
+    private var changes: [GroupID: UInt64] = [:]
 
     /// As the store has them: those that were decoded before, and further ones.
     init(_ standby: StandbyShards?, _ shards: [Shard]) {
@@ -40,6 +41,9 @@ public struct Shards: RecordKeeper, Sendable {
     /// Shards of a group, those of tables that are being created or dropped included.
     public func count(in group: GroupID) -> Int { counts[group] ?? 0 }
 
+    /// Rises whenever a shard of the group is stored, comes or goes.
+    func changes(in group: GroupID) -> UInt64 { changes[group] ?? 0 }
+
     /// The sum of what is known of the shards that a group owns.
     func bytes(in group: GroupID) -> UInt64 { bytes[group] ?? 0 }
 
@@ -51,6 +55,7 @@ public struct Shards: RecordKeeper, Sendable {
         counts[group] = nil
         bytes[group] = nil
         sized[group] = nil
+        changes[group] = nil
     }
 
     // MARK: Records
@@ -67,8 +72,12 @@ public struct Shards: RecordKeeper, Sendable {
         records.set(shard, for: shard.id)
         copies.remove(shard.id)
         digests.remove(shard.id)
+        changes[shard.group, default: 0] += 1
         guard before != shard.group else { return }
-        if let before { counts[before, default: 0] -= 1 }
+        if let before {
+            counts[before, default: 0] -= 1
+            changes[before, default: 0] += 1
+        }
         if planned.remove(shard.id) == nil { counts[shard.group, default: 0] += 1 }
         moveSize(of: shard.id, from: before, to: shard.group)
     }
@@ -84,6 +93,7 @@ public struct Shards: RecordKeeper, Sendable {
     mutating func remove(_ id: ShardID) {
         if let group = records.remove(id)?.group {
             counts[group, default: 0] -= 1
+            changes[group, default: 0] += 1
             moveSize(of: id, from: group, to: nil)
         }
         reports.remove(id)

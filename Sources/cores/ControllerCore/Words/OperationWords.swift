@@ -21,6 +21,7 @@ extension OperationRecord.Kind: Worded {
         case .addReplica: "add replica"
         case .verifyBackup: "verify"
         case .revive: "revive group"
+        case .reconcile: "reconcile shards"
         case .backupData: "backup of the data"
         case .verifyData: "verify the data"
         case .restoreTable: "restore table"

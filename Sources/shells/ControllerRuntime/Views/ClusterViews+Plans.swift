@@ -212,8 +212,10 @@ extension ClusterViews {
                     + (plan.lostEntries > 0
                         ? "\(plan.lostEntries) entries that are known of, and what came later"
                         : "nothing that is known of, but what may have come later"),
-                "shards that were made, cut, joined or moved in what is lost do not answer afterwards, until "
-                    + "the map is made anew: see Runbooks/lose-a-quorum.md",
+                "shards that were made, cut, joined or moved in what is lost "
+                    + (controller.level >= .fifth
+                        ? "go on with the newest records that any group has of them, or empty"
+                        : "do not answer afterwards, below level 5: see Runbooks/lose-a-quorum.md"),
                 "a replica of theirs that comes back is deleted, or kept and shown by doctor when it has "
                     + "what the group lacks",
                 "repair adds replicas until the group has as many as its tables ask for",

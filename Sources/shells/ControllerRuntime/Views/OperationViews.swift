@@ -190,7 +190,7 @@ extension ClusterViews {
         case .verifyBackup: addReads(of: record, to: &view)
         case .backupData, .verifyData: addReads(of: record, to: &view)
         case .restoreTable, .drill: addRestore(status, to: &view)
-        case .transfer, .restore, .revive: break
+        case .transfer, .restore, .revive, .reconcile: break
         }
         // A copy that is held rests for the sake of nobody.
         if record.isPaused, view.throttled == true { view.throttled = false }

@@ -98,9 +98,7 @@ final class ControllerLink {
 
     func send(_ outcomes: [CommandOutcome]) {
         guard isRegistered else { return }
-        client?.connection?.send(.commandOutcomes) { writer in
-            writer.write(list: outcomes) { writer, outcome in outcome.encode(into: &writer) }
-        }
+        client?.connection?.send(.commandOutcomes) { CommandOutcome.encode(outcomes, into: &$0) }
     }
 
     func reportUnreachable(_ peer: NodeID) {

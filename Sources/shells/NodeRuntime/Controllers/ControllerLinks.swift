@@ -36,7 +36,10 @@ final class ControllerLinks {
     // MARK: Telling
 
     /// With this turn.
-    func tell(_ outcome: CommandOutcome) { outcomes.append(outcome) }
+    func tell(_ outcome: CommandOutcome) {
+        guard outcome.shards != nil else { return outcomes.append(outcome) }
+        for link in links { link.send([outcome]) }
+    }
 
     /// A role, a term or the membership changed, or something else that cannot wait: there is a heartbeat with
     /// this turn.

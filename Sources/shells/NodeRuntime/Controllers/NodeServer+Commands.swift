@@ -32,12 +32,15 @@ extension NodeServer {
         }
     }
 
-    func finishCommand(_ waiter: Waiter, error: DatabaseError?, floor: Sequencer = .zero) {
+    func finishCommand(
+        _ waiter: Waiter, error: DatabaseError?, floor: Sequencer = .zero,
+        shards: [ShardHolding]? = nil
+    ) {
         guard waiter.slot == Waiter.commandSlot else { return }
         controllers.tell(
             CommandOutcome(
                 id: waiter.token, controllerTerm: Term(UInt64(waiter.generation)), error: error,
-                floor: floor))
+                floor: floor, shards: shards))
         controllers.reportSoon()
     }
 
@@ -84,6 +87,7 @@ extension NodeServer {
         case .refill(let shard, let replica, let records, let awaited):
             finishCommand(
                 waiter, error: refills.goOn(with: shard, replica, from: records, awaited: awaited))
+        case .tellShards(let group): tellShards(of: group, waiter)
         }
     }
 
@@ -112,6 +116,13 @@ extension NodeServer {
             return
         }
         replica.logMark(waiter)
+    }
+
+    /// Under its lease: a leader that was deposed unawares would tell of the past.
+    private func tellShards(of group: GroupID, _ waiter: Waiter) {
+        guard let replica = replicas[group], !replica.isFailed, replica.core.canServeReads(at: now)
+        else { return finishCommand(waiter, error: DatabaseError(.notLeader, "not the leader")) }
+        finishCommand(waiter, error: nil, shards: replica.store.state.holdings)
     }
 
     private func change(_ group: GroupID, _ change: MembershipChange, _ waiter: Waiter) {

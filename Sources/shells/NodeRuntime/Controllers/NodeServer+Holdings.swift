@@ -56,16 +56,6 @@ extension GroupReplica {
             },
             learners: membership.learners.map(\.replica),
             isChanging: membership.isJoint || membership != core.membership,
-            shards: state.shards.elements.map { held in
-                let standing: ShardStanding =
-                    switch held.phase {
-                    case .owned: .owned
-                    case .fenced(let group, _, let isWhole): .fenced(to: group, isWhole: isWhole)
-                    case .importing(.group(let group), _, _): .importing(from: group)
-                    case .importing(.archive, _, _): .importing(from: .none)
-                    }
-                return ShardHolding(
-                    shard: held.shard, partitioning: held.partitioning, standing: standing)
-            })
+            shards: state.holdings)
     }
 }

@@ -200,7 +200,7 @@ extension ReplicaStore {
             }
             // The records are deleted little by little.
             if let removed = effect.garbage { changes.contents.garbage.append(range(of: removed)) }
-            if let cleared = effect.cleared { clear(range(of: cleared)) }
+            for cleared in effect.cleared { clear(range(of: cleared)) }
             if let finished = effect.finished {
                 changes.contents.sweeps.append(range(of: finished))
             }
@@ -233,12 +233,7 @@ extension ReplicaStore {
     /// the collection of garbage must not reach the new ones.
     func clear(_ range: KeyRange) {
         changes.clear(range)
-        changes.contents.garbage = changes.contents.garbage.flatMap { old in
-            guard old.overlaps(range), let end = range.end else { return [old] }
-            return [
-                KeyRange(start: old.start, end: range.start), KeyRange(start: end, end: old.end),
-            ].filter { !$0.isEmpty }
-        }
+        changes.contents.garbage = changes.contents.garbage.flatMap { $0.without([range]) }
     }
 
     func setMembership(_ payload: Bytes) throws(DatabaseError) {

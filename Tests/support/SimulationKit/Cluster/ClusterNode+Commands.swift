@@ -52,7 +52,17 @@ extension ClusterNode {
             let members = voters.map { Member(replica: $0.replica, node: $0.node) }
             change(group, .replaceVoters(members), waiter)
         case .removeReplica(let group, let replica, _): remove(group, replica, waiter)
-        case .reform, .setAside, .write, .mark, .renewPages, .hold, .refill:
+        case .reform(let group, let replica, let term, let voters):
+            let members = voters.map { Member(replica: $0.replica, node: $0.node) }
+            step(group, replica, .reform(members, term), waiter)
+        case .tellShards(let group):
+            guard let replica = leader(of: group, waiter) else { return }
+            guard replica.core.canServeReads(at: now) else { return refuse(waiter, "no lease") }
+            answer(waiter, error: nil)
+            let shards = replica.store.state.holdings
+            outcomes[outcomes.count - 1].shards = shards
+            cluster.firstTold[group] = cluster.firstTold[group] ?? shards
+        case .setAside, .write, .mark, .renewPages, .hold, .refill:
             refuse(waiter, "not part of this simulation")
         }
     }

@@ -72,6 +72,8 @@ public struct ClusterOptions: Sendable {
     public var kinds: [Disturbance]
     public var disturbancesMax: Int
     public var canary: ClusterCanary?
+    /// It ends with a revival, whatever the seed draws, and has no trial.
+    public let revives: Bool
 
     var nodes = 5
     var spares = 1
@@ -99,18 +101,21 @@ public struct ClusterOptions: Sendable {
     var idles = false
     /// An operation is paused when a node is lost for good.
     var leavesWorkPaused = false
+    /// At the end a majority is lost instead of a minority, and the replica that is left lags.
+    var losesMajority = false
     /// Of the groups.
     var tuning = Tuning()
 
     /// Draws everything but what the caller fixes. `kinds`: nil for those that the seed draws.
     public init(
         seed: UInt64, seconds: UInt64 = 20, kinds: [Disturbance]? = nil,
-        disturbancesMax: Int = .max, canary: ClusterCanary? = nil
+        disturbancesMax: Int = .max, canary: ClusterCanary? = nil, revives: Bool = false
     ) {
         self.seed = seed
         self.seconds = seconds
         self.disturbancesMax = disturbancesMax
         self.canary = canary
+        self.revives = revives
         var random = SeededRandom(seed: SeededRandom.mix(seed &+ 0xC1))
         func pick<T>(_ choices: [T]) -> T { choices[Int(random.below(UInt64(choices.count)))] }
         func coin() -> Bool { random.chance(1, in: 2) }
@@ -144,6 +149,8 @@ public struct ClusterOptions: Sendable {
             tuning.retainedBytesMax = 512
             tuning.restoreBytesMax = 4_096
         }
+        losesMajority = raisesLevels && !idles && coin()
+        if revives { (raisesLevels, losesMajority, trial) = (true, true, nil) }
     }
 
     /// The `kvsim` command that runs the same again.
@@ -152,6 +159,7 @@ public struct ClusterOptions: Sendable {
         command += kinds.isEmpty ? "none" : kinds.map(\.rawValue).joined(separator: ",")
         if disturbancesMax != .max { command += " --disturbances \(disturbancesMax)" }
         if let canary { command += " --canary \(canary.rawValue)" }
+        if revives { command += " --revive" }
         return command
     }
 }
@@ -200,6 +208,8 @@ public struct ClusterReport: Sendable {
     public var trial: Trial?
     /// Whether a node was lost beside paused work.
     public var leftWorkPaused = false
+    /// Of the reconciliations behind revivals.
+    public var reconciled: [String] = []
     public var controllersActed = 0
     public var snapshots = 0
     /// Reads and writes that had to ask the former owner of a shard.

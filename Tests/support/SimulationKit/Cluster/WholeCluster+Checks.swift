@@ -23,6 +23,7 @@ extension WholeCluster {
     private func check(
         _ group: GroupID, _ body: (inout GroupTruth) throws(Violation) -> Void
     ) {
+        guard !isPastLost else { return }
         truths.update(group) { truth in
             do throws(Violation) {
                 try body(&truth)
@@ -66,7 +67,7 @@ extension WholeCluster {
 
     /// A controller has it deleted.
     func willRemove(_ replica: HostedReplica) {
-        guard let state = truths[replica.group]?.newest.state, !replica.isFailed,
+        guard !isPastLost, let state = truths[replica.group]?.newest.state, !replica.isFailed,
             state.membership.isVoter(replica.id), !state.shards.elements.isEmpty
         else { return }
         fail(.repair, "replica \(replica.id), a good voter of group \(replica.group), is deleted")

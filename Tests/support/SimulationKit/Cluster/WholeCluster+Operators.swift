@@ -9,7 +9,7 @@ extension WholeCluster {
     var operations: [OperationRecord] { acting?.core?.storedOperations.map(\.record) ?? [] }
 
     /// The controller may have fallen before it hears that.
-    private func request(_ event: (RequestID) -> ControllerEvent) -> RequestID? {
+    func request(_ event: (RequestID) -> ControllerEvent) -> RequestID? {
         guard let controller = acting else { return nil }
         requestsMade += 1
         let id = RequestID(requestsMade)

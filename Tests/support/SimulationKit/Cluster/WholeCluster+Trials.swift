@@ -46,11 +46,12 @@ extension WholeCluster {
         return true
     }
 
-    private func keepWorking(_ kinds: [Disturbance], for length: Nanoseconds) {
+    func keepWorking(_ kinds: [Disturbance], for length: Nanoseconds, pauseMillisMax: UInt64 = 400)
+    {
         let end = time + length.count
         while time < end, report.failure == nil, let kind = disturbanceRandom.any(of: kinds) {
             if work(kind, &disturbanceRandom) { tell(kind.rawValue) }
-            pass(.milliseconds(20 + disturbanceRandom.below(400)))
+            pass(.milliseconds(20 + disturbanceRandom.below(pauseMillisMax)))
         }
     }
 

@@ -3,7 +3,7 @@
 //
 // A run has three parts: disturbances under load, in which nothing wrong may ever happen; then everything heals,
 // and whatever was begun must end; then a minority is lost for good, and the rest must serve on and
-// make whole what it had.
+// make whole what it had. Or a majority is, and operators revive what is left.
 
 import ControllerCore
 import KVBase
@@ -18,7 +18,7 @@ public final class WholeCluster {
 
     static let table = "t"
     private static let comesUpMax = Nanoseconds.seconds(60)
-    private static let settlesMax = Nanoseconds.seconds(180)
+    static let settlesMax = Nanoseconds.seconds(180)
     private static let storyMax = 100
 
     let options: ClusterOptions
@@ -43,6 +43,10 @@ public final class WholeCluster {
     var cutNumber: UInt64 = 0
     var truths = SortedRecords<GroupID, GroupTruth>()
     var history = ClusterHistory()
+    /// Groups go on without entries that were committed: `truths` and `history` are of the time before.
+    var isPastLost = false
+    /// What each group held when a reconciliation asked first. For look-up only.
+    var firstTold: [GroupID: [ShardHolding]] = [:]
     /// Where each replica was made. For look-up only.
     var homes: [ReplicaID: ClusterNode] = [:]
     /// A replica that lacks what it had: no other may until the group has got over it.
@@ -123,13 +127,7 @@ public final class WholeCluster {
                 report.operationsDone = operationsDone
                 if let trial = options.trial, undergo(trial) { report.trial = trial }
             }
-            if settle() {
-                if options.hasTightDisks { tightenDisks() }
-                if options.leavesWorkPaused { leaveWorkPaused() }
-                loseMinority()
-                if wait(Self.settlesMax, for: { self.whatIsLost }) { scan() }
-                if options.idles { idle() }
-            }
+            if settle() { options.losesMajority ? loseMajority() : getOverLoss() }
         }
         report.digest = trace.value
         report.simulatedNanoseconds = time
@@ -138,6 +136,14 @@ public final class WholeCluster {
         for process in processes where process.isUp { process.end() }
         wires = []
         return report
+    }
+
+    private func getOverLoss() {
+        if options.hasTightDisks { tightenDisks() }
+        if options.leavesWorkPaused { leaveWorkPaused() }
+        loseMinority()
+        if wait(Self.settlesMax, for: { self.whatIsLost }) { scan() }
+        if options.idles { idle() }
     }
 
     var processes: [SimulatedProcess] {
@@ -230,7 +236,7 @@ public final class WholeCluster {
     }
 
     /// Until `obstacle` is nil.
-    private func wait(_ limit: Nanoseconds, for obstacle: () -> String?) -> Bool {
+    func wait(_ limit: Nanoseconds, for obstacle: () -> String?) -> Bool {
         let end = time + limit.count
         while report.failure == nil {
             guard let left = obstacle() else { return true }

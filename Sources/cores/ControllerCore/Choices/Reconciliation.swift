@@ -1,0 +1,308 @@
+// What makes groups and map agree on the shards again, when a revival has lost commands to them
+// (docs/internals/repair.md).
+//
+// It rests on two things: the epoch of a key only rises, and a group is never behind the map unless it was revived. Each
+// plan is made anew from what the groups hold, and takes every shard one step further.
+
+import KVBase
+import ShardCore
+
+struct Reconciliation {
+    /// Keys of a shard, and the group that has the best records of them.
+    struct Piece {
+        var range: KeyRange
+        var group: GroupID
+    }
+
+    /// What has to be stored before anything else is done.
+    enum Change {
+        /// The operation cannot go on with the shard.
+        case end(OperationID, Shard)
+        /// The shard gives way to these, with this epoch.
+        case place(Shard, [Piece], Epoch)
+    }
+
+    private struct Held {
+        var group: GroupID
+        var holding: ShardHolding
+
+        var shard: Shard { holding.shard }
+        /// Takes writes.
+        var isLive: Bool { holding.isServing && !holding.isRestoring }
+        /// Of the same keys, the records of the higher one go on.
+        var rank: (Int, Epoch) { (holding.partner == nil ? 1 : 0, shard.epoch) }
+    }
+
+    private struct Place: Hashable {
+        var group: GroupID
+        var shard: ShardID
+    }
+
+    private(set) var change: Change?
+    private(set) var commands = SortedRecords<GroupID, [NodeCommand.Action]>()
+    /// Shards that go on without all their records.
+    private(set) var incomplete: [Shard] = []
+    /// Shards of which another group may have put outdated records into the backup of the data.
+    private(set) var contested: [Shard] = []
+    /// Groups in which commands of operations would meet shards of the past.
+    private(set) var unsettled: Set<GroupID> = []
+    /// Why it is not done even when there is nothing to do.
+    private(set) var wait: String?
+
+    private let cluster: Controller
+    private let told: Set<GroupID>
+    /// Groups that may hold anything, or lack it. Keys that no other one has wait for them.
+    private let silent: [GroupID]
+    // All for look-up only.
+    private var holdings: [Place: ShardHolding] = [:]
+    private var held: [TableID: [Held]] = [:]
+    private var mapped: [TableID: [Shard]] = [:]
+    /// Shards of the map that their groups hold.
+    private var sound: Set<ShardID> = []
+    /// What a move under way may need, since its other group is not known to have the shard.
+    private var needed: Set<Place> = []
+
+    /// `groups`: what all those hold that serve, as they told since their shards last changed in the map. Tables from
+    /// `firstNewTable` on were begun since the revival.
+    init(
+        _ cluster: Controller, _ groups: [(id: GroupID, shards: [ShardHolding])],
+        firstNewTable: TableID
+    ) {
+        self.cluster = cluster
+        let told = Set(groups.map(\.id))
+        self.told = told
+        silent = cluster.groups.elements.map(\.record).filter {
+            $0.isLed && $0.state == .active && !told.contains($0.id)
+        }.map(\.id)
+        let all = groups.flatMap { group in group.shards.map { Held(group: group.id, holding: $0) }
+        }
+        for one in all {
+            holdings[Place(group: one.group, shard: one.shard.id)] = one.holding
+            held[one.shard.table, default: []].append(one)
+        }
+        if let group = silent.first { wait = "group \(group) has no serving leader" }
+        var behind: [Shard] = []
+        for shard in cluster.shards.elements {
+            mapped[shard.table, default: []].append(shard)
+            guard told.contains(shard.group) else { continue }
+            if isHeld(shard) { sound.insert(shard.id) } else { behind.append(shard) }
+        }
+        for shard in behind {
+            guard let table = cluster.tables[shard.table], table.state != .dropping else {
+                continue
+            }
+            if table.state == .active {
+                mend(shard, table.partitioning)
+            } else if table.id < firstNewTable {
+                // The command may have been confirmed by those that are lost.
+                wait = "table \(table.name) is still being made"
+            }
+        }
+        for one in all where sound.contains(one.shard.id) && isOwn(one) { completePair(of: one) }
+        for one in all where !(sound.contains(one.shard.id) && isOwn(one)) { clearAway(one) }
+    }
+
+    private func isOwn(_ one: Held) -> Bool { cluster.shards[one.shard.id]?.group == one.group }
+
+    /// A group is ahead of the map while the step of an operation is not stored yet.
+    private func isHeld(_ shard: Shard) -> Bool {
+        if let own = holdings[Place(group: shard.group, shard: shard.id)] {
+            return own.shard.epoch >= shard.epoch
+        }
+        guard let record = cluster.operations.working(on: shard.id)?.record,
+            record.step == .merging,
+            let left = record.work.flatMap({ holdings[Place(group: shard.group, shard: $0.shard)] })
+        else { return false }
+        return left.shard.epoch > shard.epoch && left.shard.range.overlaps(shard.range)
+    }
+
+    private func holders(of shard: Shard) -> [Held] {
+        held[shard.table]?.filter { $0.shard.range.overlaps(shard.range) } ?? []
+    }
+
+    private mutating func send(_ action: NodeCommand.Action, to group: GroupID) {
+        if !commands.update(group, { $0.append(action) }) { commands.set([action], for: group) }
+    }
+
+    private mutating func send(_ command: ShardCommand, to group: GroupID) {
+        send(NodeCommand.Action.shard(group, command), to: group)
+    }
+
+    // MARK: Shards that their group lacks
+
+    private mutating func mend(_ shard: Shard, _ partitioning: Partitioning) {
+        if let record = cluster.operations.working(on: shard.id)?.record,
+            record.work?.moving == shard.id
+                || [.forming, .splitting, .merging].contains(record.step)
+        {
+            change = change ?? .end(record.id, shard)
+            return
+        }
+        let holders = holders(of: shard)
+        guard !holders.contains(where: { finishCopy(of: $0) }) else { return }
+        let whole = holders.filter { $0.holding.partner == nil }
+        let isComplete = shard.range.without(whole.map(\.shard.range)).isEmpty
+        guard isComplete || silent.isEmpty else { return }
+        guard !hasSilentFormerCopy(shard) else { return }
+        if !isComplete || holders.contains(where: { losesWrites($0, to: whole) }) {
+            incomplete.append(shard)
+        }
+        let pieces = pieces(of: shard, holders)
+        let newest = holders.map(\.shard.epoch).max() ?? .none
+        guard pieces.count == 1, pieces[0].group == shard.group, newest < shard.epoch else {
+            change = change ?? .place(shard, pieces, max(newest, shard.epoch).next())
+            return
+        }
+        adopt(shard, partitioning)
+    }
+
+    /// It may be newer than what the others have.
+    private func hasSilentFormerCopy(_ shard: Shard) -> Bool {
+        cluster.leftovers.former.elements.map(\.record).contains {
+            silent.contains($0.group) && $0.table == shard.table && $0.range.overlaps(shard.range)
+        }
+    }
+
+    /// Whether it has a part of some records only, and gives way to whole ones that are older.
+    private func losesWrites(_ one: Held, to whole: [Held]) -> Bool {
+        let newer = whole.filter { $0.shard.epoch > one.shard.epoch }.map(\.shard.range)
+        return one.holding.partner != nil && !one.shard.range.without(newer).isEmpty
+    }
+
+    /// A group that was copying the keys has the newest writes, and gets the rest first where that is to be had. False when
+    /// it was not, or nobody has the rest.
+    private mutating func finishCopy(of one: Held) -> Bool {
+        guard case .importing(let source) = one.holding.standing else { return false }
+        let (id, epoch) = (one.shard.id, one.shard.epoch)
+        if silent.contains(source) { return true }
+        if source != .none {
+            guard let former = holdings[Place(group: source, shard: id)],
+                former.shard.epoch.next() == epoch, former.partner ?? one.group == one.group
+            else { return false }
+            if former.isServing {
+                send(.fence(id, former.shard.epoch, to: one.group), to: source)
+                return true
+            }
+            guard case .fenced(one.group, _) = former.standing else { return false }
+        }
+        send(.finish(id, epoch), to: one.group)
+        return true
+    }
+
+    /// In order; keys that nobody has stay where the map shows them.
+    private func pieces(of shard: Shard, _ holders: [Held]) -> [Piece] {
+        var left = [shard.range]
+        var found: [Piece] = []
+        for one in holders.sorted(by: { $0.rank > $1.rank }) {
+            let rest = left.flatMap { $0.without([one.shard.range]) }
+            found += left.flatMap { $0.without(rest) }.map { Piece(range: $0, group: one.group) }
+            left = rest
+        }
+        found += left.map { Piece(range: $0, group: shard.group) }
+        found.sort { compareBytes($0.range.start, $1.range.start) < 0 }
+        return found.reduce(into: []) { joined, piece in
+            guard joined.last?.group == piece.group else { return joined.append(piece) }
+            joined[joined.count - 1].range.end = piece.range.end
+        }
+    }
+
+    private mutating func adopt(_ shard: Shard, _ partitioning: Partitioning) {
+        let own = holders(of: shard).filter { $0.group == shard.group }
+        let wider = own.filter {
+            $0.isLive && !$0.shard.range.without([shard.range]).isEmpty
+        }
+        guard wider.isEmpty else {
+            for one in wider { freeze(one) }
+            return
+        }
+        let isCut = own.contains { shard.range.end.map($0.shard.range.contains) == true }
+        let next = isCut ? mapped[shard.table]?.first { $0.range.start == shard.range.end } : nil
+        send(.adopt(shard, partitioning, next: next?.id ?? .none), to: shard.group)
+    }
+
+    /// Before a group gives keys up. Else a backup would follow them in its log, or take their end for that of the table.
+    private mutating func freeze(_ one: Held) {
+        send(.fence(one.shard.id, one.shard.epoch, to: one.holding.partner ?? .none), to: one.group)
+    }
+
+    // MARK: Moves under way
+
+    /// The other group of a shard on the move has to have it frozen, one epoch below.
+    private mutating func completePair(of one: Held) {
+        guard let partner = one.holding.partner, cluster.tables.isActive(one.shard.table) else {
+            return
+        }
+        guard told.contains(partner) else { return keepAll(of: one.shard) }
+        var wanted = one.shard
+        wanted.group = partner
+        wanted.epoch = Epoch(one.shard.epoch.rawValue - 1)
+        let former = holdings[Place(group: partner, shard: wanted.id)]
+        if let former, former.shard.epoch >= wanted.epoch {
+            guard former.shard.epoch == wanted.epoch, former.isServing else { return }
+            send(.fence(wanted.id, wanted.epoch, to: one.group), to: partner)
+        } else {
+            supply(wanted, one.holding.partitioning)
+        }
+        unsettled.insert(partner)
+    }
+
+    private mutating func keepAll(of shard: Shard) {
+        needed.formUnion(holders(of: shard).map { Place(group: $0.group, shard: $0.shard.id) })
+    }
+
+    /// The group has missed the shard that is being copied from it.
+    private mutating func supply(_ shard: Shard, _ partitioning: Partitioning) {
+        keepAll(of: shard)
+        let whole = holders(of: shard).filter { $0.holding.partner == nil }
+        let lacking = shard.range.without(
+            whole.filter { $0.group == shard.group }.map(\.shard.range))
+        // On the way back the other group has the records of before by itself.
+        if !lacking.isEmpty, let record = cluster.operations.working(on: shard.id)?.record,
+            record.work?.isTurned == false, let mapped = cluster.shards[shard.id]
+        {
+            if whole.contains(where: { lacking.contains(where: $0.shard.range.overlaps) }) {
+                change = change ?? .end(record.id, mapped)
+                return
+            }
+            guard silent.isEmpty else { return }
+        }
+        if !lacking.isEmpty { incomplete.append(shard) }
+        adopt(shard, partitioning)
+    }
+
+    // MARK: Shards of the past
+
+    /// Deletes what is certain to be outdated: its table is dropped, or others hold all its keys with later epochs.
+    private mutating func clearAway(_ one: Held) {
+        var shard = one.shard
+        shard.group = one.group
+        guard let table = cluster.tables[shard.table], table.state != .dropping else {
+            // Metadata that was restored may lack a table that nobody has dropped.
+            if cluster.restoredAt == 0, !isOwn(one) { send(.dropShard(shard), to: one.group) }
+            return
+        }
+        guard table.state == .active, !isInUse(one) else { return }
+        let owners = mapped[shard.table]?.filter { $0.range.overlaps(shard.range) } ?? []
+        guard owners.allSatisfy({ sound.contains($0.id) && $0.epoch > shard.epoch }) else { return }
+        unsettled.insert(one.group)
+        guard !one.isLive else { return freeze(one) }
+        send(.dropShard(shard), to: one.group)
+        contested += owners
+    }
+
+    /// By an operation, or as the former copy that one has left.
+    private func isInUse(_ one: Held) -> Bool {
+        let (id, epoch) = (one.shard.id, one.shard.epoch)
+        if needed.contains(Place(group: one.group, shard: id)) { return true }
+        if cluster.operations.working(on: id) != nil,
+            epoch.next() >= cluster.shards[id]?.epoch ?? .none
+        {
+            return true
+        }
+        return !one.holding.isServing
+            && cluster.leftovers.former.elements.contains {
+                $0.record.group == one.group && $0.record.shard == id
+                    && $0.record.epoch == epoch.next().next()
+            }
+    }
+}

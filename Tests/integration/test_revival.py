@@ -1,0 +1,78 @@
+"""Groups lose their majority for good, and the replica that is left was away while tables and shards changed.
+
+Runbooks/lose-a-quorum.md
+"""
+
+import pytest
+from conftest import Cluster, wait_for
+
+pytestmark = pytest.mark.fault
+
+RECORDS = {key: key * 2 for key in "aejmqw"}
+
+
+def succeed(cluster, *words):
+    result = cluster.kvctl(*words)
+    assert result.returncode == 0, result.stderr
+    return result.stdout
+
+
+def shards(cluster, table):
+    return sorted(cluster.json("shards", table)["shards"], key=lambda shard: shard["start"])
+
+
+def reconciliation(cluster):
+    return next(one for one in cluster.json("ops", "list")["operations"] if one["kind"] == "reconcile")
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    cluster = Cluster(tmp_path / "cluster", "--nodes", "3", "--spares", "0", "--groups", "2",
+                      environment={"KVCONTROLLERD_NODE_DOWN_AFTER": "2s"})
+    try:
+        cluster.up()
+        cluster.wait_until_risen()
+        yield cluster
+    finally:
+        cluster.kvctl("playground", "down")
+
+
+def test_what_the_last_replica_has_is_served(cluster):
+    client = cluster.redis(timeout=30, decode_responses=True)
+    succeed(cluster, "config", "set", "release.after", "1s")
+    succeed(cluster, "table", "create", "joined", "--split", "m")
+    for table in ("cut", "moved", "joined", "dropped"):
+        client.hset(table, mapping=RECORDS)
+    left, right = shards(cluster, "joined")
+    assert left["group"] != right["group"]
+    cluster.wait_until_equal()
+    cluster.kill("node-3")
+    wait_for(lambda: succeed(cluster, "put", "made", "k", "v"), 60)
+    for key in "me":
+        succeed(cluster, "split", "cut", "--at", key, "--to", "none", "--wait")
+    moved, = shards(cluster, "moved")
+    succeed(cluster, "move", moved["id"], "--to", 3 - moved["group"], "--wait")
+    succeed(cluster, "merge", left["id"], "--wait")
+    succeed(cluster, "table", "drop", "dropped", "--yes")
+    wait_for(lambda: not any("formerCopy" in one for one in cluster.json("ops", "list")["operations"]), 60, "the end of former copies")
+    cluster.kill("node-1", "node-2")
+    cluster.kvctl("playground", "start", "node-3", "--timeout", "1s")
+
+    wait_for(lambda: succeed(cluster, "group", "revive", "1", "--yes", "--wait"), 60)
+    waits = f"operation {reconciliation(cluster)['id']} waits: group 2 has no serving leader"
+    wait_for(lambda: waits in cluster.kvctl("doctor").stdout, 60, "the doctor's word")
+    wait_for(lambda: succeed(cluster, "group", "revive", "2", "--yes", "--wait"), 60)
+    wait_for(lambda: reconciliation(cluster)["finished"], 60, "the end of the reconciliation")
+
+    assert reconciliation(cluster)["outcome"] == "the groups hold the shards of the map; tables that may lack records: made"
+    for table in ("cut", "moved", "joined"):
+        assert client.hgetall(table) == RECORDS, table
+        assert client.hset(table, mapping=dict.fromkeys("bnz", "new")) == 3
+    assert client.hgetall("made") == {} and client.hset("made", "k", "again") == 1
+    assert not client.exists("dropped")
+    assert [shard["start"] for shard in shards(cluster, "cut")] == ["", "e", "m"]
+    assert [shard["group"] for shard in shards(cluster, "moved")] == [moved["group"]]
+    assert [shard["group"] for shard in shards(cluster, "joined")] == [left["group"], right["group"]]
+    # Nothing of the past is in the way.
+    succeed(cluster, "move", moved["id"], "--to", 3 - moved["group"], "--wait")
+    assert client.hlen("moved") == len(RECORDS) + 3
