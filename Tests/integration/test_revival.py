@@ -3,6 +3,8 @@
 Runbooks/lose-a-quorum.md
 """
 
+import os
+
 import pytest
 from conftest import Cluster, wait_for
 
@@ -28,7 +30,8 @@ def reconciliation(cluster):
 @pytest.fixture
 def cluster(tmp_path):
     cluster = Cluster(tmp_path / "cluster", "--nodes", "3", "--spares", "0", "--groups", "2",
-                      environment={"KVCONTROLLERD_NODE_DOWN_AFTER": "2s"})
+                      environment={"KVCONTROLLERD_NODE_DOWN_AFTER": "2s", "KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0",
+                                   "KVNODE_COPY_RATE": "1MiB"})
     try:
         cluster.up()
         cluster.wait_until_risen()
@@ -40,6 +43,7 @@ def cluster(tmp_path):
 def test_what_the_last_replica_has_is_served(cluster):
     client = cluster.redis(timeout=30, decode_responses=True)
     succeed(cluster, "config", "set", "release.after", "1s")
+    client.set("plain", "v")
     succeed(cluster, "table", "create", "joined", "--split", "m")
     for table in ("cut", "moved", "joined", "dropped"):
         client.hset(table, mapping=RECORDS)
@@ -69,10 +73,27 @@ def test_what_the_last_replica_has_is_served(cluster):
         assert client.hgetall(table) == RECORDS, table
         assert client.hset(table, mapping=dict.fromkeys("bnz", "new")) == 3
     assert client.hgetall("made") == {} and client.hset("made", "k", "again") == 1
-    assert not client.exists("dropped")
+    assert [client.type(name) for name in ("made", "dropped", "plain")] == ["hash", "none", "string"]
     assert [shard["start"] for shard in shards(cluster, "cut")] == ["", "e", "m"]
     assert [shard["group"] for shard in shards(cluster, "moved")] == [moved["group"]]
     assert [shard["group"] for shard in shards(cluster, "joined")] == [left["group"], right["group"]]
     # Nothing of the past is in the way.
     succeed(cluster, "move", moved["id"], "--to", 3 - moved["group"], "--wait")
     assert client.hlen("moved") == len(RECORDS) + 3
+
+
+@pytest.mark.long
+def test_a_replica_in_the_middle_of_a_snapshot_goes_on_with_what_it_had(cluster):
+    client = cluster.redis(timeout=30)
+    client.hset("t", "early", "v")
+    group = cluster.group_of("t")["id"]
+    cluster.wait_until_equal()
+    cluster.kill("node-3")
+    for number in range(100):
+        wait_for(lambda: [client.hset("t", number, os.urandom(1 << 20))])  # noqa: B023
+    cluster.kvctl("playground", "start", "node-3", "--timeout", "1s")
+    wait_for(lambda: any(replica["state"] == "restoring" for replica in cluster.group_of("t")["replicas"]), 30, "a snapshot")
+    cluster.kill("node-1", "node-2")
+    wait_for(lambda: "was receiving a snapshot" in cluster.kvctl("group", "revive", group, "--yes").stderr, 30, "the refusal")
+    wait_for(lambda: succeed(cluster, "group", "revive", group, "--yes", "--wait"), 60)
+    assert client.hgetall("t") == {b"early": b"v"}

@@ -31,6 +31,8 @@ extension Controller {
             case .marked(let id, let group): markOutcome(id, group, outcome, now: now)
             case .reconciled(let id, let group):
                 reconciliationOutcome(id, group, outcome, now: now)
+            case .reclaimed(let id, let table):
+                claimOutcome(id, table, outcome, now: now, into: &effects)
             case .removal(let replica):
                 removalOutcome(replica, outcome.error, now: now, into: &effects)
             case .former(let id):

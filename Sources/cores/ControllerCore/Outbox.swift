@@ -63,6 +63,8 @@ struct Outbox: Sendable {
         case marked(OperationID, GroupID)
         /// What the group holds, or a command that mends that.
         case reconciled(OperationID, GroupID)
+        /// The name of a table, whose claim a revival may have lost.
+        case reclaimed(OperationID, TableID)
         case hold
         case removal(ReplicaID)
         case former(OperationID)

@@ -60,7 +60,7 @@ extension Command {
         let names = (invocation.string("without") ?? "").split(separator: ",")
         var status = try upgradeStatus(cluster)
         var isFirst = true
-        while let next = status["next"].int, isFirst || knowsAll(status, next) {
+        while let next = status["next"].int, isFirst || knowsAll(status, next, without: names) {
             if isFirst, !invocation.has("yes") {
                 try confirm(
                     "once level \(next) is in force no daemon can go back to the version before",
@@ -74,8 +74,12 @@ extension Command {
         return .ok
     }
 
-    private static func knowsAll(_ status: JSONValue, _ level: Int) -> Bool {
-        status["daemons"].elements.allSatisfy { $0["highest"].int ?? 0 >= level }
+    private static func knowsAll(_ status: JSONValue, _ level: Int, without names: [Substring])
+        -> Bool
+    {
+        status["daemons"].elements.allSatisfy {
+            $0["highest"].int ?? 0 >= level || names.contains($0["name"].text[...])
+        }
     }
 
     /// Asks again while the controller takes a step of its own.

@@ -246,7 +246,8 @@ import Testing
     }
 
     /// All machines that had them are lost for good.
-    @Test func aGroupWithoutAnyReplicaEndsOnceItsTablesAreDropped() throws {
+    @Test(arguments: [false, true])
+    func aGroupWithoutAnyReplicaEndsOnceItsTablesAreDropped(hasFormerCopy: Bool) throws {
         var options = Base.options(nodes: 6)
         options.tickInterval = .milliseconds(500)
         options.beatInterval = .milliseconds(2_500)
@@ -258,6 +259,13 @@ import Testing
         simulation.request(1, ControllerSimulationTests.create("t", splits: ["m"]))
         simulation.run(for: .seconds(20))
         let lost = try #require(simulation.store.durable.groups.first?.group)
+        if hasFormerCopy {
+            let shard = try #require(simulation.store.durable.shards.first { $0.group == lost.id })
+            simulation.operate(7, .configure(name: "release.after", value: "5m"))
+            simulation.operate(8, .move(shard.id, to: .any))
+            simulation.run(for: .seconds(30))
+            #expect(simulation.store.durable.former.map(\.group) == [lost.id])
+        }
         for place in lost.placements {
             simulation.crash(node: simulation.nodes.firstIndex { $0.id == place.node } ?? 0)
         }

@@ -280,6 +280,36 @@ import Testing
             })
     }
 
+    /// Node 4 was to take the place of node 3, which lagged, and has caught up.
+    @Test func aNewReplicaThatIsAheadOfTheSurvivorIsKept() throws {
+        let bench = try ControllerBench.threeNodes()
+        bench.controller.rise = LevelRise(level: .second)
+        var registration = ControllerBench.registration("node-4")
+        registration.levels = .own()
+        bench.register(4, registration)
+        bench.beat(4, node: 4)
+        bench.step(
+            .operationRequest(
+                RequestID(1), .replace(node: "node-3", group: GroupID(1), with: "node-4")))
+        for node: UInt64 in 1...2 { bench.step(.connectionClosed(ConnectionID(node))) }
+        var newcomer = ControllerBench.report(replica: 4, term: 1, last: (1, 14))
+        newcomer.role = .learner
+        var actions: [NodeCommand.Action] = []
+        for round in 0..<80 {
+            if round == 50 {
+                bench.step(.operationRequest(RequestID(2), .revive(GroupID(1), from: nil)))
+            }
+            let effects =
+                bench.pass(.milliseconds(120))
+                + bench.beat(
+                    3, node: 3, [ControllerBench.report(replica: 3, term: 1, last: (1, 10))])
+                + bench.beat(4, node: 4, [newcomer])
+            actions += effects.commands.map(\.action)
+        }
+        #expect(removed(actions).isEmpty && setAside(actions) == [ReplicaID(4)])
+        #expect(bench.controller.stranded.map(\.entries) == [4])
+    }
+
     /// Node 2 served on unheard: four writes, of which node 3 has none.
     @Test func whatOnlyALostReplicaHasStaysUntilAnOperatorLetsGoOfIt() throws {
         let bench = try revived()

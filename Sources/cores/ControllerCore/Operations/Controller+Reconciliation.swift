@@ -25,6 +25,10 @@ struct ReconciliationProgress: Sendable {
     fileprivate var settled: Set<GroupID> = []
     /// Tables that the outcome names.
     fileprivate var incomplete: Set<TableID> = []
+    /// Tables whose names were claimed again; the claims without an outcome, and when those are given up.
+    fileprivate var claimed: Set<TableID> = []
+    fileprivate var claims: [UInt64] = []
+    fileprivate var claimAgainAt = Instant.origin
 }
 
 extension Controller {
@@ -41,6 +45,7 @@ extension Controller {
             operations.update(open.record.id) { status in
                 status.reconciliation?.firstNewTable = firstNewTable
                 status.reconciliation?.settled.remove(revival.group)
+                status.reconciliation?.claimed = []
             }
             return open.record.id
         }
@@ -107,7 +112,11 @@ extension Controller {
             }
             return
         }
-        guard let wait = plan.wait else {
+        let unclaimed = claimNames(&progress, for: record.id, now: now)
+        guard
+            let wait = plan.wait
+                ?? unclaimed.map({ "the name of table \($0.name) is being claimed" })
+        else {
             return finish(
                 OperationChange(record: record), as: .done,
                 "the groups hold the shards of the map" + (named.isEmpty ? "" : "; \(named)"),
@@ -116,6 +125,43 @@ extension Controller {
         }
         operations.note(wait, of: record.id)
         progress.planAgainAt = now + settings.commandTimeout
+    }
+
+    /// The claims of names are writes like others, and may be lost. Returns a table whose claim is not answered yet.
+    private mutating func claimNames(
+        _ progress: inout ReconciliationProgress, for id: OperationID, now: Instant
+    ) -> Table? {
+        guard let names = tables.id(named: Table.ofNames), tables.isActive(names) else {
+            return nil
+        }
+        let left = tables.named.filter { table in
+            table.id != names && table.id < progress.firstNewTable && tables.isActive(table.id)
+                && !progress.claimed.contains(table.id)
+        }
+        guard now >= progress.claimAgainAt else { return left.first }
+        for command in progress.claims { outbox.forget(command) }
+        progress.claims = claimAgain(left.prefix(settings.shardCommandsMax), for: id)
+        progress.claimAgainAt = now + settings.commandTimeout
+        return left.first
+    }
+
+    mutating func claimOutcome(
+        _ id: OperationID, _ table: TableID, _ outcome: CommandOutcome, now: Instant,
+        into effects: inout ControllerEffects
+    ) {
+        if let error = outcome.error {
+            guard [.wrongKind, .tableExists, .isTable].contains(error.code) else { return }
+            decide(
+                "operation \(id): a value has the name of table \(tables[table]?.name ?? "\(table)") again; it is "
+                    + "hidden until the table is dropped", operation: id, now: now, into: &effects)
+        }
+        operations.update(id) { status in
+            status.reconciliation?.claimed.insert(table)
+            status.reconciliation?.claims.removeAll { $0 == outcome.id }
+            guard status.reconciliation?.claims.isEmpty == true else { return }
+            status.reconciliation?.claimAgainAt = now
+            status.reconciliation?.planAgainAt = now
+        }
     }
 
     /// What the groups hold that serve; nil while one has yet to tell.

@@ -113,12 +113,19 @@ extension Controller {
         }
     }
 
-    /// Ends without a swap: the new replica is retired, its node goes back to the pool.
+    /// Ends without a swap: the new replica is retired, its node goes back to the pool. `end`: of the log with which a revived
+    /// group goes on; the new replica may be the only one that has more.
     mutating func endReplacement(
-        _ record: OperationRecord, as step: OperationRecord.Step, _ outcome: String, now: Instant,
+        _ record: OperationRecord, as step: OperationRecord.Step, _ outcome: String,
+        keptBeyond end: LogEnd? = nil, now: Instant,
         _ effects: inout ControllerEffects
     ) {
-        let (retired, restored) = release(record, outcome)
+        var (retired, restored) = release(record, outcome)
+        retired.end = end
+        if end != nil, let report = groups.newcomers[retired.replica] {
+            leftovers.hear(
+                LogEnd(term: report.lastTerm, index: report.lastIndex), of: retired.replica)
+        }
         groups.forget(newcomer: record.new.replica)
         finish(
             OperationChange(record: record, nodes: restored, retired: [retired]), as: step,

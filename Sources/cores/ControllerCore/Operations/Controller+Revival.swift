@@ -69,6 +69,15 @@ extension Controller {
         if let (follower, _) = unheardLeader(of: group) {
             throw DatabaseError(.refused, "group \(id) " + hasMajority(follower))
         }
+        if left.isEmpty,
+            let (place, _) = zip(group.record.placements, group.reports).first(where: {
+                nodes[$0.node]?.isLive == true && $1?.state == .restoring
+            })
+        {
+            throw DatabaseError(
+                .unavailable,
+                "\(name(place.node)) was receiving a snapshot, and gives that up: repeat in 10 s")
+        }
         var chosen = left.max(by: Revival.Replica.isShorter)
         if let wanted {
             let node = try find(node: wanted).record.id
@@ -95,6 +104,7 @@ extension Controller {
             return try goOnWithoutOwners(of: id, from: wanted, request, now: now, into: &effects)
         }
         let plan = try planRevival(of: id, from: wanted, now: now)
+        let end = plan.replicas.first { $0.place == plan.chosen }?.end
         // What works on the members waits for a majority that does not come.
         for status in operations.open where status.record.group == id && status.record.work == nil {
             guard !status.isStoring else {
@@ -103,7 +113,8 @@ extension Controller {
             }
             let reason = "group \(id) is formed again"
             if status.record.kind.bringsReplica, !status.isProposed {
-                endReplacement(status.record, as: .failed, reason, now: now, &effects)
+                endReplacement(
+                    status.record, as: .failed, reason, keptBeyond: end, now: now, &effects)
             } else {
                 finish(
                     OperationChange(record: status.record), as: .failed, reason, now: now,
@@ -115,7 +126,7 @@ extension Controller {
         var record = OperationRecord(
             id: operations.takeID(), kind: .revive, step: .moving, group: id,
             old: .nowhere, new: plan.chosen)
-        record.end = plan.replicas.first { $0.place == plan.chosen }?.end
+        record.end = end
         begin(
             OperationChange(record: record, usesIDs: true), request: request,
             "forms group \(id) again from its replica on \(name(plan.chosen.node)), entry "

@@ -24,7 +24,7 @@ extension Controller {
                 && group.record.placements.allSatisfy { nodes[$0.node]?.isLive != true }
             guard shards.count(in: id) == (isLost ? droppedShards(of: id).count : 0),
                 group.record.state == .active, !isNamed(id),
-                isLost || !(isWantedSoon(group) || isReconciling)
+                isLost || !(hasFormerCopy(id) || isWantedSoon(group) || isReconciling)
             else {
                 rules.empty.remove(id)
                 continue
@@ -141,9 +141,11 @@ extension Controller {
         func names(_ record: OperationRecord) -> Bool {
             record.group == id || record.work?.source == id || record.work?.target == id
         }
-        return leftovers.former.elements.contains { $0.record.group == id }
-            || operations.open.contains { names($0.record) }
-            || outbox.isStoring(names)
+        return operations.open.contains { names($0.record) } || outbox.isStoring(names)
+    }
+
+    private func hasFormerCopy(_ id: GroupID) -> Bool {
+        leftovers.former.elements.contains { $0.record.group == id }
     }
 
     /// Whether a group of its kind is above its rating, so that the rule for hot groups may want it.

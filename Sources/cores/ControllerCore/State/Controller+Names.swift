@@ -82,6 +82,19 @@ extension Controller {
         }
     }
 
+    /// Claims the names of tables that are there, as far as the groups serve that judge them; returns the commands.
+    mutating func claimAgain(_ named: some Sequence<Table>, for id: OperationID) -> [UInt64] {
+        let homes = homes
+        return named.compactMap { table in
+            guard let home = homes.first(where: { $0.holds(table.name) }),
+                let leader = serving(home.group)
+            else { return nil }
+            return outbox.command(
+                leader, .write(operation(.claim(table.id, into: .none), on: table.name, in: home)),
+                .reclaimed(id, table.id))
+        }
+    }
+
     /// The shards with the records of names. Goes over all that there are.
     private var homes: [Shard] {
         guard let table = tables.id(named: Table.ofNames) else { return [] }

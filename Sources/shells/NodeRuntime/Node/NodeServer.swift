@@ -293,6 +293,7 @@ final class NodeServer: LoopService {
         for replica in replicas.elements {
             replica.settledWrites.age(at: now)
             replica.answerOverdue()
+            replica.dropUnneededSnapshot()
         }
         surveyShards()
         loadReport = measureLoad()

@@ -12,6 +12,9 @@ import WireProtocol
 /// Receives one snapshot. Until the switch the replica's own store is untouched; a crash before it
 /// leaves garbage in an unused store, never a half-filled replica.
 final class SnapshotReceiver {
+    /// A sender that is silent for so long has ended, or begins anew.
+    fileprivate static let patience = Nanoseconds.seconds(10)
+
     let snapshot: UInt64
     let sender: ReplicaID
     let position: LogPosition
@@ -21,6 +24,7 @@ final class SnapshotReceiver {
     private(set) var state: GroupState
     /// Everything came; the engine is being made durable and nothing may be applied.
     fileprivate(set) var isInstalling = false
+    fileprivate var heardAt = Instant.origin
 
     init(first chunk: SnapshotChunk, store: StoreID) throws(DatabaseError) {
         snapshot = chunk.snapshot
@@ -52,6 +56,7 @@ extension GroupReplica {
                 acknowledge(chunk.snapshot, of: chunk.from, next: 0, isRefused: true)
                 return
             }
+            receiver.heardAt = node.now
             node.times.noteDisturbance(at: node.now)
             let before = receiver.receivedBytes
             try receiver.take(chunk, into: store)
@@ -129,10 +134,12 @@ extension GroupReplica {
         }
     }
 
-    /// Ends the receipt of a snapshot whose sender gave up, once the log has brought what it held.
+    /// Ends the receipt of a snapshot whose sender gave up, or is gone: the replica goes on with what it had, and a
+    /// revival can count on it.
     func dropUnneededSnapshot() {
         guard let receiver = snapshotReceiver, !receiver.isInstalling,
             !core.needsSnapshot(at: receiver.position)
+                || node.now - receiver.heardAt > SnapshotReceiver.patience
         else { return }
         snapshotReceiver = nil
         node.metrics.snapshotsNotReceived.increment()
