@@ -131,24 +131,43 @@ def test_whatever_is_accepted_lives_a_whole_life(fresh_cluster):
     wait_for(lambda: not cluster.json("table", "list")["tables"], 60, "the end of the tables")
 
 
-@pytest.mark.fault
-def test_a_list_over_thousands_of_ranges_costs_no_leader(fresh_cluster):
-    """Beside the longest keys each look into an engine's files takes about a millisecond."""
-    cluster, client = fresh_cluster, fresh_cluster.redis(timeout=60)
+def fill_beside_long_keys(cluster, records, *form):
+    """The table `many`: beside the longest keys each look into an engine's files takes about a millisecond."""
+    client = cluster.redis(timeout=60)
     cluster.wait_until_risen()
     create(client, "long", "IFMISSING", "SPLIT", *(longest(last) for last in (b"b", b"d", b"f", b"h")))
     for last in b"abcdefgh":
         client.hset("long", longest(b"%c" % last), b"v")
-    create(client, "many", "PARTITION", "HASH", "VRANGES", 4096, "IFMISSING")
-    few = {b"%d" % number: b"v" for number in range(100)}
-    client.hset("many", mapping=few)
+    create(client, "many", *form, "IFMISSING")
+    client.hset("many", mapping=records)
     # What was written lately is in memory.
     cluster.down()
     cluster.up()
     cluster.wait_until_healthy(60)
+    return client
+
+
+@pytest.mark.fault
+def test_a_list_over_thousands_of_ranges_costs_no_leader(fresh_cluster):
+    few = {b"%d" % number: b"v" for number in range(100)}
+    client = fill_beside_long_keys(fresh_cluster, few, "PARTITION", "HASH", "VRANGES", 4096)
     for _ in range(3):
         assert client.hgetall("many") == few
         assert client.hlen("many") == len(few)
+
+
+@pytest.mark.long
+@pytest.mark.fault
+@pytest.mark.parametrize("command", ["HMGET", "HDEL"])
+def test_thousands_of_slow_looks_cost_no_leader(fresh_cluster, command):
+    records = {b"%d" % number: b"v" for number in range(20_000)}
+    client = fill_beside_long_keys(fresh_cluster, records)
+    terms = [group["term"] for group in fresh_cluster.groups()]
+    try:
+        client.execute_command(command, "many", *records)
+    except redis.ResponseError as error:
+        assert "no answer after" in str(error), "it may take longer than a router waits"
+    assert [group["term"] for group in fresh_cluster.groups()] == terms
 
 
 @pytest.mark.parametrize("words, reason", [

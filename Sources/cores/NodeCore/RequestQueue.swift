@@ -17,6 +17,8 @@ import ShardCore
 public struct RequestQueue: Sendable {
     /// Most operation bytes in one log entry, but for a single larger operation.
     public static let entryBytes = 256 << 10
+    /// Most operations in one. It is applied in one go, and each may have to read from the disk.
+    public static let entryOperationsMax = 256
     /// Most bytes of writes that wait for the end of a turn.
     public static let unloggedBytesMax = 64 << 20
     /// About how many bytes of answers may ride in one batch.
@@ -207,7 +209,7 @@ public struct RequestQueue: Sendable {
         recordBytes: Int = 0
     ) -> Bool {
         guard unloggedBytes + operation.count <= Self.unloggedBytesMax else { return false }
-        if !hasUnlogged
+        if !hasUnlogged || batches[batches.count - 1].count >= Self.entryOperationsMax
             || batches[batches.count - 1].workBytes + operation.count + recordBytes
                 > Self.entryBytes
         {

@@ -280,6 +280,25 @@ import Testing
             })
     }
 
+    /// The others have made it a voter, and it has not heard of that. One without a log is no replica to go on with, nor
+    /// is one that still follows a leader.
+    @Test(arguments: [(0, 0), (10, 0), (10, 1)] as [(UInt64, UInt32)])
+    func theLastReplicaMayTakeItselfForALearner(entries: UInt64, leader: UInt32) throws {
+        let bench = try ControllerBench.threeNodes()
+        bench.controller.rise = LevelRise(level: .second)
+        var report = ControllerBench.report(replica: 3, term: 1, last: (min(1, entries), entries))
+        (report.role, report.leader) = (.learner, ReplicaID(leader))
+        var effects: [ControllerEffect] = []
+        for round in 0..<60 {
+            if round == 50 {
+                effects += bench.step(
+                    .operationRequest(RequestID(1), .revive(GroupID(1), from: nil)))
+            }
+            effects += bench.beat(3, node: 3, [report]) + bench.pass(.milliseconds(120))
+        }
+        #expect((reforms(effects) > 0) == (entries > 0 && leader == 0))
+    }
+
     /// Node 4 was to take the place of node 3, which lagged, and has caught up.
     @Test func aNewReplicaThatIsAheadOfTheSurvivorIsKept() throws {
         let bench = try ControllerBench.threeNodes()

@@ -503,6 +503,16 @@ private struct QueueModel {
         #expect(!queue.willWrite(1) && queue.isWritten(1))
     }
 
+    @Test func manySmallWritesMakeSeveralEntries() {
+        var queue = RequestQueue()
+        for token in 0...UInt64(2 * RequestQueue.entryOperationsMax) {
+            _ = Bytes([1]).withUnsafeBytes {
+                queue.write($0, keyHash: nil, Waiter(slot: 0, generation: 1, token: token))
+            }
+        }
+        #expect(queue.unlogged.map(\.count) == [256, 256, 1])
+    }
+
     /// Entries of an older term at the same place in the log replace it too.
     @Test func whatAnotherLeadersEntryReplacedMayBeRepeated() {
         var queue = RequestQueue()

@@ -69,14 +69,10 @@ extension Controller {
         if let (follower, _) = unheardLeader(of: group) {
             throw DatabaseError(.refused, "group \(id) " + hasMajority(follower))
         }
-        if left.isEmpty,
-            let (place, _) = zip(group.record.placements, group.reports).first(where: {
-                nodes[$0.node]?.isLive == true && $1?.state == .restoring
-            })
-        {
+        if left.isEmpty, let node = receiver(in: group) {
             throw DatabaseError(
                 .unavailable,
-                "\(name(place.node)) was receiving a snapshot, and gives that up: repeat in 10 s")
+                "\(name(node)) was receiving a snapshot, and gives that up: repeat in 10 s")
         }
         var chosen = left.max(by: Revival.Replica.isShorter)
         if let wanted {
@@ -227,14 +223,32 @@ extension Controller {
     }
 
     private func replicas(of group: GroupStatus) -> [Revival.Replica] {
-        group.record.placements.enumerated().map { index, place in
-            let report = group.reports[index]
-            return Revival.Replica(
-                place: place,
-                isLeft: nodes[place.node]?.isLive == true && report?.state == .active
-                    && report?.role != .learner,
-                lastIndex: report?.lastIndex, lastTerm: report?.lastTerm ?? .none)
+        var replicas: [Revival.Replica] = []
+        var learners: [Int] = []
+        for (place, report) in zip(group.record.placements, group.reports) {
+            let isThere = nodes[place.node]?.isLive == true && report?.state == .active
+            if isThere, report?.role == .learner, report?.lastIndex != LogIndex.none {
+                learners.append(replicas.count)
+            }
+            replicas.append(
+                Revival.Replica(
+                    place: place, isLeft: isThere && report?.role != .learner,
+                    lastIndex: report?.lastIndex, lastTerm: report?.lastTerm ?? .none))
         }
+        // It has missed that it votes, or lost the end of its log: better than nothing.
+        if !replicas.contains(where: \.isLeft), receiver(in: group) == nil,
+            let best = learners.max(by: { Revival.Replica.isShorter(replicas[$0], replicas[$1]) })
+        {
+            replicas[best].isLeft = true
+        }
+        return replicas
+    }
+
+    /// A live node whose replica is in the middle of a snapshot.
+    private func receiver(in group: GroupStatus) -> NodeID? {
+        zip(group.record.placements, group.reports).first {
+            nodes[$0.node]?.isLive == true && $1?.state == .restoring
+        }?.0.node
     }
 
     private func needsNobody(_ id: GroupID, _ replicas: [Revival.Replica]) -> String {
@@ -256,7 +270,8 @@ extension Controller {
     private func unheardLeader(of group: GroupStatus) -> (follower: NodeID, leader: NodeID)? {
         for (index, place) in group.record.placements.enumerated() {
             guard nodes[place.node]?.isLive == true, let report = group.reports[index],
-                report.state == .active, report.role == .follower, report.leader != .none
+                report.state == .active, report.role == .follower || report.role == .learner,
+                report.leader != .none
             else { continue }
             let leader = group.record.placements.first { $0.replica == report.leader }?.node
             guard let leader, nodes[leader]?.isLive == true else {

@@ -31,7 +31,10 @@ extension GroupReplica {
             else { continue }
             if let place = copies.chunks.firstIndex(where: { $0.shard == id }) {
                 let chunk = copies.chunks[place]
-                let isSilent = now - chunk.asked >= ShardCopies.answerWait
+                // Applying one may take many turns.
+                let isSilent =
+                    now - chunk.asked >= ShardCopies.answerWait
+                    && (!chunk.isLogged || backlog.entries.isEmpty)
                 guard chunk.cursor != cursor || isSilent else { continue }
                 if chunk.cursor != cursor { account(for: chunk, of: owned) }
                 if isSilent, !chunk.isLogged, case .group = source { copies.turn += 1 }

@@ -9,29 +9,6 @@ import ShardCore
 import WireProtocol
 
 extension NodeServer {
-    /// Every operation of one frame. Writes wait for the end of the turn; reads are answered now.
-    func receiveRequests(
-        _ reader: inout ByteReader, _ session: RouterSession
-    ) throws(DatabaseError) {
-        metrics.requestFrames.increment()
-        let received = times.arrival(at: now, busyNanoseconds: loop.busyNanoseconds)
-        let waited = Nanoseconds.microseconds(UInt64(now.microseconds &- received))
-        var count: UInt64 = 0
-        defer { metrics.loopWait.observe(waited, count: count) }
-        while !reader.isAtEnd {
-            let token = try reader.readUInt32()
-            let operation = try Operation(from: &reader)
-            guard !operation.flags.contains(.previousImported) else {
-                throw DatabaseError(.malformed, "a router cannot know what was imported")
-            }
-            count += 1
-            let waiter = Waiter(
-                slot: session.slot, generation: session.generation, token: UInt64(token),
-                received: received, kind: RequestKind(operation.code), acks: operation.acks)
-            carryOut(operation, waiter, session)
-        }
-    }
-
     /// Hands an operation to the replica of its group, or keeps it until there is room for the answer.
     func carryOut(_ operation: Operation, _ waiter: Waiter, _ session: RouterSession) {
         guard session.postponed.precede(operation) || !take(operation, waiter) else { return }

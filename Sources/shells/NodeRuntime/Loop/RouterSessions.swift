@@ -24,6 +24,8 @@ final class RouterSessions {
 
     func close(_ session: RouterSession) { slots[Int(session.slot)] = nil }
 
+    func isOpen(_ session: RouterSession) -> Bool { slots[Int(session.slot)] === session }
+
     /// The session that a waiter came in; nil when it is gone.
     subscript(waiter: Waiter) -> RouterSession? {
         guard waiter.slot >= 0, let session = slots[Int(waiter.slot)],

@@ -93,6 +93,10 @@ final class NodeServer: LoopService {
     var unconfirmed = UnconfirmedAnswers()
     /// Requests that were postponed are tried again soon.
     var isResuming = false
+    /// Until when this turn reads requests; nil before the first one.
+    var requestsEnd: Instant?
+    /// With frames that are not read to their end, in the order of their turns.
+    var unreadSessions: [RouterSession] = []
     var isStopping = false
     /// Leaders take no more requests in: this node is about to end.
     var refusesRequests = false
@@ -243,6 +247,7 @@ final class NodeServer: LoopService {
             survey.forgetChanges()
             keepers.forgetChanges()
         }
+        requestsEnd = nil
         measureAnswers()
         sessions.flush()
         peers.flush()

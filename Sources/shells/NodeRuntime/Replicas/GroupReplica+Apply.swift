@@ -12,8 +12,8 @@ import WireProtocol
 
 extension GroupReplica {
     /// Writes everything committed to the engine, as a rule in one atomic batch, and answers. What is
-    /// over `applyBytesMax` (a restart has everything since the last checkpoint to apply) has to wait
-    /// for the next turn.
+    /// over `applyBytesMax` (a restart has everything since the last checkpoint to apply) or takes
+    /// longer than `engineShare` has to wait for the next turn.
     func applyCommitted() {
         var room = Self.applyBytesMax
         while backlog.isDue, !isFailed, !isInstallingSnapshot {
@@ -70,6 +70,7 @@ extension GroupReplica {
                     store.endEntry(at: position, last: last)
                 }
                 room -= max(entry.payload.count, changes.workBytes - workBefore)
+                if node.now - began > NodeServer.engineShare { room = 0 }
             }
             try store.commit()
         } catch {
