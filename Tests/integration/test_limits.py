@@ -148,12 +148,17 @@ def fill_beside_long_keys(cluster, records, *form):
 
 
 @pytest.mark.fault
-def test_a_list_over_thousands_of_ranges_costs_no_leader(fresh_cluster):
+def test_a_table_of_thousands_of_ranges_is_served_beside_long_keys(fresh_cluster):
     few = {b"%d" % number: b"v" for number in range(100)}
     client = fill_beside_long_keys(fresh_cluster, few, "PARTITION", "HASH", "VRANGES", 4096)
     for _ in range(3):
         assert client.hgetall("many") == few
         assert client.hlen("many") == len(few)
+    # More than a turn has time for: what is read later keeps its place.
+    pipeline = client.pipeline(transaction=False)
+    for value in (b"1", b"2", b"3"):
+        pipeline.hmget("many", list(few)).hset("many", mapping=dict.fromkeys(few, value))
+    assert pipeline.execute()[0::2] == [[value] * len(few) for value in (b"v", b"1", b"2")]
 
 
 @pytest.mark.long

@@ -439,7 +439,7 @@ private struct QueueModel {
         for key in 4...1_000 as ClosedRange<UInt64> {
             #expect(update(&queue, key, present: 20) == .taken)
         }
-        #expect(queue.unlogged.map(\.count) == [1, 1, 1, 997])
+        #expect(queue.unlogged.map(\.count) == [1, 1, 1, 256, 256, 256, 229])
     }
 
     /// A few bytes that ask for a large value each would fill the memory.
