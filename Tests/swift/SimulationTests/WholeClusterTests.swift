@@ -38,11 +38,11 @@ import Testing
     /// Repair took a drain's copy back, and the drain got the only free node again.
     @Test func holdsWhereItFailedOnce() { check(WholeCluster.run(ClusterOptions(seed: 61))) }
 
-    /// Besides the first seeds: 39, 91 and 93, on which records were given up that some group still had, or a revived
-    /// group was never looked at.
+    /// Besides the first seeds: those on which records were given up that some group still had, a revived group was
+    /// never looked at, or a move met a shard of the past.
     @Test func revivalsLoseNothingThatIsLeft() {
         var outcomes: Set<String> = []
-        for seed: UInt64 in Array(1...20) + [39, 91, 93] {
+        for seed: UInt64 in Array(1...20) + [39, 91, 93, 572] {
             let report = WholeCluster.run(
                 ClusterOptions(seed: seed, seconds: 1, kinds: [], revives: true))
             check(report)

@@ -283,8 +283,10 @@ struct Reconciliation {
         }
         guard table.state == .active, !isInUse(one) else { return }
         let owners = mapped[shard.table]?.filter { $0.range.overlaps(shard.range) } ?? []
-        guard owners.allSatisfy({ sound.contains($0.id) && $0.epoch > shard.epoch }) else { return }
-        unsettled.insert(one.group)
+        let later = owners.count { sound.contains($0.id) && $0.epoch > shard.epoch }
+        // Those may be sent here, while it has to stay for the sake of the others.
+        if later > 0 { unsettled.insert(one.group) }
+        guard later == owners.count else { return }
         guard !one.isLive else { return freeze(one) }
         send(.dropShard(shard), to: one.group)
         contested += owners
