@@ -412,7 +412,14 @@ class Round:
 
     def check_restored(self):
         """What was restored among faults, and one table more."""
-        assert self.cluster.kvctl("data-backup", "now").returncode == 0
+        def stored():
+            """Faults may leave a gap, which the nodes close by themselves (docs/data-backup.md)."""
+            result = self.cluster.kvctl("data-backup", "now")
+            if "until its copies are taken" not in result.stdout:
+                return result
+            print(result.stdout.strip())
+        result = wait_for(stored, 60, "the end of a gap in the backup")
+        assert result.returncode == 0, result.stdout + result.stderr
         result = self.cluster.kvctl(*self.operator.restore(), "--wait")
         assert result.returncode == 0, result.stderr
         present = self.cluster.tables()
