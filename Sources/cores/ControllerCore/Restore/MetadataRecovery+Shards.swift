@@ -114,7 +114,7 @@ extension MetadataRecovery {
             }
             tables.update(table.id) { $0.state = .active }
         }
-        if isBookNewer, book?.tables.contains(where: { $0.id == table.id }) == false {
+        if isGone(table.id) {
             note(
                 "changed",
                 "table \(table.name) is kept, though the newest map does not know it: it was being "
@@ -122,6 +122,12 @@ extension MetadataRecovery {
         }
         take(own, as: .active)
         for hole in missing { fill(hole, table, stored) }
+    }
+
+    /// The newest map does not know the table. Groups that were revived without its drop may hold shards of it from different
+    /// times: that these do not fit together forbids nothing.
+    private func isGone(_ table: TableID) -> Bool {
+        isBookNewer && book?.tables.contains { $0.id == table } == false
     }
 
     private mutating func take(_ claims: [Claim], as state: Shard.State) {
@@ -142,12 +148,11 @@ extension MetadataRecovery {
     private mutating func fill(_ hole: KeyRange, _ table: Table, _ stored: [Shard]) {
         let start = KeyText.bound(hole.start, of: table.partitioning)
         let end = hole.end.map { KeyText.bound($0, of: table.partitioning) }
-        let isGone = isBookNewer && book?.tables.contains { $0.id == table.id } == false
         note(
             "incomplete",
             "no group holds the keys from '\(start)' to \(end.map { "'\($0)'" } ?? "the end") of table "
                 + "\(table.name)"
-                + (isGone
+                + (isGone(table.id)
                     ? "; the newest map has no such table, so it was being dropped, perhaps"
                     : ""))
         var rest = hole
@@ -205,7 +210,7 @@ extension MetadataRecovery {
         let id = first.holding.shard.id
         let serving = claims.filter(\.holding.isServing)
         let sure = serving.filter(\.isConfirmed)
-        if sure.count > 1 {
+        if sure.count > 1, !isGone(first.holding.shard.table) {
             note(
                 "refused",
                 "shard \(id) is served by the groups "
@@ -252,7 +257,7 @@ extension MetadataRecovery {
             let text =
                 "shard \(last.shard.id) of group \(last.group) and shard \(claim.shard.id) of group "
                 + "\(claim.group) hold the same keys of table \(table.name)"
-            if last.isConfirmed, claim.isConfirmed {
+            if last.isConfirmed, claim.isConfirmed, !isGone(table.id) {
                 note("refused", text)
             } else {
                 let loser = Self.isWorse(last, claim) ? last : claim
