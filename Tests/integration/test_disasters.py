@@ -236,6 +236,10 @@ def lose_a_majority(site):
 def lose_all_but_one_that_lags(site):
     holders = site.work(1)
     lose_nodes(site, [name for name in holders if name not in site.away])
+    # Runbooks/RK014.md: a new replica that was catching up may have more than the one that lagged.
+    for finding in json.loads(site.kvctl("doctor", "-o", "json").stdout)["findings"]:
+        if finding["code"] == "RK014":
+            site.insist("group", "release", finding["advice"].split()[-1], "--yes")
 
 
 def lose_nodes(site, lost):
