@@ -7,7 +7,7 @@ RANGEKEEPER_SEED (1) draws other commands.
 import random
 
 import pytest
-from conftest import Cluster, wait_for
+from conftest import _running, wait_for
 from test_client_sessions import SEED, Session, shortened
 from value_model import add, number
 
@@ -28,16 +28,12 @@ COMMANDS = {
 
 @pytest.fixture
 def cluster(tmp_path):
-    cluster = Cluster(tmp_path / "cluster", "--nodes", "3", "--spares", "0", "--groups", "2", environment={"KVNODE_COPY_RATE": "256KiB"})
-    try:
-        cluster.up()
-        cluster.wait_until_risen()
-        yield cluster
-    finally:
-        cluster.kvctl("playground", "down")
+    environment = {"KVNODE_COPY_RATE": "256KiB"}
+    yield from _running(tmp_path / "cluster", "--nodes", "3", "--spares", "0", "--groups", "2", environment=environment)
 
 
 def test_answers_are_in_order_wherever_the_records_are(cluster):
+    cluster.wait_until_risen()
     source, session, client = random.Random(SEED), Session(cluster.resp_port), cluster.redis(timeout=30)
     records = {key: b"7" for key in KEYS if source.random() < 0.7}
     # In front of them, so that the copy does not come to them for a while.

@@ -6,7 +6,7 @@ Runbooks/lose-a-quorum.md
 import os
 
 import pytest
-from conftest import Cluster, wait_for
+from conftest import _running, wait_for
 
 pytestmark = pytest.mark.fault
 
@@ -29,18 +29,12 @@ def reconciliation(cluster):
 
 @pytest.fixture
 def cluster(tmp_path):
-    cluster = Cluster(tmp_path / "cluster", "--nodes", "3", "--spares", "0", "--groups", "2",
-                      environment={"KVCONTROLLERD_NODE_DOWN_AFTER": "2s", "KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0",
-                                   "KVNODE_COPY_RATE": "1MiB"})
-    try:
-        cluster.up()
-        cluster.wait_until_risen()
-        yield cluster
-    finally:
-        cluster.kvctl("playground", "down")
+    environment = {"KVCONTROLLERD_NODE_DOWN_AFTER": "2s", "KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_COPY_RATE": "1MiB"}
+    yield from _running(tmp_path / "cluster", "--nodes", "3", "--spares", "0", "--groups", "2", environment=environment)
 
 
 def test_what_the_last_replica_has_is_served(cluster):
+    cluster.wait_until_risen()
     client = cluster.redis(timeout=30, decode_responses=True)
     succeed(cluster, "config", "set", "release.after", "1s")
     client.set("plain", "v")
@@ -84,6 +78,7 @@ def test_what_the_last_replica_has_is_served(cluster):
 
 @pytest.mark.long
 def test_a_replica_in_the_middle_of_a_snapshot_goes_on_with_what_it_had(cluster):
+    cluster.wait_until_risen()
     client = cluster.redis(timeout=30)
     client.hset("t", "early", "v")
     group = cluster.group_of("t")["id"]

@@ -35,7 +35,6 @@ extension ClusterSimulation {
         of node: SimNode, _ group: Group, _ replica: Replica
     ) -> ReplicaHolding {
         let members = memberships[group.id]
-        let shards = (states[group.id]?.state.shards).map { Array($0.elements) } ?? []
         return ReplicaHolding(
             group: group.id, replica: replica.id, engine: group.engine, disk: 0,
             isServing: node.leads[group.id] != nil, term: replica.term,
@@ -45,17 +44,7 @@ extension ClusterSimulation {
                 return Placement(replica: voter, node: host?.id ?? .none, disk: 0)
             },
             learners: members?.learners ?? [],
-            shards: shards.map { held in
-                let standing: ShardStanding =
-                    switch held.phase {
-                    case .owned: .owned
-                    case .fenced(let group, _, let isWhole): .fenced(to: group, isWhole: isWhole)
-                    case .importing(.group(let group), _, _): .importing(from: group)
-                    case .importing(.archive, _, _): .importing(from: .none)
-                    }
-                return ShardHolding(
-                    shard: held.shard, partitioning: held.partitioning, standing: standing)
-            })
+            shards: states[group.id]?.state.holdings ?? [])
     }
 
     /// All controllers are lost. What they had sent still arrives.
