@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Puts known faults back, one at a time, and tells which of them the machines find.
 
-    scripts/mutations.py [--only NAME ...] [--seconds 300] [--check] [--list]
+    scripts/mutations.py [--only NAME ...] [--seconds 300] [--jobs 3] [--check] [--list]
 
 The faults are in Tests/mutations, each as text of the sources and what takes its place. They go into a copy of
 the sources below .build/mutations, all at once: the programs there have the one that their environment names.
@@ -26,6 +26,7 @@ import sys
 import tempfile
 import time
 import zlib
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -76,6 +77,8 @@ class Finding:
     #: Of CPU time for a simulator; by the clock for a test, which has many processes.
     seconds: float
     text: str
+    #: The same seed fails without the fault too.
+    is_unrelated: bool = False
 
 
 def read_faults(directory: Path) -> list[Fault]:
@@ -165,7 +168,7 @@ def failure(test: str, seed: int, fault: int) -> str | None:
 
 
 def draw(fault: Fault, seconds: int) -> Finding | None:
-    """What the fault's test finds. A seed that fails without the fault too ends the program."""
+    """What the fault's test finds."""
     start = time.monotonic()
     # Those in Swift have many seeds in one run.
     for seed in [1] if is_swift(fault.test) else itertools.count(1):
@@ -175,7 +178,7 @@ def draw(fault: Fault, seconds: int) -> Finding | None:
             break
         if text:
             if anyway := failure(fault.test, seed, 0):
-                raise SystemExit(f"{fault.test} finds something without a fault: seed {seed}: {anyway}")
+                return Finding(fault.test, spent, f"WITHOUT THE FAULT TOO: seed {seed}: {anyway}", is_unrelated=True)
             return Finding(fault.test, spent, f"seed {seed}: {text}")
     return None
 
@@ -206,10 +209,21 @@ def simulate(fault: int, seconds: int) -> Finding | None:
     return None
 
 
+def look(faults: list[Fault], seconds: int) -> list[Finding | None]:
+    """One after the other, with a line for each."""
+    findings = []
+    for fault in faults:
+        findings.append(draw(fault, seconds) if fault.test else simulate(fault.number, seconds))
+        found = findings[-1] or Finding("nobody", seconds, fault.meaning)
+        print(f"{found.machine:24} {found.seconds:5.1f} s  {fault.name:36} {found.text}\n", end="", flush=True)
+    return findings
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", nargs="+", metavar="NAME", help="these faults")
     parser.add_argument("--seconds", type=int, default=300, help="time of one machine for one fault")
+    parser.add_argument("--jobs", type=int, default=3, help="tests that run at once; they wait most of the time")
     parser.add_argument("--check", action="store_true", help="see whether the faults fit the sources, and end")
     parser.add_argument("--list", action="store_true", help="list the faults, and end")
     arguments = parser.parse_args()
@@ -227,17 +241,19 @@ def main() -> int:
         return 0
     wanted = [fault for fault in faults if not arguments.only or fault.name in arguments.only]
     build(texts, wanted)
-    if not all(fault.test for fault in wanted) and (found := simulate(0, arguments.seconds)):
+    by_test = {fault.test: [one for one in wanted if one.test == fault.test] for fault in wanted}
+    simulated = by_test.pop("", [])
+    # No test runs beside itself, as in `make test`; and none beside the simulators, which wait for any child.
+    with ThreadPoolExecutor(arguments.jobs) as pool:
+        findings = list(itertools.chain(*pool.map(look, by_test.values(), itertools.repeat(arguments.seconds))))
+    if simulated and (found := simulate(0, arguments.seconds)):
         print(f"{found.machine} finds something without a fault: {found.text}")
         return 1
-    caught = 0
-    for fault in wanted:
-        found = draw(fault, arguments.seconds) if fault.test else simulate(fault.number, arguments.seconds)
-        caught += found is not None
-        found = found or Finding("nobody", arguments.seconds, fault.meaning)
-        print(f"{found.machine:24} {found.seconds:5.1f} s  {fault.name:36} {found.text}", flush=True)
+    findings += look(simulated, arguments.seconds)
+    unrelated = [found.is_unrelated for found in findings if found]
+    caught = unrelated.count(False)
     print(f"{caught} of {len(wanted)} faults were found")
-    return 0 if caught >= SHARE * len(wanted) else 1
+    return 0 if caught >= SHARE * len(wanted) and not any(unrelated) else 1
 
 
 if __name__ == "__main__":
