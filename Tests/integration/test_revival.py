@@ -4,9 +4,11 @@ Runbooks/lose-a-quorum.md
 """
 
 import os
+import time
 
 import pytest
 from conftest import _running, wait_for
+from test_data_backup import text
 
 pytestmark = pytest.mark.fault
 
@@ -28,9 +30,10 @@ def reconciliation(cluster):
 
 
 @pytest.fixture
-def cluster(tmp_path):
+def cluster(tmp_path, request):
+    flags = ("--data-backup-to", tmp_path / "backup") if getattr(request, "param", None) == "backed up" else ()
     environment = {"KVCONTROLLERD_NODE_DOWN_AFTER": "2s", "KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_COPY_RATE": "1MiB"}
-    yield from _running(tmp_path / "cluster", "--nodes", "3", "--spares", "0", "--groups", "2", environment=environment)
+    yield from _running(tmp_path / "cluster", "--nodes", "3", "--spares", "0", "--groups", "2", *flags, environment=environment)
 
 
 def test_what_the_last_replica_has_is_served(cluster):
@@ -74,6 +77,45 @@ def test_what_the_last_replica_has_is_served(cluster):
     # Nothing of the past is in the way.
     succeed(cluster, "move", moved["id"], "--to", 3 - moved["group"], "--wait")
     assert client.hlen("moved") == len(RECORDS) + 3
+
+
+@pytest.mark.parametrize("cluster", ["backed up"], indirect=True)
+def test_the_backup_has_what_a_revival_loses_and_does_not_bring_it_back(cluster):
+    def stored():
+        """A moment that can be restored."""
+        moment = text(int(time.time() * 1000))
+        wait_for(lambda: succeed(cluster, "data-backup", "now"), 120)
+        return moment
+
+    cluster.wait_until_risen()
+    client = cluster.redis(timeout=30, decode_responses=True)
+    for table in ("stays", "moved"):
+        succeed(cluster, "table", "create", table)
+        client.hset(table, mapping=RECORDS)
+    stored()
+    cluster.wait_until_equal()
+    cluster.kill("node-3")
+    moved, = shards(cluster, "moved")
+    wait_for(lambda: succeed(cluster, "put", "stays", "lost", "v"), 60)
+    succeed(cluster, "move", moved["id"], "--to", 3 - moved["group"], "--wait")
+    wait_for(lambda: succeed(cluster, "put", "moved", "lost", "v"), 60)
+    before = stored()
+    cluster.kill("node-1", "node-2")
+    cluster.kvctl("playground", "start", "node-3", "--timeout", "1s")
+    for group in (1, 2):
+        wait_for(lambda: succeed(cluster, "group", "revive", group, "--yes", "--wait"), 60)  # noqa: B023
+    wait_for(lambda: reconciliation(cluster)["finished"], 60, "the end of the reconciliation")
+    for table in ("stays", "moved"):
+        # The new log grows beyond the lost one.
+        for number in range(100):
+            client.hset(table, "new", number)
+    stored()
+    after = stored()
+
+    for table in ("stays", "moved"):
+        for name, moment, more in (("before", before, {"lost": "v"}), ("after", after, {"new": "99"})):
+            succeed(cluster, "restore-table", table, "--at", moment, "--as", f"{table}-{name}", "--wait")
+            assert client.hgetall(f"{table}-{name}") == RECORDS | more, (table, name)
 
 
 @pytest.mark.long

@@ -70,7 +70,7 @@ extension Coverage {
             let isCut: Bool
             switch reason {
             case .dropped: continue
-            case .hole, .noPage: isCut = true
+            case .hole, .revived, .noPage: isCut = true
             default: isCut = false
             }
             guard isCut || known < moment else { continue }

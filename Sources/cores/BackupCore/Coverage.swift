@@ -13,7 +13,7 @@ public struct Coverage {
         /// Nil: the table was created.
         var page: StoredPage?
         var partitioning: Partitioning
-        var isUsable = true
+        var isUsable: Bool
     }
 
     public let archive: Archive
@@ -26,7 +26,8 @@ public struct Coverage {
 
     public init(_ archive: Archive) {
         self.archive = archive
-        logs = LogIndexes(archive)
+        let logs = LogIndexes(archive)
+        self.logs = logs
         var bases: [TableID: [Base]] = [:]
         var cuts: [TableID: [Bytes]] = [:]
         func cut(_ table: TableID, _ range: KeyRange) {
@@ -39,7 +40,8 @@ public struct Coverage {
             bases[header.table, default: []].append(
                 Base(
                     range: header.range, start: start, page: page,
-                    partitioning: header.partitioning, isUsable: archive.isUsable(page.name)))
+                    partitioning: header.partitioning,
+                    isUsable: archive.isUsable(page.name) && logs.isAboveLostChanges(start)))
             cut(header.table, header.range)
         }
         for (place, set) in archive.sets.enumerated() {
@@ -51,7 +53,9 @@ public struct Coverage {
                     let start = WalkStart(
                         group: run.group, position: position, floor: event.sequencer, set: place)
                     bases[event.table, default: []].append(
-                        Base(range: event.range, start: start, partitioning: partitioning))
+                        Base(
+                            range: event.range, start: start, partitioning: partitioning,
+                            isUsable: logs.isAboveLostChanges(start)))
                 }
             }
             for part in set.parts where !archive.isUsable(part.name) {

@@ -14,8 +14,10 @@ public struct CoverageGap: Error, Hashable, Sendable {
         case ends(GroupID, LogIndex)
         /// The keys went to this group, and what it did with them first is not stored, so far at least.
         case handover(GroupID)
-        /// Entries of the group between these two were never stored, or are of another history.
+        /// Entries of the group between these two were never stored.
         case hole(GroupID, LogIndex, LogIndex)
+        /// A group went on without its majority, and so this one with other records than its stored log leads to.
+        case revived(GroupID)
         /// Of the time up to that moment only the end is known: all replicas were down.
         case span(GroupID, until: Sequencer)
         /// Changes of that time were deleted, because nobody was to need them any more.
@@ -54,6 +56,8 @@ public struct CoverageGap: Error, Hashable, Sendable {
             "part of the table went to group \(group), of which nothing is stored from then on yet"
         case .hole(let group, let from, let to):
             "changes of group \(group) between the entries \(from) and \(to) were never stored"
+        case .revived(let group):
+            "group \(group) went on with other records after a revival, and they were not copied by then"
         case .span(let group, let moment):
             "of group \(group) only the state at \(moment.utc) is known, behind a time when all its replicas were "
                 + "down"

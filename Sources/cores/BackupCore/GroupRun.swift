@@ -98,6 +98,8 @@ public struct RangeEvent: Hashable, Sendable {
         case dropped
         /// In a stream: who holds the keys from here on.
         case placed(Ownership)
+        /// After a revival the group goes on with whatever it has of the keys: no earlier state leads there.
+        case adopted
     }
 
     public var index: LogIndex

@@ -59,6 +59,7 @@ struct LogIndexes {
     private var lost: [Int: [ChangePart]] = [:]
     /// In order of `before`.
     private var runs: [GroupID: [Stored]] = [:]
+    private var forks: [GroupID: Forks] = [:]
     /// No two fences of a key answer the same floor.
     private var activations: [Sequencer: [Activation]] = [:]
 
@@ -81,7 +82,14 @@ struct LogIndexes {
                 }
             }
         }
-        for group in runs.keys {
+        for (group, stored) in runs {
+            let forks = Forks(stored.map(\.run))
+            self.forks[group] = forks
+            runs[group]? += stored.flatMap { whole in
+                forks.beginnings(of: whole.run).map {
+                    Stored(set: whole.set, run: $0, reach: $0.through)
+                }
+            }
             runs[group]?.sort { $0.run.before.index < $1.run.before.index }
             var reach = LogIndex.none
             for place in runs[group]!.indices {
@@ -89,6 +97,11 @@ struct LogIndexes {
                 runs[group]![place].reach = reach
             }
         }
+    }
+
+    /// Else changes that its group has lost would be taken for later ones, and moments that had them for its own.
+    func isAboveLostChanges(_ start: WalkStart) -> Bool {
+        start.floor >= forks[start.group]?.lostMark(before: start.position.term) ?? .zero
     }
 
     /// An object of the set that the key needs and that cannot be used. What was known before, and what came later than
@@ -127,6 +140,7 @@ struct LogIndexes {
         var best: Stored?
         var span: Sequencer?
         var lost: [String] = []
+        var isForked = forks[group]?.isLost(position) == true
         var place = behind
         while place > 0, stored[place - 1].reach > position.index {
             place -= 1
@@ -134,7 +148,9 @@ struct LogIndexes {
             guard run.goesOn(from: position), run.through > best?.run.through ?? .none else {
                 continue
             }
-            if let name = missing(
+            if !isAboveLostChanges(WalkStart(group: group, position: run.end, floor: known)) {
+                isForked = true
+            } else if let name = missing(
                 key, of: table, in: stored[place].set, behind: known, until: moment)
             {
                 lost.append(name)
@@ -150,6 +166,7 @@ struct LogIndexes {
             return .obstacle(lost.isEmpty ? .expired : .unusable(lost), next: nil)
         }
         if let span { return .obstacle(.span(group, until: span), next: span) }
+        if isForked { return .obstacle(.revived(group), next: nil) }
         if behind < stored.count {
             // One of those of which nothing is known may be what is missing.
             guard strangers.isEmpty else { return .obstacle(.unusable(strangers), next: nil) }
@@ -213,6 +230,9 @@ struct LogIndexes {
                 }
                 switch event.kind {
                 case .created, .placed: continue
+                case .adopted:
+                    walk.obstacle = .revived(group)
+                    return walk
                 case .dropped:
                     if heir != nil { continue }
                     walk.known = event.sequencer.previous

@@ -32,6 +32,7 @@ private enum RangeEventCode: UInt8 {
     case activated = 3
     case dropped = 4
     case placed = 5
+    case adopted = 6
 }
 
 extension RangeEvent {
@@ -56,6 +57,7 @@ extension RangeEvent {
         case .placed(let ownership):
             writer.write(RangeEventCode.placed.rawValue)
             ownership.encode(into: &writer)
+        case .adopted: writer.write(RangeEventCode.adopted.rawValue)
         }
     }
 
@@ -70,6 +72,7 @@ extension RangeEvent {
         case .activated:
             kind = .activated(from: try reader.read(), floor: try reader.readSequencer())
         case .dropped: kind = .dropped
+        case .adopted: kind = .adopted
         case .placed: kind = .placed(try Ownership(from: &reader))
         }
     }
@@ -100,6 +103,9 @@ extension GroupRun {
         }
         guard before.index < through else {
             throw DatabaseError(.malformed, "a run of group \(group) without an entry")
+        }
+        guard terms.allSatisfy({ $0.index != .none }) else {
+            throw DatabaseError(.malformed, "a term of group \(group) begins at no entry")
         }
     }
 }

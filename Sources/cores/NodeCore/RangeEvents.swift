@@ -27,6 +27,7 @@ extension RangeEvent {
             kind = .fenced(to: target, floor: floor)
         case .shard(.activate(_, _, let source, let floor)):
             kind = .activated(from: source, floor: floor)
+        case .shard(.adopt): kind = .adopted
         case .shard: return nil
         }
         self.init(

@@ -122,8 +122,19 @@ private func event(
         stored.page(1, 10)
         stored.run(1, 10, 15)
         stored.run(1, 15, 20, term: 3)
-        #expect(stored.gap(20)?.reason == .ends(GroupID(1), LogIndex(15)))
+        #expect(stored.gap(20)?.reason == .revived(GroupID(1)))
         stored.run(1, 15, 22)
+        #expect(stored.gap(20) == nil)
+    }
+
+    @Test func noStateLeadsOverAnAdoption() {
+        var stored = Stored()
+        stored.page(1, 10)
+        stored.run(1, 10, 20, [event(15, .adopted)])
+        #expect(stored.gap(14) == nil)
+        #expect(stored.gap(15)?.reason == .revived(GroupID(1)))
+        #expect(stored.ends(0).map(\.isCut) == [true])
+        stored.page(1, 16)
         #expect(stored.gap(20) == nil)
     }
 

@@ -14,7 +14,7 @@ import Testing
         let range = KeyRange(start: [1], end: [2, 3])
         let kinds: [RangeEvent.Kind] = [
             .created(.hash(virtualRanges: 64)), .fenced(to: GroupID(2), floor: at(5)),
-            .activated(from: .none, floor: .zero), .dropped,
+            .activated(from: .none, floor: .zero), .dropped, .adopted,
         ]
         let events = kinds.enumerated().map { place, kind in
             RangeEvent(
