@@ -9,7 +9,7 @@ struct GroupMark: Sendable {
     var sendAgainAt = Instant.origin
     /// When it had committed one: what it reports from then on includes it, and all that was acknowledged before.
     var loggedAt: Instant?
-    var through: LogIndex?
+    var through: GroupBackup.Entry?
 }
 
 extension Controller {
@@ -91,7 +91,7 @@ extension Controller {
                 mark.through = told.commit
             }
             if let through = mark.through {
-                if dataBackup[log.id]?.stored ?? .none < through { missing += 1 }
+                if dataBackup[log.id]?.hasStored(through) != true { missing += 1 }
             } else {
                 missing += 1
                 if mark.loggedAt == nil, now >= mark.sendAgainAt, let writer = log.writer {
@@ -129,7 +129,7 @@ extension Controller {
         /// Who logs entries; nil: nobody at present.
         var writer: NodeID?
         /// How far it is committed, and when that was heard.
-        var told: (commit: LogIndex, at: Instant)?
+        var told: (commit: GroupBackup.Entry, at: Instant)?
     }
 
     /// Of each group its log, without a leader those of the replicas that send.
@@ -142,7 +142,7 @@ extension Controller {
             if let index = group.placementIndex(node: group.leader.node),
                 let report = group.reports[index], report.isServing
             {
-                log.told = (report.commit, group.reportedAt[index])
+                log.told = ((report.lastTerm, report.commit), group.reportedAt[index])
             }
             logs.append(log)
         }
@@ -150,7 +150,7 @@ extension Controller {
             logs.append(
                 BackedUpLog(
                     id: backup.group, group: backup.source, writer: backup.node,
-                    told: backup.replica.map { (commit: $0.commit, at: $0.at) }))
+                    told: backup.replica.map { (commit: (nil, $0.commit), at: $0.at) }))
         }
         return logs
     }

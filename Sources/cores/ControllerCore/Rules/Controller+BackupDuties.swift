@@ -66,9 +66,9 @@ extension Controller {
             let id = group.record.id
             dataBackup.add(id, now: now)
             if let leader = group.placementIndex(node: group.leader.node),
-                let report = group.reports[leader]
+                let report = group.reports[leader], report.isServing
             {
-                dataBackup.update(id) { $0.expect(report.commit, now: now) }
+                dataBackup.update(id) { $0.expect((report.lastTerm, report.commit), now: now) }
             }
             guard let present = dataBackup[id] else { continue }
             let able = group.record.placements.enumerated().filter { index, place in
@@ -153,12 +153,11 @@ extension Controller {
         }
     }
 
-    /// While copies are under way there they may be what is missing.
+    /// While copies are under way there they may be what is missing; but a busy group has some under way all the time.
     private func isToRenew(_ hole: BackupHole, _ backup: GroupBackup) -> Bool {
-        guard let report = backup.report, report.pagesDue == 0,
-            nodes[backup.node]?.isLive == true
-        else { return false }
-        return report.mark.time > hole.known.time + (hole.isCut ? 0 : DataBackup.arrivalMax)
+        guard let report = backup.report, nodes[backup.node]?.isLive == true else { return false }
+        let mayCome = !hole.isCut || report.pagesDue > 0
+        return report.mark.time > hole.known.time + (mayCome ? DataBackup.arrivalMax : 0)
     }
 
     /// In about so many seconds copies lead on from behind the holes. `clock`: nanoseconds since 1970.

@@ -29,7 +29,7 @@ extension Controller {
                         (backup.report, backup.since, backup.awaited) = (nil, now, nil)
                     }
                     backup.isAway = isAway
-                    backup.expect(backup.replica?.commit ?? .none, now: now)
+                    backup.expect((nil, backup.replica?.commit ?? .none), now: now)
                 }
             }
         }

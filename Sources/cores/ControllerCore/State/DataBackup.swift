@@ -33,8 +33,17 @@ public struct GroupBackup: Sendable {
     /// Changes were lost before they were stored, and not everything is copied anew yet, as far as is known. A node that gets the
     /// duty meanwhile knows nothing of it, and says soon that it has nothing to copy: then somebody has to look.
     public internal(set) var isTorn = false
+    /// The last one that was reported. The keys that it is about may have left the group, which has nothing to copy then.
+    public internal(set) var gap = LogIndex.none
     /// An entry that the group had committed and nobody had stored, and when that was seen.
-    var awaited: (index: LogIndex, since: Instant)?
+    var awaited: (entry: Entry, since: Instant)?
+
+    /// A revived group has other entries at indexes that were stored before. A stream needs no term.
+    typealias Entry = (term: Term?, index: LogIndex)
+
+    func hasStored(_ entry: Entry) -> Bool {
+        (storedTerm, stored) >= (entry.term ?? storedTerm, entry.index)
+    }
 
     /// Changes that are younger than this may be lost with all nodes.
     public func lag(now: Instant) -> Nanoseconds {
@@ -49,9 +58,9 @@ public struct GroupBackup: Sendable {
     }
 
     /// `committed`: as the leader told last.
-    mutating func expect(_ committed: LogIndex, now: Instant) {
-        if let awaited, stored < awaited.index { return }
-        awaited = stored < committed ? (index: committed, since: now) : nil
+    mutating func expect(_ committed: Entry, now: Instant) {
+        if let awaited, !hasStored(awaited.entry) { return }
+        awaited = hasStored(committed) ? nil : (entry: committed, since: now)
     }
 }
 
@@ -133,6 +142,7 @@ public struct DataBackup: RecordKeeper, Sendable {
             backup.report = report
             backup.reportedAt = now
             backup.isTorn = report.pagesDue > 0 && (backup.isTorn || report.gap != .none)
+            if report.gap != .none { backup.gap = report.gap }
             // One that has just got the duty may know less than the one before it.
             if (report.storedTerm, report.stored) > (backup.storedTerm, backup.stored) {
                 (backup.storedTerm, backup.stored) = (report.storedTerm, report.stored)

@@ -55,6 +55,7 @@ final class DataBackupKeeper {
     /// When each table was seen first: of a new one nothing may be stored yet.
     private var tablesSeen: [TableID: Instant] = [:]
     private var isTorn = false
+    private var gaps: [LogIndex] = []
     private var nextAt = Instant.origin
     private var isUnderWay = false
     /// The round that is under way began before this controller last stood down.
@@ -130,11 +131,13 @@ final class DataBackupKeeper {
         guard controller.hasDataBackup, !isUnderWay else { return }
         let present = controller.tables.elements.filter { $0.state == .active }
         let isTorn = controller.dataBackup.elements.contains(where: \.isTorn)
-        guard now >= nextAt || (present != tables || isTorn != self.isTorn) && problem == nil
-        else { return }
+        let gaps = controller.dataBackup.elements.map(\.gap).filter { $0 != .none }
+        let hasNewGap = gaps != self.gaps
+        let isChanged = present != tables || isTorn != self.isTorn || hasNewGap
+        guard now >= nextAt || isChanged && problem == nil else { return }
         isUnderWay = true
         tables = present
-        self.isTorn = isTorn
+        (self.isTorn, self.gaps) = (isTorn, gaps)
         tablesSeen = Dictionary(
             uniqueKeysWithValues: present.map { ($0.id, tablesSeen[$0.id] ?? now) })
         let settled = tablesSeen.filter { now - $0.value >= Self.firstStoreTime }
@@ -166,7 +169,7 @@ final class DataBackupKeeper {
             switch result {
             case .success(var found):
                 if known.isEmpty, awaited.isEmpty { found.placeProblem = summary?.placeProblem }
-                if isTorn || !found.holes.isEmpty { nextAt = now + Self.holesInterval }
+                if isTorn || hasNewGap || !found.holes.isEmpty { nextAt = now + Self.holesInterval }
                 for hole in found.holes where settled[hole.source] == nil && !hole.table.isStream {
                     arriving = min(arriving, tablesSeen[hole.source] ?? .distantFuture)
                 }
