@@ -415,3 +415,25 @@ def test_a_state_10000_revisions_old_is_restored(tmp_path, record_property):
         cluster.work("backup", "verify")
     finally:
         cluster.kvctl("playground", "down")
+
+
+def test_what_a_table_without_a_leader_left_behind_is_no_table_the_next_time(restored):
+    cluster = restored
+    cluster.wait_until_risen()
+    cluster.fill("led", 0, 5)
+    cluster.work("table", "create", "unled", "--consistency", "quorum", "--vranges", "2")
+    cluster.work("put", "unled", "k", "v")
+    for left_out in (True, False):
+        cluster.kill("controller-1")
+        shutil.rmtree(cluster.directory / "controller-1/data")
+        shutil.rmtree(cluster.place, ignore_errors=True)
+        found, result = cluster.rebuild("recover", "--incomplete")
+        assert result.returncode == 0, result.stderr + result.stdout
+        assert any("are left out: unled" in one["text"] for one in found["findings"]) == left_out, found["findings"]
+        cluster.start("controller-1")
+        cluster.check_everything_is_there()
+        # Then the nodes have the new map.
+        cluster.work("table", "create", f"later-{left_out}")
+        cluster.wait_until_equal()
+    assert {table["name"] for table in cluster.json("table", "list")["tables"]} == {"led", "later-True", "later-False"}
+    assert all(group["leader"] for group in cluster.groups())

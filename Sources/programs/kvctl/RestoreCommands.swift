@@ -6,6 +6,7 @@ import ControllerCore
 import Cryptography
 import EtcdMetadata
 import FoundationEssentials
+import Glibc
 import KVBase
 import MetadataBackup
 import MetadataCore
@@ -187,7 +188,7 @@ extension Command {
             } else if isRefused {
                 "the findings above forbid it"
             } else {
-                "something is missing; start more nodes and repeat, or say --incomplete"
+                "something is missing, see above; start the nodes that do not answer and repeat, or say --incomplete"
             }
         Terminal.say("kvctl: nothing is restored: \(reason)")
         return .refused
@@ -398,6 +399,16 @@ struct RestoreTarget {
                 QuorumIdentity(cluster: recovered.cluster, replica: replica, name: name),
                 image: image)
         }
+        if owner(of: quorum) != owner(of: directory) {
+            Terminal.say(
+                "kvctl: \(quorum) belongs to another user than \(directory), so the controller may be "
+                    + "unable to read it: chown -R --reference \(directory) \(quorum)")
+        }
+    }
+
+    private func owner(of path: String) -> uid_t? {
+        var status = stat()
+        return stat(path, &status) == 0 ? status.st_uid : nil
     }
 }
 
