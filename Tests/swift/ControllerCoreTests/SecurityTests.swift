@@ -183,7 +183,9 @@ private let node2 = Identity(.node, "node-2")
         #expect(refusal?.contains("kvctl join-token --role node --name node-1") == true)
         // It is still good for another one.
         try bench.certify(node2, "b", free)
+        #expect(bench.bench.controller.rivals(now: bench.bench.now).count == 1)
         let new = try bench.certify(node1, "c", try bench.token(3, name: "node-1"))
+        #expect(bench.bench.controller.rivals(now: bench.bench.now).isEmpty, "it was the right one")
         #expect(bench.state.isRevoked(node1, issuedAt: old.issuedAt))
         #expect(!bench.state.isRevoked(node1, issuedAt: new.issuedAt))
         #expect(

@@ -211,6 +211,7 @@ extension Controller {
         let before = next.certificate(of: identity)
         do throws(DatabaseError) {
             let grant = try next.admit(request, isKnown: try isKnown(identity), at: clock)
+            desk.rivals.removeAll { $0.identity == identity && $0.address == request.address }
             // Neither renewals nor logins are news.
             if identity.kind != .user, before?.key != request.key || before?.isRevoked == true {
                 decide(
