@@ -36,7 +36,7 @@ extension Controller {
         }
         if isProposal {
             let older = operations.elements.filter { status in
-                status.isProposed && !status.isStoring
+                status.isProposed && !status.isStoring && status.record.work != nil
             }
             let twins = older.filter { $0.record.work?.shard == plan.shard.id }
             let surplus = older.count - twins.count + 1 - settings.proposalsMax

@@ -8,7 +8,8 @@ extension Controller {
         _ plan: Replacement, origin: String, reason: String, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        let waiting = operations.open.count { $0.isProposed }
+        // Those for shards count apart: they must not hide a repair.
+        let waiting = operations.open.count { $0.isProposed && $0.record.work == nil }
         guard waiting < settings.proposalsMax else { return }
         let record = OperationRecord(
             id: operations.takeID(),

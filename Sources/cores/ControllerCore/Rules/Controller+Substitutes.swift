@@ -122,11 +122,13 @@ extension Controller {
         let areOwnersUp = group.record.placements.allSatisfy { nodes[$0.node]?.isLive == true }
         let isInTheWay = isSubstituteInTheWay(in: group, now: now)
         if isSloppy {
-            // Unless it says so it may keep something.
-            let keepsNothing = shards.allSatisfy { status in
-                let report = status.members.first { $0.replica == place.replica }?.report
-                return report?.kept == 0 && report?.epoch == status.placement.epoch
-            }
+            // Unless it says so it may keep something; and it may have taken more since its last report.
+            let keepsNothing =
+                node.isLive
+                && shards.allSatisfy { status in
+                    let report = status.members.first { $0.replica == place.replica }?.report
+                    return report?.kept == 0 && report?.epoch == status.placement.epoch
+                }
             return node.isHeld && isGone(node, now: now)
                 || keepsNothing && areOwnersUp && (node.isHeld || isInTheWay)
         }
