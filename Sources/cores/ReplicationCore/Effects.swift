@@ -68,13 +68,20 @@ public struct Effects: Sendable {
 
     public init() {}
 
+    /// Whether there is more than entries and messages, which are all that most steps bring.
+    @inlinable public var hasOutcomes: Bool {
+        proposalsRefused || roleChanged || !readsReady.isEmpty || !readsRefused.isEmpty
+            || !membershipOutcomes.isEmpty || !snapshotsNeeded.isEmpty || !leadershipChanges.isEmpty
+    }
+
     public mutating func removeAll() {
         persists.removeAll(keepingCapacity: true)
         messages.removeAll(keepingCapacity: true)
         committed.removeAll(keepingCapacity: true)
+        proposed = nil
+        guard hasOutcomes else { return }
         readsReady.removeAll(keepingCapacity: true)
         readsRefused.removeAll(keepingCapacity: true)
-        proposed = nil
         proposalsRefused = false
         membershipOutcomes.removeAll(keepingCapacity: true)
         snapshotsNeeded.removeAll(keepingCapacity: true)

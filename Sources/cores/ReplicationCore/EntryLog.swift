@@ -6,7 +6,7 @@ import KVBase
 ///
 /// Invariants: the first entry has index `compacted.index + 1`, indexes rise by one, terms never
 /// fall, `payloadBytes` is the sum of all payload lengths.
-struct EntryLog: Sendable {
+@usableFromInline struct EntryLog: Sendable {
     /// The entry before the first one held; its payload is gone, its term is still known.
     private(set) var compacted: LogPosition
     private(set) var payloadBytes = 0
@@ -17,7 +17,7 @@ struct EntryLog: Sendable {
     var count: Int { entries.count }
     var firstIndex: LogIndex { compacted.index.next() }
     var lastIndex: LogIndex { compacted.index.advanced(by: entries.count) }
-    var last: LogPosition {
+    @usableFromInline var last: LogPosition {
         guard let entry = entries.last else { return compacted }
         return LogPosition(index: entry.index, term: entry.term)
     }

@@ -3,7 +3,7 @@
 import KVBase
 
 /// Invariants: never empty; indexes rise; the first is in force at the log's compaction point.
-struct MembershipHistory: Sendable {
+@usableFromInline struct MembershipHistory: Sendable {
     private var records: [(index: LogIndex, membership: Membership)]
 
     init(index: LogIndex, membership: Membership) { records = [(index, membership)] }
@@ -11,6 +11,8 @@ struct MembershipHistory: Sendable {
     /// In force: a membership counts from the moment it is appended, committed or not.
     var current: Membership { records[records.count - 1].membership }
     var currentIndex: LogIndex { records[records.count - 1].index }
+
+    @usableFromInline func node(of replica: ReplicaID) -> NodeID? { current.node(of: replica) }
 
     /// The membership in force at `index`, or the oldest known one.
     func membership(at index: LogIndex) -> Membership {

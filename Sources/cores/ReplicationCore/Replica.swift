@@ -28,8 +28,8 @@ public struct Replica: Sendable {
     public internal(set) var applied: LogIndex
 
     @usableFromInline var hardState: HardState
-    var log: EntryLog
-    var memberships: MembershipHistory
+    @usableFromInline var log: EntryLog
+    @usableFromInline var memberships: MembershipHistory
     /// Handed out for application.
     var delivered: LogIndex
     var stateAge: StateAge
@@ -114,7 +114,7 @@ public struct Replica: Sendable {
     @inlinable public func canServeReads(at now: Instant) -> Bool {
         mandate.canServeReads(at: now)
     }
-    public var lastPosition: LogPosition { log.last }
+    @inlinable public var lastPosition: LogPosition { log.last }
     /// The last position whose entry is no longer held.
     public var compacted: LogPosition { log.compacted }
     /// In force: the latest one in the log, committed or not.
@@ -123,7 +123,7 @@ public struct Replica: Sendable {
     public var retainedBytes: Int { log.payloadBytes }
 
     /// As `membership` has it, without a copy of that: it is asked for each message.
-    public func node(of replica: ReplicaID) -> NodeID? { memberships.current.node(of: replica) }
+    @inlinable public func node(of replica: ReplicaID) -> NodeID? { memberships.node(of: replica) }
 
     /// The membership in force at an applied index that is not compacted.
     public func membership(at index: LogIndex) -> Membership { memberships.membership(at: index) }

@@ -18,7 +18,9 @@ extension GroupReplica {
     /// Asks for the next chunk of every shard that is being copied, and again where no answer came.
     /// Called every tick and after every chunk.
     func continueCopies() {
-        guard isLeader, core.canPropose, !isFailed else { return }
+        guard !copies.isIdle || !store.imports.isEmpty, isLeader, core.canPropose, !isFailed else {
+            return
+        }
         let now = node.now
         expireFetches(now)
         expirePages(now)

@@ -97,5 +97,7 @@ struct ShardCopies {
     /// Which replica of the former owner to ask; moves on when one does not answer.
     var turn = 0
 
+    var isIdle: Bool { chunks.isEmpty && pages.isEmpty && fetches.isEmpty }
+
     init(bytesPerSecond: UInt64) { pace = CopyPace(limit: bytesPerSecond) }
 }

@@ -230,6 +230,7 @@ final class GroupReplica {
             requests.didLog(
                 from: LogPosition(index: proposed.first, term: proposed.term), at: node.now)
         }
+        guard effects.hasOutcomes else { return effects.removeAll() }
         let refusedProposals = effects.proposalsRefused
         let ready = effects.readsReady
         let refused = effects.readsRefused
