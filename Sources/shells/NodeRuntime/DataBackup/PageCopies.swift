@@ -8,7 +8,6 @@ import Metrics
 import NodeCore
 import ObjectStore
 import ShardCore
-import Synchronization
 import SystemdSupport
 import Threads
 
@@ -150,14 +149,12 @@ final class PageCopies {
         _ job: @escaping @Sendable () throws(DatabaseError) -> Value,
         then body: @escaping (Value) -> Void
     ) {
-        let outcome = JobOutcome<Value>()
-        node.surveys.run(on: thread) {
-            outcome.set(Result { () throws(DatabaseError) in try job() })
-        } then: { [unowned self] in
-            switch outcome.take() {
+        node.surveys.fetch(on: thread) {
+            Result { () throws(DatabaseError) in try job() }
+        } then: { [unowned self] outcome in
+            switch outcome {
             case .success(let value): body(value)
             case .failure(let error): wait(for: error)
-            case nil: rest(Self.restTime)
             }
         }
     }
@@ -176,11 +173,4 @@ final class PageCopies {
         current = nil
         thread.close()
     }
-}
-
-/// Carries what came of a job to the loop.
-private final class JobOutcome<Value: Sendable>: Sendable {
-    private let result = Mutex<Result<Value, DatabaseError>?>(nil)
-    func set(_ value: Result<Value, DatabaseError>) { result.withLock { $0 = value } }
-    func take() -> Result<Value, DatabaseError>? { result.withLock { $0 } }
 }

@@ -2,6 +2,7 @@
 
 import EventLoop
 import KVBase
+import Synchronization
 import Threads
 
 /// A job carries only the number of its continuation to the other thread. Continuations run on the
@@ -38,6 +39,24 @@ final class Completions {
             job()
             _ = mailbox.post((number, nil))
         }
+    }
+
+    /// The same, with what came of the job.
+    func fetch<Value: Sendable>(
+        on thread: WorkerThread, _ job: @escaping @Sendable () -> Value,
+        then body: @escaping (Value) -> Void
+    ) {
+        let carried = Carried<Value>()
+        run(on: thread) {
+            let value = job()
+            carried.value.withLock { $0 = value }
+        } then: {
+            if let value = carried.value.withLock({ $0 }) { body(value) }
+        }
+    }
+
+    private final class Carried<Value: Sendable>: Sendable {
+        let value = Mutex<Value?>(nil)
     }
 
     /// The job was not begun.

@@ -30,19 +30,12 @@ final class InboundConnection: RPCConnectionDelegate {
     ) throws(DatabaseError) {
         var reader = ByteReader(body)
         switch (kind, connection.peer?.role) {
-        case (.requests, .router), (.requests, .operatorTool):
+        case (.requests, .router), (.requests, .operatorTool), (.quorumRequests, .router):
             guard let session else { return }
-            try node.receiveRequests(&reader, session)
-        case (.quorumRequests, .router):
-            guard let session else { return }
-            let asker = Waiter(
-                slot: session.slot, generation: session.generation, token: 0,
-                received: node.times.arrival(
-                    at: node.now, busyNanoseconds: node.loop.busyNanoseconds))
-            try node.receiveRangeRequests(&reader, from: .router(asker))
+            try node.receiveRequests(&reader, isLed: kind == .requests, session)
         case (.quorumRequests, .node):
             guard let sender = connection.peer?.node, sender != .none else { return }
-            try node.receiveRangeRequests(&reader, from: .node(sender))
+            while !reader.isAtEnd { node.ask(try QuorumRequest(from: &reader), for: .node(sender)) }
         case (.quorumAnswers, .node):
             while !reader.isAtEnd {
                 node.receive(try QuorumAnswer(from: &reader))

@@ -4,6 +4,7 @@ import EventLoop
 import KVBase
 import Metrics
 import NodeCore
+import QuorumCore
 import RPC
 import ShardCore
 
@@ -12,32 +13,38 @@ extension NodeServer {
     /// microseconds, but a millisecond on a cold disk or beside long keys, and one command brings tens of thousands: the
     /// groups would lose their leader.
     static let engineShare = Nanoseconds.milliseconds(20)
-    /// Twice what a router leaves unanswered at one node.
-    private static let unreadBytesMax = 128 << 20
 
     /// Writes wait for the end of the turn; reads are answered now. What the turn has no time for is read in the next
     /// ones, as if it were still on its way: so the order of a connection stays.
     func receiveRequests(
-        _ reader: inout ByteReader, _ session: RouterSession
+        _ reader: inout ByteReader, isLed: Bool, _ session: RouterSession
     ) throws(DatabaseError) {
-        metrics.requestFrames.increment()
-        let received = times.arrival(at: now, busyNanoseconds: loop.busyNanoseconds)
-        if session.unread.isEmpty { try read(&reader, received, session) }
+        if isLed { metrics.requestFrames.increment() }
+        let frame = (isLed, times.arrival(at: now, busyNanoseconds: loop.busyNanoseconds))
+        let isFirst = session.unread.isEmpty
+        if isFirst { try read(&reader, frame, session) }
         guard !reader.isAtEnd else { return }
-        guard session.unreadBytes + reader.remaining <= Self.unreadBytesMax else {
-            throw DatabaseError(.overloaded, "too many requests wait to be read")
-        }
-        if session.unread.isEmpty { readLater(session) }
-        session.unreadBytes += reader.remaining
-        session.unread.append((Bytes(try reader.readRaw(reader.remaining))[...], received))
+        try session.unread.append(try reader.readRaw(reader.remaining), frame)
+        if isFirst { readLater(session) }
     }
 
     private func read(
-        _ reader: inout ByteReader, _ received: UInt32, _ session: RouterSession
+        _ reader: inout ByteReader, _ frame: UnreadFrames.Label, _ session: RouterSession
     ) throws(DatabaseError) {
-        var now = now
         let end = requestsEnd ?? now + Self.engineShare
         requestsEnd = end
+        if frame.isLed { return try readOperations(&reader, frame.received, session, until: end) }
+        let asker = Waiter(
+            slot: session.slot, generation: session.generation, token: 0, received: frame.received)
+        while !reader.isAtEnd, now <= end {
+            ask(try QuorumRequest(from: &reader), for: .router(asker))
+        }
+    }
+
+    private func readOperations(
+        _ reader: inout ByteReader, _ received: UInt32, _ session: RouterSession, until end: Instant
+    ) throws(DatabaseError) {
+        var now = now
         let waited = Nanoseconds.microseconds(UInt64(now.microseconds &- received))
         var count: UInt64 = 0
         defer { metrics.loopWait.observe(waited, count: count) }
@@ -65,40 +72,29 @@ extension NodeServer {
         unreadSessions.append(session)
     }
 
+    /// Has a share of its own: else other work of each turn could use it up before.
     private func readOn() {
+        requestsEnd = nil
         var waiting: [RouterSession] = []
         swap(&waiting, &unreadSessions)
         var served: [RouterSession] = []
         for session in waiting where sessions.isOpen(session) {
-            let before = session.unreadBytes
+            let before = session.unread.byteCount
             do throws(DatabaseError) {
-                try readOn(session)
+                try session.unread.read { (reader, frame) throws(DatabaseError) in
+                    try read(&reader, frame, session)
+                }
             } catch {
                 session.connection.close(error)
                 continue
             }
             guard !session.unread.isEmpty else { continue }
-            if session.unreadBytes == before { readLater(session) } else { served.append(session) }
+            if session.unread.byteCount == before {
+                readLater(session)
+            } else {
+                served.append(session)
+            }
         }
         for session in served { readLater(session) }
-    }
-
-    private func readOn(_ session: RouterSession) throws(DatabaseError) {
-        var done = 0
-        defer { session.unread.removeFirst(done) }
-        while done < session.unread.count {
-            let (frame, received) = session.unread[done]
-            let left = try frame.withUnsafeBytes { bytes in
-                Result { () throws(DatabaseError) -> Int in
-                    var reader = ByteReader(bytes)
-                    try read(&reader, received, session)
-                    return reader.remaining
-                }
-            }.get()
-            session.unreadBytes -= frame.count - left
-            session.unread[done].operations = frame.suffix(left)
-            guard left == 0 else { return }
-            done += 1
-        }
     }
 }

@@ -16,9 +16,7 @@ final class RouterSession {
     let slot: Int32
     let generation: UInt32
     var postponed = PostponedRequests()
-    /// What is left of frames for which no turn had time yet, each with when it came; and the bytes of all.
-    var unread: [(operations: ArraySlice<UInt8>, received: UInt32)] = []
-    var unreadBytes = 0
+    var unread = UnreadFrames()
     /// Noted for the flush at the end of the turn.
     var isDirty = false
     private var output = ByteWriter()

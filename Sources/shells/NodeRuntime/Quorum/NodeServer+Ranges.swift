@@ -8,18 +8,11 @@ import QuorumCore
 import ReplicationCore
 import ShardCore
 import StorageAPI
-import Synchronization
 import Threads
 import WireProtocol
 
 extension NodeServer {
     // MARK: Requests
-
-    func receiveRangeRequests(
-        _ reader: inout ByteReader, from asker: RangeAsker
-    ) throws(DatabaseError) {
-        while !reader.isAtEnd { ask(try QuorumRequest(from: &reader), for: asker) }
-    }
 
     /// What may change something goes through the replica's log, and is answered from there. The rest shows what is
     /// applied, and so durable.
@@ -132,16 +125,38 @@ extension NodeServer {
         let conflicts = held.terms.conflicts
         do throws(DatabaseError) {
             let view = try replica.store.engine.snapshot()
-            let counted = CountedParts()
-            surveys.run(on: replica.disk.surveyor) {
-                counted.count(compared, in: view, stored, conflicts)
-                view.release()
-            } then: {
-                if let parts = counted.parts { finish(parts) }
+            surveys.fetch(on: replica.disk.surveyor) {
+                defer { view.release() }
+                return Self.parts(of: compared, in: view, stored, conflicts)
+            } then: { parts in
+                if let parts { finish(parts) }
             }
         } catch {
             replica.disk.report(error)
         }
+    }
+
+    /// `stored`: the range as it lies in the engine.
+    private static func parts(
+        of compared: ComparedRange, in view: any EngineSnapshot, _ stored: KeyRange,
+        _ conflicts: Conflicts
+    ) -> [KeyPart]? {
+        var parts = KeyParts(compared)
+        var isWhole = true
+        do throws(DatabaseError) {
+            try view.scan(stored) { key, value in
+                guard let record = try? ReplicaStore.record(value, conflicts) else {
+                    isWhole = false
+                    return false
+                }
+                let routedKey = Bytes(key[StorageLayout.keyPrefixByteCount...])
+                parts.add(routedKey, sum: record.sum(of: routedKey))
+                return !parts.isDone
+            }
+        } catch {
+            return nil
+        }
+        return isWhole ? parts.parts : nil
     }
 
     /// `NodeCommand.Action.hold`.
@@ -276,34 +291,5 @@ extension QuorumRequest.Content {
         case .copies: true
         default: false
         }
-    }
-}
-
-/// Carries sums from the counting thread to the loop.
-private final class CountedParts: Sendable {
-    private let found = Mutex<[KeyPart]?>(nil)
-    var parts: [KeyPart]? { found.withLock { $0 } }
-
-    /// `stored`: the range as it lies in the engine.
-    func count(
-        _ compared: ComparedRange, in view: any EngineSnapshot, _ stored: KeyRange,
-        _ conflicts: Conflicts
-    ) {
-        var parts = KeyParts(compared)
-        var isWhole = true
-        do throws(DatabaseError) {
-            try view.scan(stored) { key, value in
-                guard let record = try? ReplicaStore.record(value, conflicts) else {
-                    isWhole = false
-                    return false
-                }
-                let routedKey = Bytes(key[StorageLayout.keyPrefixByteCount...])
-                parts.add(routedKey, sum: record.sum(of: routedKey))
-                return !parts.isDone
-            }
-        } catch {
-            return
-        }
-        if isWhole { found.withLock { $0 = parts.parts } }
     }
 }

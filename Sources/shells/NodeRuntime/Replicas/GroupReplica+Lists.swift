@@ -6,7 +6,6 @@ import NodeCore
 import ReplicationCore
 import ShardCore
 import StorageAPI
-import Synchronization
 import WireProtocol
 
 extension GroupReplica {
@@ -61,23 +60,19 @@ extension GroupReplica {
         _ merge: ListMerge, _ view: any EngineSnapshot, _ parts: [OwnedShard], _ list: Bytes,
         _ waiter: Waiter
     ) {
-        let page = ReadPage()
         let deadline = ContinuousClock.now + Self.widePatience
         disk.widePages += 1
-        node.surveys.run(on: disk.lister) {
-            let result = Result { () throws(DatabaseError) -> ListMerge.Outcome in
+        node.surveys.fetch(on: disk.lister) {
+            defer { view.release() }
+            return Result { () throws(DatabaseError) -> ListMerge.Outcome in
                 guard ContinuousClock.now < deadline else {
                     throw DatabaseError(.unavailable, "too many lists over many shards wait")
                 }
                 return try merge.run()
             }
-            view.release()
-            page.result.withLock { $0 = result }
-        } then: { [self] in
+        } then: { [self] result in
             disk.widePages -= 1
-            guard !isFailed, let result = page.result.withLock({ $0 }) else {
-                return answerNotLeader(waiter)
-            }
+            guard !isFailed else { return answerNotLeader(waiter) }
             do throws(DatabaseError) {
                 try answer(try result.get(), of: parts, list, waiter)
             } catch {
@@ -136,9 +131,4 @@ extension GroupReplica {
         for (_, waiter) in listsToRepeat { answerNotLeader(waiter) }
         listsToRepeat.removeAll()
     }
-}
-
-/// Carries a page from the thread that read it to the loop.
-private final class ReadPage: Sendable {
-    let result = Mutex<Result<ListMerge.Outcome, DatabaseError>?>(nil)
 }

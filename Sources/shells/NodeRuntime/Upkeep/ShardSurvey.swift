@@ -6,7 +6,6 @@ import NodeCore
 import ReplicationCore
 import ShardCore
 import StorageAPI
-import Synchronization
 import Threads
 import ValueCore
 
@@ -78,15 +77,11 @@ extension NodeServer {
         do throws(DatabaseError) {
             let view = try replica.store.engine.snapshot()
             replica.store.willCountShards()
-            let results = SurveyResults()
-            surveys.run(on: replica.disk.surveyor) {
-                for owned in shards {
-                    if let counted = Self.count(owned, store, view) { results.add(counted) }
-                }
-                view.release()
-            } then: { [unowned self] in
+            surveys.fetch(on: replica.disk.surveyor) {
+                defer { view.release() }
+                return shards.compactMap { Self.count($0, store, view) }
+            } then: { [unowned self] results in
                 survey.end(since: began, at: now)
-                let results = results.take()
                 survey.note(results.map { $0.deadline }.min() ?? .never, of: group)
                 for (report, deadline) in results
                 where replica.store.state.shards[report.shard] != nil {
@@ -104,7 +99,7 @@ extension NodeServer {
     /// wrong one.
     private static func count(
         _ owned: OwnedShard, _ store: StoreID, _ view: any EngineSnapshot
-    ) -> SurveyResults.Counted? {
+    ) -> (report: ShardReport, deadline: Moment)? {
         var deadline = Moment.never
         var report = ShardReport(
             shard: owned.shard.id, epoch: owned.shard.epoch, bytes: 0, records: 0)
@@ -130,13 +125,4 @@ extension NodeServer {
         report.spread = middle.spread
         return (report, deadline)
     }
-}
-
-/// Carries the figures from the counting thread to the loop.
-private final class SurveyResults: Sendable {
-    typealias Counted = (report: ShardReport, deadline: Moment)
-
-    private let shards = Mutex<[Counted]>([])
-    func add(_ shard: Counted) { shards.withLock { $0.append(shard) } }
-    func take() -> [Counted] { shards.withLock { $0 } }
 }
