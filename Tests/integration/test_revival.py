@@ -118,6 +118,33 @@ def test_the_backup_has_what_a_revival_loses_and_does_not_bring_it_back(cluster)
             assert client.hgetall(f"{table}-{name}") == RECORDS | more, (table, name)
 
 
+@pytest.mark.parametrize("cluster", ["backed up"], indirect=True)
+def test_a_restore_fails_when_its_shards_may_be_lost(cluster):
+    def operation():
+        return next(one for one in cluster.json("ops", "list")["operations"] if one["kind"] == "restoreTable")
+
+    cluster.wait_until_risen()
+    client = cluster.redis(timeout=30, decode_responses=True)
+    records = {f"k{number}": "v" for number in range(200)}
+    succeed(cluster, "table", "create", "t", "--partition", "hash", "--vranges", "64")
+    client.hset("t", mapping=records)
+    moment = text(int(time.time() * 1000))
+    wait_for(lambda: succeed(cluster, "data-backup", "now"), 120)
+    cluster.wait_until_equal()
+    cluster.kill("node-3")
+    wait_for(lambda: succeed(cluster, "restore-table", "t", "--at", moment, "--as", "r", "--no-wait"), 60)
+    wait_for(lambda: any(shard["state"] == "active" for shard in shards(cluster, "r")), 60, "a whole shard")
+    cluster.kill("node-1", "node-2")
+    assert operation()["step"] == "copying"
+    cluster.kvctl("playground", "start", "node-3", "--timeout", "1s")
+    for group in (1, 2):
+        wait_for(lambda: succeed(cluster, "group", "revive", group, "--yes", "--wait"), 60)  # noqa: B023
+    wait_for(lambda: operation()["finished"] and reconciliation(cluster)["finished"], 60, "the end of both")
+    assert operation()["step"] == "failed" and "was revived: restore the table again" in operation()["outcome"]
+    wait_for(lambda: [table["name"] for table in cluster.json("table", "list")["tables"]] == ["t"], 60, "the end of the hidden table")
+    assert client.hgetall("t") == records
+
+
 @pytest.mark.long
 def test_a_replica_in_the_middle_of_a_snapshot_goes_on_with_what_it_had(cluster):
     cluster.wait_until_risen()

@@ -117,6 +117,7 @@ extension Controller {
                     into: &effects)
             }
         }
+        try giveUpRestores(in: id, now: now, into: &effects)
         forgetConfirmations(of: id)
         let lost = plan.replicas.filter { !$0.isLeft }.map { name($0.place.node) }
         var record = OperationRecord(

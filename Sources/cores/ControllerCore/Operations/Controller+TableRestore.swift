@@ -551,6 +551,31 @@ extension Controller {
         }
     }
 
+    /// Before a revival: shards that count as whole are not looked at again, and the group may lose them.
+    mutating func giveUpRestores(
+        in group: GroupID, now: Instant, into effects: inout ControllerEffects
+    ) throws(DatabaseError) {
+        for status in operations.open where [.copying, .naming].contains(status.record.step) {
+            guard let table = status.record.restore?.table, !tables.isActive(table),
+                shards.elements.contains(where: {
+                    $0.table == table && $0.group == group && $0.state == .active
+                })
+            else { continue }
+            guard !status.isStoring else {
+                throw DatabaseError(
+                    .unavailable, "operation \(status.record.id) is being stored; repeat")
+            }
+            if let procedure = tables.procedures[table] {
+                if procedure.phase.isTelling { abandon(table, into: &effects) }
+            } else {
+                giveUp(
+                    status.record, as: .failed,
+                    "group \(group) was revived: restore the table again",
+                    now: now, into: &effects)
+            }
+        }
+    }
+
     /// Groups may have yet to hear of shards that they were told to take: they decline these first.
     mutating func giveUp(
         _ record: OperationRecord, as step: OperationRecord.Step, _ outcome: String, now: Instant,
