@@ -423,17 +423,23 @@ def test_what_a_table_without_a_leader_left_behind_is_no_table_the_next_time(res
     cluster.fill("led", 0, 5)
     cluster.work("table", "create", "unled", "--consistency", "quorum", "--vranges", "2")
     cluster.work("put", "unled", "k", "v")
+    numbers = []
     for left_out in (True, False):
         cluster.kill("controller-1")
         shutil.rmtree(cluster.directory / "controller-1/data")
         shutil.rmtree(cluster.place, ignore_errors=True)
+        assert any(group.get("leaderless") for group in json.loads(cluster.kvctl("status", "-o", "json").stdout)["groups"])
         found, result = cluster.rebuild("recover", "--incomplete")
         assert result.returncode == 0, result.stderr + result.stdout
         assert any("are left out: unled" in one["text"] for one in found["findings"]) == left_out, found["findings"]
         cluster.start("controller-1")
         cluster.check_everything_is_there()
         # Then the nodes have the new map.
-        cluster.work("table", "create", f"later-{left_out}")
+        cluster.work("table", "create", "passing")
+        numbers += [table["id"] for table in cluster.json("table", "list")["tables"] if table["name"] == "passing"]
+        cluster.work("table", "drop", "passing", "--yes")
+        wait_for(lambda: [table["name"] for table in cluster.json("table", "list")["tables"]] == ["led"], 30, "no other table")
         cluster.wait_until_equal()
-    assert {table["name"] for table in cluster.json("table", "list")["tables"]} == {"led", "later-True", "later-False"}
+    # A backup of the data knows tables by them.
+    assert numbers[0] < numbers[1]
     assert all(group["leader"] for group in cluster.groups())

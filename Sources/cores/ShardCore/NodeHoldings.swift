@@ -85,6 +85,8 @@ public struct ReplicaHolding: Hashable, Sendable {
     /// A change of the members is logged and not done.
     public var isChanging: Bool
     public var shards: [ShardHolding]
+    /// It looks like a group of one then. A last byte says so, to tools of level 5.
+    public var isLeaderless = false
 
     public init(
         group: GroupID, replica: ReplicaID, engine: EngineKind, disk: UInt8, isServing: Bool,
@@ -116,6 +118,7 @@ public struct ReplicaHolding: Hashable, Sendable {
         writer.write(list: learners) { writer, replica in writer.write(replica) }
         writer.write(isChanging)
         writer.write(list: shards) { writer, shard in shard.encode(into: &writer) }
+        if isLeaderless { writer.write(true) }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -136,6 +139,7 @@ public struct ReplicaHolding: Hashable, Sendable {
         shards = try reader.readList(elementBytesMin: 20) { (reader) throws(DatabaseError) in
             try ShardHolding(from: &reader)
         }
+        if !reader.isAtEnd { isLeaderless = try reader.readBool() }
     }
 }
 

@@ -70,7 +70,7 @@ struct NodesStatus {
         }
         return Set(replicas.map(\.holding.group)).sorted().map { group in
             let members = replicas.filter { $0.holding.group == group }
-            if members.count > 1, members.allSatisfy(\.holding.isAlone) {
+            if members.contains(where: \.holding.isLeaderless) {
                 return Self.leaderless(group, members)
             }
             let leader = members.filter(\.holding.isServing).max {
@@ -113,8 +113,4 @@ struct NodesStatus {
                 }),
         ]
     }
-}
-
-extension ReplicaHolding {
-    fileprivate var isAlone: Bool { voters.map(\.replica) == [replica] }
 }

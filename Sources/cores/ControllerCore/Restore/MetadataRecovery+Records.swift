@@ -100,20 +100,35 @@ extension MetadataRecovery {
         return Term(max(base.term.rawValue, seen.max() ?? 0) + Self.termJump)
     }
 
+    /// Above `seen`, and above what was given out since an earlier restore and has left no trace, as a dropped table does:
+    /// the term tells how many restores there were.
+    private func jump(_ step: UInt32, from seen: UInt32) -> UInt32 {
+        let restores = min(nextTerm().rawValue / Self.termJump - 1, Self.restoresMax)
+        return max(seen, UInt32(restores) * step) + step
+    }
+
+    /// So that numbers of 32 bits stay far from their end, whatever a term says.
+    private static let restoresMax: UInt64 = 500
+
     private func nextIDs() -> IDAllocators {
         var next = ids
-        next.node = max(next.node, (nodes.last?.id.rawValue ?? 0) + 1) + Self.idJump
-        next.group = max(next.group, (known.last?.id.rawValue ?? 0) + 1) + Self.idJump
-        next.table = max(next.table, (tables.last?.id.rawValue ?? 0) + 1) + Self.idJump
+        next.node = jump(Self.idJump, from: max(next.node, (nodes.last?.id.rawValue ?? 0) + 1))
+        // What is left out has its numbers too.
+        let held = holdings.flatMap(\.replicas)
+        let lastGroup = (known.elements.map(\.id) + held.map(\.group)).max()
+        let lastTable = (tables.elements.map(\.id) + held.flatMap(\.shards).map(\.shard.table))
+            .max()
+        next.group = jump(Self.idJump, from: max(next.group, (lastGroup?.rawValue ?? 0) + 1))
+        next.table = jump(Self.idJump, from: max(next.table, (lastTable?.rawValue ?? 0) + 1))
         var replica: UInt32 = 0
-        for holding in holdings.flatMap(\.replicas) {
+        for holding in held {
             let members = holding.voters.map(\.replica) + holding.learners + [holding.replica]
             replica = max(replica, members.max()?.rawValue ?? 0)
         }
         for group in groups.elements {
             replica = max(replica, group.group.placements.map(\.replica).max()?.rawValue ?? 0)
         }
-        next.replica = max(next.replica, replica + 1) + Self.idJump
+        next.replica = jump(Self.idJump, from: max(next.replica, replica + 1))
         return next
     }
 
@@ -123,7 +138,7 @@ extension MetadataRecovery {
             [olderShards.last?.id]
             + holdings.flatMap(\.replicas).map { $0.shards.last?.shard.id }
         let last = known.compactMap { $0?.rawValue }.max() ?? 0
-        return max(ids.shard, last + 1) + Self.shardJump
+        return jump(Self.shardJump, from: max(ids.shard, last + 1))
     }
 
     /// No term that may have been handed out is handed out again.

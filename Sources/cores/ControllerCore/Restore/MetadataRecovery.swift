@@ -247,7 +247,9 @@ public struct MetadataRecovery {
                     + "hold stays on the disks of the nodes, and nobody serves it")
         }
         let groups = base.groups.map(\.group) + (book?.groups ?? [])
-        return Set(groups.filter { !$0.isLed }.map(\.id))
+        // No map names those that an earlier restore has left out.
+        let held = holdings.flatMap(\.replicas).filter(\.isLeaderless).map(\.group)
+        return Set(groups.filter { !$0.isLed }.map(\.id) + held)
     }
 
     private static func weigh(_ id: GroupID, _ heard: [ReplicaHolding]) -> KnownGroup {

@@ -34,9 +34,10 @@ extension NodeServer {
             head.security = writer.take()
         }
         connection.send(.holdings) { head.encodeHead(into: &$0) }
-        // The others would look like groups of one, once no map tells what they are.
-        for replica in replicas.elements where replica.isLed {
-            connection.send(.holdings) { replica.holding.encode(into: &$0) }
+        for replica in replicas.elements {
+            var holding = replica.holding
+            holding.isLeaderless = !replica.isLed && levels.highest >= Level.fifth.rawValue
+            connection.send(.holdings) { holding.encode(into: &$0) }
         }
         connection.send(.holdings) { _ in }
     }
