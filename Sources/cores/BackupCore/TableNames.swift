@@ -32,19 +32,7 @@ extension Archive {
     /// Tables have their first names from when they were made. Whoever noted them may have had other things to do until then, and
     /// what tells of it may have come later still.
     public mutating func noteCreations() {
-        /// When the last shard of each was made.
-        var creations: [TableID: Sequencer] = [:]
-        for event in sets.lazy.flatMap(\.runs).flatMap(\.events) {
-            let table: TableID
-            switch event.kind {
-            case .created where !event.table.isStream: table = event.table
-            // Replicas come later too, and restored shards are not whole when they are made: neither have this epoch.
-            case .placed(let ownership) where ownership.placement.epoch == Epoch(1):
-                table = StreamKey.table(of: event.range.start)
-            default: continue
-            }
-            creations[table] = max(creations[table] ?? .zero, event.sequencer)
-        }
+        var creations = creations
         for place in tables.indices {
             let entry = tables[place]
             // Later names of a table are not of its creation.
@@ -59,6 +47,30 @@ extension Archive {
                 }
             }
         }
+    }
+
+    /// When the last shard of each table was made.
+    private var creations: [TableID: Sequencer] {
+        var creations: [TableID: Sequencer] = [:]
+        for event in sets.lazy.flatMap(\.runs).flatMap(\.events) {
+            let table: TableID
+            switch event.kind {
+            case .created where !event.table.isStream: table = event.table
+            // Replicas come later too, and restored shards are not whole when they are made: neither have this epoch.
+            case .placed(let ownership) where ownership.placement.epoch == Epoch(1):
+                table = StreamKey.table(of: event.range.start)
+            default: continue
+            }
+            creations[table] = max(creations[table] ?? .zero, event.sequencer)
+        }
+        return creations
+    }
+
+    /// Those of `present` that neither the catalogue names nor a log has created: a restore or a drill was filling them.
+    public func unfinished(among present: [Table]) -> Set<TableID> {
+        guard !catalogue.isEmpty else { return [] }
+        return Set(present.map(\.id)).subtracting(tables.map(\.table.id)).subtracting(
+            creations.keys)
     }
 
     /// The tables that there were at a moment; nil: that were not dropped, as far as is known. One that nobody named yet is

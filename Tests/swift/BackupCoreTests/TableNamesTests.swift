@@ -38,6 +38,20 @@ import Testing
         #expect(archive.tables(at: nil).map(\.id) == [TableID(2), TableID(3)])
     }
 
+    @Test func pagesAloneAreOfAnUnfinishedRestore() {
+        var archive = Archive()
+        let header = PageHeader(
+            table: TableID(9), partitioning: .range, range: .all, group: GroupID(1),
+            position: LogPosition(), floor: Self.moment(100), records: 0, digest: 0)
+        archive.pages = [StoredPage(name: "p", bytes: 1, header: header)]
+        let present = archive.tables(at: nil)
+        #expect(archive.unfinished(among: present) == [], "without a catalogue nothing has a name")
+        archive.catalogue = "m"
+        #expect(archive.unfinished(among: present) == [TableID(9)])
+        _ = archive.note([Self.table(9, "a")], at: Self.moment(200))
+        #expect(archive.unfinished(among: present) == [])
+    }
+
     /// It was created a moment before the cluster was lost: no catalogue had its name.
     @Test func aTableWithoutANameIsThereToo() {
         var archive = Archive()

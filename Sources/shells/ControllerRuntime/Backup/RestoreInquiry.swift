@@ -168,7 +168,17 @@ struct RestoreInquiry: Sendable {
         let coverage = Coverage(archive)
         var requests: [RestoreRequest] = []
         var problems: [(table: String, problem: String)] = []
-        for table in archive.tables(at: moment).sorted(by: { $0.id < $1.id }) {
+        let present = archive.tables(at: moment)
+        let unfinished = archive.unfinished(among: present)
+        for table in present.sorted(by: { $0.id < $1.id }) {
+            guard !unfinished.contains(table.id) else {
+                problems.append(
+                    (
+                        table.name,
+                        "table \(table.name) is what a restore or a drill had filled so far, and may lack records"
+                    ))
+                continue
+            }
             let inquiry = RestoreInquiry(
                 table: table.name, moment: moment, name: table.name, cluster: cluster,
                 groups: groups)
