@@ -23,6 +23,7 @@ public struct Coverage {
     /// Where keys may begin to go another way.
     private let cuts: [TableID: [Bytes]]
     let ownerships: Ownerships
+    let drops: [TableID: [RangeEvent]]
 
     public init(_ archive: Archive) {
         self.archive = archive
@@ -30,6 +31,7 @@ public struct Coverage {
         self.logs = logs
         var bases: [TableID: [Base]] = [:]
         var cuts: [TableID: [Bytes]] = [:]
+        var drops: [TableID: [RangeEvent]] = [:]
         func cut(_ table: TableID, _ range: KeyRange) {
             cuts[table, default: []] += [range.start] + (range.end.map { [$0] } ?? [])
         }
@@ -48,6 +50,7 @@ public struct Coverage {
             for run in set.runs {
                 for event in run.events {
                     cut(event.table, event.range)
+                    if event.kind == .dropped { drops[event.table, default: []].append(event) }
                     guard case .created(let partitioning) = event.kind else { continue }
                     let position = LogPosition(index: event.index, term: run.term(at: event.index))
                     let start = WalkStart(
@@ -63,6 +66,7 @@ public struct Coverage {
             }
         }
         ownerships = Ownerships(archive)
+        self.drops = drops
         self.bases = bases.mapValues { list in
             list.sorted { compareBytes($0.range.start, $1.range.start) < 0 }
         }

@@ -13,10 +13,17 @@ struct Forks {
         var last: LogIndex
         /// The highest of the runs that end in it.
         var mark = Sequencer.zero
+        /// Of the entry in front of it, where a run has both.
+        var previous: Term?
+
+        /// Whether an entry of an earlier term cannot be in the same log.
+        func excludes(_ entry: LogPosition) -> Bool {
+            entry.term < term && (entry.index >= first || entry.term > previous ?? term)
+        }
     }
 
-    /// Of each later log the first entry that is known, and the highest mark of the logs before it. In order of terms.
-    private var forks: [(start: LogPosition, lostMark: Sequencer)] = []
+    /// The first term of each later log, with the highest mark of the logs before it. In order of terms.
+    private var forks: [(stretch: Stretch, lostMark: Sequencer)] = []
 
     /// `runs`: of one group.
     init(_ runs: [GroupRun]) {
@@ -24,53 +31,54 @@ struct Forks {
         for run in runs {
             let starts = [run.before] + run.terms
             let lasts = run.terms.map { $0.index.previous() } + [run.through]
+            var previous: Term?
             for (start, last) in zip(starts, lasts) {
                 var stretch =
                     stretches[start.term]
                     ?? Stretch(term: start.term, first: start.index, last: last)
                 stretch.first = min(stretch.first, start.index)
                 stretch.last = max(stretch.last, last)
+                stretch.previous = stretch.previous ?? previous
                 if start.term == run.end.term { stretch.mark = max(stretch.mark, run.mark) }
                 stretches[start.term] = stretch
+                previous = start.term
             }
         }
-        // In one log a term begins behind the end of all earlier ones.
-        var open: [Stretch] = []
+        var log: [Stretch] = []
         for stretch in stretches.values.sorted(by: { $0.term < $1.term }) {
             var lostMark: Sequencer?
-            while let lost = open.last, lost.last >= stretch.first {
+            while let lost = log.last,
+                stretch.excludes(LogPosition(index: lost.last, term: lost.term))
+            {
                 lostMark = max(lostMark ?? .zero, lost.mark)
-                open.removeLast()
+                log.removeLast()
             }
-            if let lostMark {
-                forks.append((LogPosition(index: stretch.first, term: stretch.term), lostMark))
-            }
-            open.append(stretch)
+            if let lostMark { forks.append((stretch, lostMark)) }
+            log.append(stretch)
         }
     }
 
     /// What a state has to know at least, to go on with entries of this term.
     func lostMark(before term: Term) -> Sequencer {
-        forks.reduce(.zero) { $1.start.term <= term ? max($0, $1.lostMark) : $0 }
+        forks.reduce(.zero) { $1.stretch.term <= term ? max($0, $1.lostMark) : $0 }
     }
 
     /// Whether the group went on without this entry.
     func isLost(_ position: LogPosition) -> Bool {
-        forks.contains { $0.start.term > position.term && $0.start.index <= position.index }
+        forks.contains { $0.stretch.excludes(position) }
     }
 
-    /// The parts of a run in front of each fork that it reaches over: these entries may be of the former log too.
+    /// The parts of a run in front of each fork that it reaches over: these entries may be of a former log too.
     func beginnings(of run: GroupRun) -> [GroupRun] {
         guard !run.isSpan else { return [] }
-        return forks.map(\.start).filter {
-            run.terms.contains($0) && $0.index.previous() > run.before.index
-        }.map { start in
+        return forks.map(\.stretch).filter {
+            $0.term <= run.end.term && run.before.index.next() < $0.first && $0.first <= run.through
+        }.map(\.first).map { fork in
             // Nobody knows the mark in the midst of a run.
             GroupRun(
                 group: run.group, before: run.before,
-                terms: run.terms.filter { $0.index < start.index },
-                through: start.index.previous(), mark: .zero,
-                events: run.events.filter { $0.index < start.index })
+                terms: run.terms.filter { $0.index < fork }, through: fork.previous(),
+                mark: .zero, events: run.events.filter { $0.index < fork })
         }
     }
 }

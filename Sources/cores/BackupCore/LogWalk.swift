@@ -145,7 +145,8 @@ struct LogIndexes {
         while place > 0, stored[place - 1].reach > position.index {
             place -= 1
             let run = stored[place].run
-            guard run.goesOn(from: position), run.through > best?.run.through ?? .none else {
+            guard run.goesOn(from: position), best.map({ run.isBetter(than: $0.run) }) ?? true
+            else {
                 continue
             }
             if !isAboveLostChanges(WalkStart(group: group, position: run.end, floor: known)) {
@@ -270,6 +271,14 @@ struct LogIndexes {
         }
         walk.known = min(walk.known, moment)
         return walk
+    }
+}
+
+extension GroupRun {
+    /// One without a mark leads to no later moment, and perhaps beyond a fork: it serves only to reach the next one.
+    fileprivate func isBetter(than other: GroupRun) -> Bool {
+        if other.mark == .zero { return mark != .zero || through < other.through }
+        return mark != .zero && through > other.through
     }
 }
 

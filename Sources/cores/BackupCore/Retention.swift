@@ -52,6 +52,7 @@ extension Coverage {
     public func surplus(before horizon: Sequencer) -> [String] {
         var needs = Needs()
         let ended = streams(endedBefore: horizon)
+        let gone = tables(goneBefore: horizon)
         for table in tables {
             for (interval, bases) in basesByInterval(of: table) {
                 var ways: [KeptWay] = []
@@ -60,7 +61,7 @@ extension Coverage {
                     && bases.first.map { isOutlived(interval.start, $0.partitioning, at: horizon) }
                         == true
                 // A moment within a span cannot be had, one behind it can: the way has to lead over it.
-                if !isOver {
+                if !isOver, !gone.contains(table) {
                     keep(interval.start, of: table, bases, at: horizon, until: nil, &ways, &needs)
                 }
                 for moment in archive.kept.map(\.moment) where moment < horizon {
@@ -72,6 +73,16 @@ extension Coverage {
         }
         let surplus = archive.pages.map(\.name).filter { !needs.pages.contains($0) }
         return (surplus + surplusSets(needs, before: horizon)).filter(archive.isUsable)
+    }
+
+    /// Those that a log and the catalogue both call dropped. Behind a gap no way leads to that, and no new page comes.
+    private func tables(goneBefore horizon: Sequencer) -> Set<TableID> {
+        let entries = Dictionary(grouping: archive.tables, by: \.table.id)
+        return Set(
+            drops.filter { table, events in
+                events.contains { $0.sequencer <= horizon }
+                    && entries[table]?.allSatisfy { $0.until ?? .highest <= horizon } == true
+            }.keys)
     }
 
     private struct Needs {

@@ -138,6 +138,19 @@ private func event(
         #expect(stored.gap(20) == nil)
     }
 
+    @Test func aTableThatWasDroppedBehindAGapGoes() {
+        var stored = Stored()
+        stored.page(1, 10)
+        stored.run(1, 10, 20, [event(15, .adopted), event(18, .dropped)])
+        let record = Table(
+            id: table, name: "t", partitioning: .range, engine: .lsm, replicas: 3, state: .active)
+        stored.archive.tables = [TableEntry(table: record, since: at(1))]
+        #expect(Coverage(stored.archive).surplus(before: at(30)) == [], "it has its name")
+        stored.archive.tables[0].until = at(19)
+        #expect(Coverage(stored.archive).surplus(before: at(17)) == [])
+        #expect(Coverage(stored.archive).surplus(before: at(30)) == ["p0", "c0"])
+    }
+
     @Test func overlappingRunsJoin() {
         var stored = Stored()
         stored.page(1, 10)

@@ -34,16 +34,21 @@ private struct Revival {
         }
         former.append((former[former.count - 1].term, 100))
         let common = Int(random.below(UInt64(former.count - 1)))
-        later = former[...common] + [(Term(50), nil)]
+        // A deposed leader has entries of its own, which are applied with the first one of the revival.
+        let tail = former[common].term < former[common + 1].term ? Int(random.below(5)) : 0
+        later = former[...common] + Array(repeating: (former[common].term, nil), count: tail)
+        later.append((Term(50), nil))
         later += (0...random.below(40)).map { (Term(50), Self.time + $0) }
 
         page(of: former, at: 0)
         page(of: former, at: Int(random.below(UInt64(former.count))))
         store(former, from: 0)
         // The replica that is left may store some of what is stored already.
-        store(later, from: common - Int(random.below(UInt64(min(common, 3) + 1))))
+        store(
+            later, from: common - Int(random.below(UInt64(min(common, 3) + 1))),
+            first: common + tail + 1)
         // Its mark is one of the former log.
-        if random.chance(1, in: 2) { page(of: later, at: common + 1) }
+        if random.chance(1, in: 2) { page(of: later, at: common + tail + 1) }
         if random.chance(1, in: 2) { fold() }
     }
 
@@ -60,13 +65,14 @@ private struct Revival {
         archive.pages.append(StoredPage(name: name, bytes: 1, header: header))
     }
 
-    private mutating func store(_ log: [Entry], from start: Int) {
+    /// `first`: the first run has this entry at least.
+    private mutating func store(_ log: [Entry], from start: Int, first: Int = 0) {
         func position(_ index: Int) -> LogPosition {
             LogPosition(index: LogIndex(UInt64(index)), term: log[index].term)
         }
         var before = start
         while before < log.count - 1 {
-            let through = min(before + 1 + Int(random.below(6)), log.count - 1)
+            let through = min(max(first, before + 1 + Int(random.below(6))), log.count - 1)
             let places = (before + 1)...through
             let run = GroupRun(
                 group: Self.group, before: position(before),

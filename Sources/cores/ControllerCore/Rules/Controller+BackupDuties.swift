@@ -156,6 +156,7 @@ extension Controller {
     /// While copies are under way there they may be what is missing; but a busy group has some under way all the time.
     private func isToRenew(_ hole: BackupHole, _ backup: GroupBackup) -> Bool {
         guard let report = backup.report, nodes[backup.node]?.isLive == true else { return false }
+        guard report.pagesDue == 0 || hole.known != .zero else { return false }
         let mayCome = !hole.isCut || report.pagesDue > 0
         return report.mark.time > hole.known.time + (mayCome ? DataBackup.arrivalMax : 0)
     }

@@ -36,6 +36,8 @@ final class DataBackupKeeper {
     static let holesInterval = Nanoseconds.seconds(60)
     /// While an operator waits for the first copies of a table.
     private static let arrivalInterval = Nanoseconds.seconds(1)
+    /// By then what follows a gap is stored, which makes it a hole.
+    private static let gapPatience = Nanoseconds.seconds(15)
     private static let retryInterval = Nanoseconds.seconds(15)
 
     let place: DataBackupPlace
@@ -132,12 +134,12 @@ final class DataBackupKeeper {
         let present = controller.tables.elements.filter { $0.state == .active }
         let isTorn = controller.dataBackup.elements.contains(where: \.isTorn)
         let gaps = controller.dataBackup.elements.map(\.gap).filter { $0 != .none }
-        let hasNewGap = gaps != self.gaps
-        let isChanged = present != tables || isTorn != self.isTorn || hasNewGap
-        guard now >= nextAt || isChanged && problem == nil else { return }
+        if gaps != self.gaps { (self.gaps, nextAt) = (gaps, min(nextAt, now + Self.gapPatience)) }
+        guard now >= nextAt || (present != tables || isTorn != self.isTorn) && problem == nil
+        else { return }
         isUnderWay = true
         tables = present
-        (self.isTorn, self.gaps) = (isTorn, gaps)
+        self.isTorn = isTorn
         tablesSeen = Dictionary(
             uniqueKeysWithValues: present.map { ($0.id, tablesSeen[$0.id] ?? now) })
         let settled = tablesSeen.filter { now - $0.value >= Self.firstStoreTime }
@@ -169,7 +171,7 @@ final class DataBackupKeeper {
             switch result {
             case .success(var found):
                 if known.isEmpty, awaited.isEmpty { found.placeProblem = summary?.placeProblem }
-                if isTorn || hasNewGap || !found.holes.isEmpty { nextAt = now + Self.holesInterval }
+                if isTorn || !found.holes.isEmpty { nextAt = now + Self.holesInterval }
                 for hole in found.holes where settled[hole.source] == nil && !hole.table.isStream {
                     arriving = min(arriving, tablesSeen[hole.source] ?? .distantFuture)
                 }
