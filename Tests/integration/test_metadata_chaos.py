@@ -267,7 +267,7 @@ def wait_for_doctor(cluster, seconds=30):
         # and by (RK063).
         codes = {finding["code"] for finding in report["findings"]}
         assert report["verdict"] == "healthy", report
-        assert codes <= {"RK005", "RK033", "RK063", "RK067", "RK070"}, report
+        assert codes <= {"RK005", "RK033", "RK063", "RK067", "RK070"}, str(report)
         return True
     wait_for(healthy, seconds, "a doctor who finds nothing")
 
