@@ -139,7 +139,8 @@ def fill_beside_long_keys(cluster, records, *form):
     for last in b"abcdefgh":
         client.hset("long", longest(b"%c" % last), b"v")
     create(client, "many", *form, "IFMISSING")
-    client.hset("many", mapping=records)
+    for start in range(0, len(records), 1_000):
+        client.hset("many", mapping=dict(list(records.items())[start:start + 1_000]))
     # What was written lately is in memory.
     cluster.down()
     cluster.up()
