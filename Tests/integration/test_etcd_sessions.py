@@ -13,6 +13,7 @@ import itertools
 import json
 import os
 import random
+import time
 from typing import NamedTuple
 
 import pytest
@@ -166,4 +167,35 @@ def test_a_controller_outlasts_what_etcd_answers(tmp_path, rounds):
         close(cluster)
         for member in members:
             member.close()
+        etcd.close()
+
+
+def test_no_controller_acts_on_a_session_that_is_nearly_over(tmp_path):
+    """Etcd takes the keep-alives, but its answer comes only when the last one that was answered counts no more."""
+    etcd = Etcd(tmp_path / "etcd", members=1)
+    member = EtcdGateway(etcd.clients[0])
+    cluster = OneController(tmp_path / "cluster", "--nodes", "1", "--replicas", "1", environment={
+        "KVCONTROLLERD_METADATA": "etcd", "KVCONTROLLERD_ETCD_ENDPOINTS": member.endpoint})
+    began = []
+
+    def withhold(path, token):
+        if path != "/v3/lease/keepalive":
+            return None
+        began.append(time.monotonic())
+        return Fault(503, b"no leader", True) if began[-1] < began[0] + 2.7 else None
+
+    def times(words):
+        return cluster.log_of("controller-1").count(words)
+
+    try:
+        etcd.leader()
+        cluster.up()
+        before = times("is elected in etcd")
+        member.fault = withhold
+        wait_for(lambda: began and began[-1] > began[0] + 4.5, what="keep-alives behind the outage")
+        assert cluster.kvctl("table", "create", "later").returncode == 0
+        assert times("is elected in etcd") <= before + 1, cluster.log_of("controller-1")
+    finally:
+        close(cluster)
+        member.close()
         etcd.close()

@@ -29,13 +29,14 @@ public final class EtcdSession {
     private let seconds: UInt64
     private let worker: WorkerThread
     private let inbox: EtcdInbox<Beat>
-    private var isBeating = false
     private var beganAt = Instant.origin
     private var isNamed = false
     private var isClosed = false
     /// Of a process before this one on the same data: it is surely gone.
     private var earlier: UInt64
 
+    /// The last beat has not brought its answer yet.
+    public private(set) var isBeating = false
     /// 0 while there is none.
     public private(set) var lease: UInt64 = 0
     /// Until then nobody else can be elected in place of this session.
@@ -49,6 +50,10 @@ public final class EtcdSession {
     /// The last beat found less in etcd than was known when it began.
     public private(set) var isBehind = false
     private var known: UInt64 = 0
+    /// Answers in a row that came when half of the session was over.
+    private var lateBeats = 0
+    /// As behind an outage, the session may end before the next answer. Where etcd is always so slow, waiting gains nothing.
+    public var isNearlyOver: Bool { lateBeats == 1 }
 
     /// `wake` is called on any thread when there is something for `flush` to take.
     public init(
@@ -89,7 +94,7 @@ public final class EtcdSession {
     }
 
     /// Takes what the last beat brought.
-    public func flush() {
+    public func flush(now: Instant) {
         for beat in inbox.take() {
             isBeating = false
             if beat.failure == nil { earlier = 0 }
@@ -102,6 +107,8 @@ public final class EtcdSession {
             sequence = max(sequence, beat.sequence)
             isBehind = beat.failure == nil && lease != 0 && beat.sequence < known
             guard beat.failure == nil else { continue }
+            let isLate = validUntil < now + .milliseconds(seconds * 500)
+            lateBeats = isLate ? lateBeats + 1 : 0
             holding =
                 beat.election.flatMap { $0.lease == lease && lease != 0 ? $0.createRevision : nil }
         }

@@ -182,10 +182,10 @@ final class EtcdNode: MetadataHome {
 
     private func turn() {
         guard !isClosed else { return }
-        session.flush()
+        session.flush(now: loop.now)
         store.expect(sequence: session.sequence)
         if isOpen { store.flush() }
-        if hasLooked, loop.now >= beatAt {
+        if hasLooked, loop.now >= beatAt, !session.isBeating {
             beatAt = loop.now + Self.beatInterval
             session.beat(
                 now: loop.now, known: store.sequence,
@@ -248,7 +248,8 @@ final class EtcdNode: MetadataHome {
         }
         var held: UInt64?
         if let holding = session.holding, holding != lostIn, loop.now < session.validUntil,
-            isRecognized, store.outage == nil, store.failure == nil
+            holding == leadsIn || !session.isNearlyOver, isRecognized,
+            store.outage == nil, store.failure == nil
         {
             held = holding
         }
