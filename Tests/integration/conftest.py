@@ -102,12 +102,13 @@ def is_free(port):
 
 
 def is_alive(pid):
-    """Whether the process runs: a zombie does not."""
+    """Whether the process runs: a zombie does not, once its other threads have let go of its files."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
     except OSError:
         return False
-    return stat.rpartition(")")[2].split()[0] not in "ZX"
+    fields = stat.rpartition(")")[2].split()
+    return fields[0] not in "ZX" or int(fields[17]) > 1
 
 
 def wait_for(condition, seconds=30, what="the condition"):
