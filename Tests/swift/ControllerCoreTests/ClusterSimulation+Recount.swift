@@ -57,6 +57,9 @@ extension ClusterSimulation {
             expect(
                 known == placed.map(\.record.id),
                 "node \(id) has groups \(known), \(placed.map(\.record.id)) are there")
+            expect(
+                !node.isHeld || known.isEmpty || controller.operations.emptying(id) != nil,
+                "node \(id) is drained, and has groups \(known)")
             guard known.count == node.groups.count else { continue }
             let leaders = groups.elements.count { $0.leader.node == id }
             expect(

@@ -147,6 +147,21 @@ import Testing
         #expect(why.contains("the maintenance of node-1 has ended: its time is over"))
     }
 
+    /// Its disk was exchanged: what it held will not come back.
+    @Test func aMaintenanceEndsWhenItsNodeComesBackWiped() {
+        let simulation = ClusterSimulation(seed: 34, options())
+        simulation.run(for: .seconds(4))
+        simulation.operate(1, .maintenance(node: "node-1", for: .seconds(3_600)))
+        simulation.run(for: .seconds(5))
+        simulation.wipe(node: 0)
+        simulation.start(node: 0)
+        simulation.run(for: .seconds(30))
+        #expect(simulation.store.durable.maintenances.isEmpty)
+        #expect(simulation.store.durable.operations.count { $0.step == .done } == 2)
+        let why = simulation.store.durable.decisions.map(\.text)
+        #expect(!why.contains { $0.contains("skipped node-1~") })
+    }
+
     @Test func ofTwoOperatorsInTheSameMomentOneIsRefused() {
         let simulation = ClusterSimulation(seed: 36, options())
         simulation.run(for: .seconds(4))

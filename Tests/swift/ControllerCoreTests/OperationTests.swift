@@ -430,6 +430,29 @@ import Testing
         #expect(simulation.store.durable.held == [])
     }
 
+    /// Else the node would be switched off with a replica on it.
+    @Test func aDrainWaitsForWhatIsOnItsWayToItsNode() throws {
+        let simulation = ClusterSimulation(seed: 8, options(nodes: 3, spares: 2))
+        simulation.run(for: .seconds(4))
+        simulation.operate(1, .replace(node: "node-1", group: GroupID(1), with: "node-4"))
+        simulation.run(for: .seconds(8))
+        simulation.operate(2, .replace(node: "node-1", group: GroupID(2), with: "node-4"))
+        simulation.run(for: .seconds(1)) { simulation.operationAnswers[RequestID(2)] != nil }
+        let coming = try #require(simulation.operationAnswers[RequestID(2)]).get()
+        simulation.operate(3, .pause(coming))
+        simulation.operate(4, .drain(node: "node-4"))
+        simulation.run(for: .seconds(10))
+        let drain = try #require(simulation.operationAnswers[RequestID(4)]).get()
+        #expect(placed(simulation, on: 3) == [])
+        let note = simulation.controller?.operations[drain]?.note
+        #expect(note?.hasPrefix("operation \(coming) brings a replica to node-4") == true)
+        simulation.operate(5, .resume(coming))
+        simulation.run(for: .seconds(15))
+        #expect(simulation.store.durable.operations.allSatisfy { $0.step == .done })
+        #expect(placed(simulation, on: 3) == [])
+        ControllerSimulationTests.expectConverged(simulation, "drain")
+    }
+
     @Test func transfersLeaders() throws {
         let simulation = ClusterSimulation(seed: 9, options())
         simulation.run(for: .seconds(4))
@@ -476,6 +499,8 @@ import Testing
         #expect(simulation.refusal(2).contains("live spares: node-4"))
         simulation.operate(3, .replace(node: "node-4", group: nil, with: nil))
         #expect(simulation.refusal(3).contains("nothing to replace"))
+        simulation.operate(11, .drain(node: "node-4"))
+        #expect(simulation.refusal(11).contains("node-4 holds no replica"))
         simulation.operate(4, .replace(node: "node-1", group: GroupID(1), with: nil))
         simulation.operate(5, .replace(node: "node-2", group: GroupID(1), with: nil))
         #expect(simulation.refusal(5).contains("kvctl ops cancel 1"))
@@ -485,8 +510,8 @@ import Testing
         #expect(simulation.refusal(7).contains("kvctl ops list"))
         simulation.operate(10, .transfer(GroupID(99), node: "node-1"))
         #expect(simulation.refusal(10) == "there is no group 99; there are 1, 2")
-        simulation.operate(11, .drain(node: "node-4"))
-        #expect(simulation.refusal(11).contains("node-4 holds no replica"))
+        simulation.operate(12, .drain(node: "node-4"))
+        #expect(simulation.refusal(12).hasPrefix("operation 1 brings a replica to node-4"))
         #expect(simulation.nodes[3].isSpare, "no spare leaves the pool for nothing")
         simulation.run(for: .seconds(3))
         for index in 0..<2 { simulation.crash(node: index) }
@@ -497,7 +522,7 @@ import Testing
         #expect(simulation.refusal(9).contains("1 of 3 replicas live"))
         simulation.run(for: .seconds(1))
         let refused = simulation.store.durable.decisions.filter { $0.text.hasPrefix("refused") }
-        #expect(refused.count == 10)
+        #expect(refused.count == 11)
     }
 
     @Test(arguments: 0..<20)

@@ -499,6 +499,50 @@ import Testing
         #expect(simulation.violations == [])
     }
 
+    /// The node that stayed free is wiped, and takes nothing under its new id: the old one will not come back.
+    @Test func noSubstituteCountsOnANodeThatWasWiped() throws {
+        let (simulation, _) = try Self.substituted(isSloppy: false)
+        let group = try #require(simulation.store.durable.groups.first { !$0.group.isLed })
+        let free = try #require(
+            simulation.nodes.firstIndex { node in !group.places.contains { $0.node == node.id } })
+        simulation.wipe(node: free)
+        simulation.start(node: free)
+        simulation.run(for: .seconds(2))
+        simulation.operate(10, .setWeight(node: simulation.nodes[free].name, weight: 0))
+        simulation.run(for: .seconds(40))
+        let now = simulation.store.durable.groups.first { $0.group.id == group.group.id }
+        #expect(now?.others == [])
+        #expect(simulation.violations == [])
+    }
+
+    @Test(arguments: [false, true]) func aSubstituteLeavesANodeOfWeightZero(isSloppy: Bool) throws {
+        let (simulation, index) = try Self.substituted(isSloppy: isSloppy)
+        let node = simulation.nodes[index]
+        simulation.operate(10, .setWeight(node: node.name, weight: 0))
+        simulation.run(for: .seconds(10))
+        #expect(simulation.controller?.hasSubstitute(node.id) == false)
+    }
+
+    /// It may have taken writes since it last said that it keeps none.
+    @Test func aSloppySubstituteThatIsDeadIsNotTakenAtItsLastWord() throws {
+        let (simulation, index) = try Self.substituted(isSloppy: true)
+        let node = simulation.nodes[index]
+        simulation.crash(node: index)
+        simulation.run(for: .seconds(2))
+        simulation.operate(10, .setWeight(node: node.name, weight: 0))
+        simulation.run(for: .seconds(60))
+        #expect(simulation.controller?.hasSubstitute(node.id) == true)
+    }
+
+    /// A table on five nodes, and the node of a substitute.
+    private static func substituted(isSloppy: Bool) throws -> (ClusterSimulation, index: Int) {
+        let simulation = cluster(seed: 25, nodes: 5, isEmpty: true)
+        simulation.request(1, create(wish: QuorumWish(isSloppy: isSloppy)))
+        simulation.run(for: .seconds(10))
+        let place = try #require(simulation.store.durable.groups.flatMap(\.others).first)
+        return (simulation, try #require(simulation.nodes.firstIndex { $0.id == place.node }))
+    }
+
     /// Each of them would find a place for every replica, on the nodes of the others.
     @Test(arguments: [false, true]) func noMoreNodesAreEmptiedThanCanBeSpared(drains: Bool) throws {
         let simulation = Self.cluster(seed: 24, nodes: 5, isEmpty: true)

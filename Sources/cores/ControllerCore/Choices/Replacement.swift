@@ -83,7 +83,8 @@ extension Controller {
             beside: group.stored.places.filter { $0.replica != old.replica }.map(\.node),
             from: old.node, heir: heir ?? self.heir(of: old.node), only: only,
             avoided: avoided, room: room)
-        let (other, skipped) = places.best(for: wish)
+        let (other, passed) = places.best(for: wish)
+        let skipped = passed.filter { $0.node == only || nodes[$0.node]?.wasWiped != true }
         var chosen = other
         if chosen == nil, only == .none || only == old.node, isVacant(old, in: group) {
             (wish.from, wish.only) = (.none, old.node)

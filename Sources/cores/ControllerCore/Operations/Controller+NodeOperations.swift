@@ -26,6 +26,7 @@ extension Controller {
         }
         try checkUnoccupied(node)
         guard !node.groups.isEmpty else {
+            if let arrival = arrival(at: node) { throw arrival }
             throw DatabaseError(
                 .refused,
                 hasSubstitute(node.record.id)
@@ -111,6 +112,7 @@ extension Controller {
         let node = try find(node: name)
         try checkUnoccupied(node)
         guard !node.groups.isEmpty || hasSubstitute(node.record.id) else {
+            if let arrival = arrival(at: node) { throw arrival }
             throw DatabaseError(
                 .refused,
                 "\(name) holds no replica: there is nothing to drain; so that it gets none: kvctl node "
@@ -203,6 +205,9 @@ extension Controller {
         }
         guard !record.isPaused else { return }
         guard !node.groups.isEmpty else {
+            if let arrival = arrival(at: node) {
+                return operations.note(arrival.message, of: record.id)
+            }
             if hasSubstitute(node.record.id) {
                 return operations.note(
                     "waits until its substitutes have nothing left for others", of: record.id)

@@ -56,6 +56,8 @@ extension Controller {
         for node in nodes.elements {
             if node.maintenanceEnd.map({ now >= $0 }) ?? false {
                 end(maintenanceOf: node, "its time is over", nil, now: now, into: &effects)
+            } else if node.isInMaintenance, node.wasWiped {
+                end(maintenanceOf: node, "it came back empty", nil, now: now, into: &effects)
             } else if node.isInMaintenance || node.isClockAhead, node.leaders > 0, node.isLive {
                 handOver(leadersOf: node)
             }

@@ -120,7 +120,9 @@ extension Controller {
             self.shards[status.shard].flatMap { tables[$0.table]?.quorum?.isSloppy } == true
         }
         let areOwnersUp = group.record.placements.allSatisfy { nodes[$0.node]?.isLive == true }
-        let isInTheWay = isSubstituteInTheWay(in: group, now: now)
+        let isUnwanted =
+            node.isHeld || node.record.isSpare || node.weight == 0
+            || isSubstituteInTheWay(in: group, now: now)
         if isSloppy {
             // Unless it says so it may keep something; and it may have taken more since its last report.
             let keepsNothing =
@@ -130,9 +132,9 @@ extension Controller {
                     return report?.kept == 0 && report?.epoch == status.placement.epoch
                 }
             return node.isHeld && isGone(node, now: now)
-                || keepsNothing && areOwnersUp && (node.isHeld || isInTheWay)
+                || keepsNothing && areOwnersUp && isUnwanted
         }
-        return node.isHeld || node.health == .down || isInTheWay
+        return isUnwanted || node.health == .down
     }
 
     /// Whether the next owner would find no place: one is wanted now, or the node that stayed free is not just away for a while.
@@ -146,7 +148,7 @@ extension Controller {
         let taken = group.stored.places.map(\.node)
         return nodes.elements.allSatisfy { node in
             taken.contains(node.record.id) || node.isHeld || node.weight == 0
-                || isGone(node, now: now)
+                || node.wasWiped || isGone(node, now: now)
         }
     }
 

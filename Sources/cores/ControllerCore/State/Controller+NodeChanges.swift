@@ -165,19 +165,29 @@ extension Controller {
                 "\(name) keeps writes for owners elsewhere and cannot \(wish); first: kvctl drain \(name)"
             )
         }
+        if let arrival = arrival(at: node) { throw arrival }
+    }
+
+    /// Why a node that holds nothing is not empty for all that: a replica is on its way there.
+    func arrival(at node: NodeStatus) -> DatabaseError? {
+        let (id, name) = (node.record.id, node.record.name)
         let coming = operations.open.first {
-            $0.record.kind.bringsReplica && !$0.isProposed
-                && $0.record.new.node == id
+            $0.record.kind.bringsReplica && !$0.isProposed && $0.record.new.node == id
         }
         if let coming {
-            throw DatabaseError(
+            return DatabaseError(
                 .refused,
                 "operation \(coming.record.id) brings a replica to \(name); wait for it, or stop "
                     + "it with: kvctl ops cancel \(coming.record.id)")
         }
-        guard !groups.planned.contains(where: { $0.group.placements.contains { $0.node == id } })
-        else {
-            throw DatabaseError(.unavailable, "a group is being formed on \(name); repeat")
+        if groups.planned.contains(where: { $0.group.placements.contains { $0.node == id } }) {
+            return DatabaseError(.unavailable, "a group is being formed on \(name); repeat")
         }
+        let isChosen = outbox.isStoring {
+            $0.kind.bringsReplica && $0.new.node == id && $0.step != .proposed && !$0.isFinished
+        }
+        return isChosen
+            ? DatabaseError(.unavailable, "\(name) has just been chosen for a replica; repeat")
+            : nil
     }
 }

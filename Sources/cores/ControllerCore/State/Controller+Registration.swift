@@ -229,9 +229,11 @@ extension Controller {
 }
 
 extension NodeStatus {
-    /// A wiped node took its name over, and others what it held: it is refused should it come back.
-    var isSuperseded: Bool {
-        groups.isEmpty && record.name.contains("~")
-            && record.name != Controller.unknownNode(record.id)
+    /// A wiped node took its name over: it is refused should it come back.
+    var wasWiped: Bool {
+        record.name.contains("~") && record.name != Controller.unknownNode(record.id)
     }
+
+    /// And others have taken over what it held.
+    var isSuperseded: Bool { groups.isEmpty && wasWiped }
 }

@@ -81,6 +81,12 @@ extension WholeCluster {
         }) == true {
             fail(.metadata, "the map shows replica \(retired.replica), which is retired")
         }
+        for node in core.nodes.elements where node.isHeld && node.replicas > 0 {
+            let isEmptied = core.storedOperations.contains {
+                !$0.record.isFinished && $0.record.old.node == node.record.id
+            }
+            if !isEmptied { fail(.repair, "\(node.record.name) is drained, and has replicas") }
+        }
     }
 
     /// Entries are about to be written to a disk.
