@@ -198,8 +198,10 @@ def test_one_replica_of_three_goes_on_with_what_it_may(fresh_cluster):
         cluster.wait_until_caught_up()
         return False
 
+    assert client.wait(1, 0) == 1
     wait_for(is_alone, 60, "a write that the leader alone has")
     try:
+        assert client.wait(1, 0) == 0 and cluster.redis().wait(1, 0) == 1
         time.sleep(1)
         value, _, age = execute("KV.GET", "t", "k", "STALE", "1h")
         assert value == b"new" and age >= 700

@@ -98,7 +98,7 @@ extension Command {
 
     private static let momentFlag = Flag.option(
         "at", "TIME|SEQUENCER",
-        "a time in UTC (2026-03-01T12:00:00Z), how long ago (10m, 1h30m, 7d), or the sequencer of a record"
+        "a time with its zone (2026-03-01T12:00:00Z), how long ago (10m, 1h30m, 7d), or the sequencer of a record"
     )
 
     // MARK: Looking at it

@@ -71,6 +71,7 @@ extension ClientSession {
     /// A write is answered when a majority has it on disk, or as many as its table says. Of the table with the fewest, so
     /// that the answer holds for every write.
     fileprivate var replicasBeyondOne: Int64 {
+        guard !hasUnconfirmedWrite else { return 0 }
         let counts = router.core.map.activeTables.lazy.map(\.table).map { table in
             table.quorum.map { $0.writes - 1 } ?? Int(table.replicas) / 2
         }

@@ -80,6 +80,7 @@ extension ClientSession {
     func receive(_ destination: Destination, _ answer: OperationAnswer) {
         guard isWaiting(for: destination) else { return }
         charge(sent: answer.payload.count, destination)
+        if answer.holders == .leader { hasUnconfirmedWrite = true }
         self.answer(destination, answer)
     }
 }
