@@ -3,11 +3,11 @@
 import Glibc
 import Synchronization
 
-/// The one server of this test run. Tests keep apart by their prefixes.
 final class EtcdServer: Sendable {
     static let isInstalled = ["/usr/bin/etcd", "/usr/local/bin/etcd"].contains {
         (path: String) in access(path, X_OK) == 0
     }
+    /// Tests keep apart by their prefixes. A compaction knows none: it needs a server of its own.
     static let shared = EtcdServer()
 
     let endpoint: String
@@ -16,7 +16,7 @@ final class EtcdServer: Sendable {
     private let leash: Int32
     private let prefixes = Mutex(0)
 
-    private init() {
+    init() {
         let port = freePort()
         let peer = freePort()
         self.port = port
@@ -59,14 +59,14 @@ final class EtcdServer: Sendable {
 
     /// Forgets the history of etcd up to now.
     func compact() {
+        precondition(self !== Self.shared)
         let answer = post("/v3/kv/range", #"{"key":"AA==","limit":"1"}"#)
         guard let start = answer.firstRange(of: #""revision":""#) else {
             fatalError("etcd answers \(answer)")
         }
         let revision = answer[start.upperBound...].prefix { $0.isNumber }
         let result = post("/v3/kv/compaction", #"{"revision":"\#(revision)","physical":true}"#)
-        // Another test's may have come in between.
-        precondition(result.contains("200 OK") || result.contains("compacted"), result)
+        precondition(result.contains("200 OK"), result)
     }
 
     /// The value of a key, in base64.

@@ -193,10 +193,10 @@ import Testing
     /// The watch goes on over broken connections, and begins anew when etcd has forgotten its place.
     @Test(.enabled(if: EtcdServer.isInstalled, comment), arguments: [false, true])
     func aBrokenWatchIsTakenUpAgain(isCompacted: Bool) throws {
-        let prefix = EtcdServer.shared.newPrefix()
-        let writer = try WaitingEtcdStore(
-            settings([EtcdServer.shared.endpoint], prefix: prefix))
-        let proxy = FaultyProxy(to: EtcdServer.shared.port)
+        let server = isCompacted ? EtcdServer() : .shared
+        let prefix = server.newPrefix()
+        let writer = try WaitingEtcdStore(settings([server.endpoint], prefix: prefix))
+        let proxy = FaultyProxy(to: server.port)
         let follower = try WaitingEtcdStore(settings([proxy.endpoint], prefix: prefix))
         defer {
             writer.close()
@@ -216,7 +216,7 @@ import Testing
         proxy.cut(true)
         for value in 2...6 { writer.commit(put("a", "\(value)")) { _ in } }
         writer.flush()
-        if isCompacted { EtcdServer.shared.compact() }
+        if isCompacted { server.compact() }
         proxy.cut(false)
         #expect(follower.wait(until: { follower.inner.state.revision == Revision(6) }))
         if isCompacted {
@@ -226,8 +226,8 @@ import Testing
                 if case .success(let event) = result { seen.append(event.revision.rawValue) }
             }
         } else {
-            // A compaction for another test may have come in between.
-            #expect(seen == [1, 2, 3, 4, 5, 6] || !ends.isEmpty)
+            #expect(seen == [1, 2, 3, 4, 5, 6])
+            #expect(ends.isEmpty)
         }
         writer.commit(put("b", "7")) { _ in }
         writer.flush()

@@ -78,14 +78,17 @@ final class FaultyProxy: Sendable {
                     connect(server, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
                 }
             }
-            guard status == 0, !state.withLock({ $0.isCut }) else {
+            // In one step, or a cut in between would miss it.
+            let isTaken = state.withLock { state in
+                guard status == 0, !state.isCut else { return false }
+                state.connections += 1
+                state.open.insert(client)
+                return true
+            }
+            guard isTaken else {
                 close(client)
                 close(server)
                 continue
-            }
-            state.withLock { state in
-                state.connections += 1
-                state.open.insert(client)
             }
             let loses = Mutex(false)
             let shared = Loss(value: loses)
