@@ -181,17 +181,26 @@ extension Simulation {
     private func crash(_ node: SimulatedNode) {
         guard node.isUp else { return }
         report.crashes += 1
-        let voters = node.replica?.membership.voters ?? []
+        let isSpared = canBeSpared(node)
         node.crash(random: &faultRandom, keepsNothing: options.canary == .lyingDisk)
-        if options.putBacks, voters.contains(node.member) { maybePutBack(node, voters) }
+        if options.putBacks, isSpared { maybePutBack(node) }
         let quick = faultRandom.chance(1, in: 2)
         let length = (2 + faultRandom.below(quick ? 60 : 5_000)) * 1_000_000
         heap.push(.restart(place(node.id)), at: time + length)
     }
 
-    /// What only this engine held of a group would be gone: one at a time, and never that of a few.
-    private func maybePutBack(_ node: SimulatedNode, _ voters: [Member]) {
-        guard let copy = node.engineCopy, voters.count >= 3, !nodes.contains(where: \.isPutBack),
+    /// A voter without whom the others are a majority, in each list that may be in force.
+    private func canBeSpared(_ node: SimulatedNode) -> Bool {
+        guard let replica = node.replica else { return false }
+        let lists = [replica.membership, replica.membership(at: replica.applied)]
+            .flatMap { [$0.voters, $0.outgoing] }
+        return replica.membership.isVoter(replica.id)
+            && lists.allSatisfy { $0.isEmpty || $0.count >= 3 }
+    }
+
+    /// It votes for nobody who lacks what only it held, so the others must do without it: one at a time.
+    private func maybePutBack(_ node: SimulatedNode) {
+        guard let copy = node.engineCopy, !nodes.contains(where: \.isPutBack),
             faultRandom.chance(1, in: 2)
         else { return }
         node.conduct.heldBefore = node.disk.last
@@ -235,8 +244,9 @@ extension Simulation {
         guard let voters = nodes.first(where: \.wasLeader)?.replica?.membership.voters,
             let follower = voters.map({ node($0.replica) }).first(where: { !$0.wasLeader })
         else { return }
+        let isSpared = canBeSpared(follower)
         follower.crash(random: &faultRandom, keepsNothing: false)
-        maybePutBack(follower, voters)
+        if isSpared { maybePutBack(follower) }
         start(follower)
     }
 

@@ -5,7 +5,9 @@ import Testing
 
 struct SimulationTests {
     /// Seeds that once failed stay here for good.
-    static let failedOnce: [(seed: UInt64, replicas: Int?)] = [(728, nil), (3_000_369, 3)]
+    static let failedOnce: [(seed: UInt64, replicas: Int?)] = [
+        (728, nil), (2_025_940, nil), (3_000_369, 3),
+    ]
 
     private func check(_ report: SimulationReport) {
         #expect(report.failure == nil, "\(report.repeatCommand)")
