@@ -121,14 +121,26 @@ class Table:
             self.records |= added
 
     def thin_out(self):
-        """The oldest, as in a queue, or others that lie together, or any."""
+        """The oldest, as in a queue, or others that lie together; up to half of them are any. Answers where those begin."""
         count = self.sizes["deleted records"]
-        start = self.source.choice([0, self.source.randint(0, self.sizes["records"]), None])
-        gone = self.source.sample(self.keys, count) if start is None else self.keys[start:start + count]
+        together = self.source.choice([count, count - count // 2])
+        start = self.source.choice([0, self.source.randint(0, self.sizes["records"])])
+        gone = self.keys[start:start + together]
+        gone += self.source.sample(self.keys[:start] + self.keys[start + together:], count - together)
         for keys in self.batches(gone):
             assert self.ask(b"HDEL", *keys) == b"%d" % len(keys)
             for key in keys:
                 del self.records[key]
+        return self.keys[start]
+
+    def peek(self, start, times):
+        """As the consumer of a queue does."""
+        following = min((key for key in self.records if key >= start), default=None)
+        for _ in range(times):
+            cursor, flat = b"", []
+            while cursor is not None and not flat:
+                cursor, flat = self.ask(b"KV.LIST", b"FROM", start, b"LIMIT", b"1", b"CURSOR", cursor)
+            assert (flat[0] if flat else None) == following
 
     def pipeline(self, share_of_writes):
         keys, sent, received, steps = list(self.records), 0, 0, []
@@ -277,7 +289,10 @@ def test_whatever_is_large(two_routers):
             create_empty(cluster, others)
             table.create()
             table.fill()
-            table.thin_out()
+            start = table.thin_out()
+            if large == "deleted records":
+                once, later = (watch.work_of(table.peek, start, times) for times in (1, 30))
+                assert later < 3 * once + LEASE_SECONDS, "each list passes over the deleted records anew"
             table.compare(table.scan, table.scan, table.list)
             for share_of_writes in source.sample([0, 0.5, 1], 3):
                 table.pipeline(share_of_writes)

@@ -25,6 +25,13 @@ class TurnWatch:
         self._end.set()
         self._thread.join()
 
+    def work_of(self, function, *arguments):
+        """Seconds that all loops work while it runs."""
+        loops = [loop_thread(node) for node in self._nodes]
+        before = sum(map(worked, loops))
+        function(*arguments)
+        return sum(map(worked, loops)) - before
+
     def _watch(self):
         loops = {node["name"]: loop_thread(node) for node in self._nodes}
         #: The turn that was seen last, and the work that was done when it was first seen.
