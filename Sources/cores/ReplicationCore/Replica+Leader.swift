@@ -211,6 +211,7 @@ extension Replica {
         {
             leadership?.uncommittedBytes -= log.payloadBytes(from: commit.next(), through: reached)
             commit = reached
+            leadership?.reads.confirm(commit: reached, into: &effects)
             membershipCommitted(now: now, into: &effects)
         }
     }

@@ -5,9 +5,13 @@ import KVBase
 /// Reads that wait for a majority to confirm the leadership. One round is on its way at a time;
 /// reads that arrive meanwhile share the next one.
 ///
-/// Invariant: a read's round is sent after the read arrived.
+/// Invariants: a read's round is sent after the read arrived. No read waits while a later entry is committed: the answer
+/// to a write must not leave before that to a read in front of it, which would see the write if it had to be repeated.
 struct QuorumReads: Sendable {
-    private var pending: [(token: UInt64, round: UInt64, index: LogIndex)] = []
+    /// `index`: the commit index when it arrived; `last`: the end of the log then.
+    private typealias Read = (token: UInt64, round: UInt64, index: LogIndex, last: LogIndex)
+
+    private var pending: [Read] = []
     /// The newest round that went out with heartbeats, and the newest a majority answered.
     private(set) var sent: UInt64 = 0
     private(set) var confirmed: UInt64 = 0
@@ -16,7 +20,9 @@ struct QuorumReads: Sendable {
     /// Reads wait for a round that was not sent, and none is on its way.
     var needsRound: Bool { confirmed >= sent && (pending.last?.round ?? 0) > sent }
 
-    mutating func add(token: UInt64, index: LogIndex) { pending.append((token, sent + 1, index)) }
+    mutating func add(token: UInt64, index: LogIndex, last: LogIndex) {
+        pending.append((token, sent + 1, index, last))
+    }
 
     /// The round to put on heartbeats that leave now.
     mutating func startRound() -> UInt64 {
@@ -26,8 +32,17 @@ struct QuorumReads: Sendable {
 
     mutating func confirm(round: UInt64, into effects: inout Effects) {
         confirmed = max(confirmed, min(round, sent))
+        release(into: &effects) { [confirmed] in $0.round <= confirmed }
+    }
+
+    /// A majority that has taken an entry has followed this leader after all reads that came before the entry.
+    mutating func confirm(commit: LogIndex, into effects: inout Effects) {
+        release(into: &effects) { $0.last < commit }
+    }
+
+    private mutating func release(into effects: inout Effects, while isConfirmed: (Read) -> Bool) {
         var count = 0
-        while count < pending.count, pending[count].round <= confirmed {
+        while count < pending.count, isConfirmed(pending[count]) {
             effects.readsReady.append((pending[count].token, pending[count].index))
             count += 1
         }
@@ -69,7 +84,7 @@ extension Replica {
                 effects.readsRefused.append((token, .notReady))
                 return
             }
-            leadership?.reads.add(token: token, index: commit)
+            leadership?.reads.add(token: token, index: commit, last: log.lastIndex)
             startReadRound(now: now, into: &effects)
         }
     }

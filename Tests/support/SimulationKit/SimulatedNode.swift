@@ -53,7 +53,8 @@ final class SimulatedNode {
     var timerAt: UInt64 = .max
     var proposals: [(term: Term, index: LogIndex, operation: ClientOperation)] = []
     var proposalsHead = 0
-    var reads: [(token: UInt64, operation: ClientOperation, mode: ReadMode)] = []
+    /// `last`: the end of the log when it came.
+    var reads: [(token: UInt64, operation: ClientOperation, mode: ReadMode, last: LogIndex)] = []
     var readyReads: [(index: LogIndex, operation: ClientOperation)] = []
     var changes: [(token: UInt64, change: MembershipChange)] = []
     var seenTerm: Term = .none

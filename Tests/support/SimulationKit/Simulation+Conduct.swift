@@ -53,6 +53,9 @@ extension Simulation {
         // A late snapshot is of what others have committed.
         if case .event(.snapshotInstalled) = input { return }
         if let commit, replica.commit > commit { try checkCommit(of: node, replica) }
+        if node.reads.contains(where: { $0.last < replica.commit }) {
+            throw Violation(description: "\(node.id) commits a write while an earlier read waits")
+        }
         if case .change = input, !effects.persists.isEmpty,
             node.log.term(at: replica.commit) != replica.term
         {

@@ -42,7 +42,7 @@ extension Simulation {
         case .read(let operation, let mode):
             let token = nextToken
             nextToken += 1
-            node.reads.append((token, operation, mode))
+            node.reads.append((token, operation, mode, node.log.last.index))
             node.replica!.step(.read(token: token, mode), now: now, into: &effects)
         case .change(let change):
             let token = nextToken
