@@ -498,6 +498,37 @@ def test_a_hash_becomes_a_table_though_another_client_wanted_an_empty_one(fake, 
     assert client.execute_command("KV.GET", "user:1", "a")[0] == b"1" and "user:1" in fake.tables
 
 
+@pytest.mark.parametrize("successor", ["nothing", "its claim", "a small hash", "a table"])
+@pytest.mark.parametrize("command, of_nothing, of_successor", [
+    (("HMGET", "t", "a", "b"), [None, None], [b"new", None]), (("HVALS", "t"), [], [b"new"]), (("DEL", "t"), 0, 1)],
+    ids=["HMGET", "HVALS", "DEL"])
+def test_a_router_that_hears_late_of_a_drop_misses_nothing_that_has_the_name_now(
+        fake, router, names, successor, command, of_nothing, of_successor):
+    client = router.redis()
+    client.hset("other:small", "a", "new")
+    fake.add_table("t")
+    fake.publish()
+    wait_for(lambda: b"t" in client.execute_command("KV.TABLES"))
+    # Nobody is told.
+    number, *_ = fake.tables.pop("t")
+    records = fake.records[fake.tables[NAMES][2][0][0]]
+    if successor == "its claim":
+        fake.claim("t", number)
+    elif successor != "nothing":
+        records[b"t"] = records[b"other:small"]
+        if successor == "a table":
+            fake.grow("t")
+    fake.revision += 1
+    if successor in ("nothing", "its claim"):
+        assert client.execute_command(*command) == of_nothing
+        return
+    try:
+        answer = client.execute_command(*command)
+    except redis.exceptions.TryAgainError:
+        answer = client.execute_command(*command)
+    assert answer == of_successor
+
+
 def test_a_command_waits_for_the_table_that_takes_the_place_of_its_hash(fake, router, names):
     client = router.redis()
     client.hset("user:1", "a", "1")

@@ -84,7 +84,7 @@ extension Controller {
         standing = .resigned
         let waiters =
             tables.procedures.elements.flatMap { $0.waiters + $0.dropWaiters }
-            + tables.parked.map(\.waiter)
+            + tables.parked.map(\.waiter) + tables.lingering.waiters
         let requests = operations.elements.flatMap { operation in
             operation.requests + operation.cancellations + operation.pauses.map(\.request)
         }

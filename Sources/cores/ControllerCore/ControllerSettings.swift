@@ -98,6 +98,8 @@ public struct ControllerSettings: Hashable, Sendable {
     public var recordBytesMax = Int.max
     /// Changes in one transaction of those that delete the records of a dropped table.
     public var deletionsMax = 8_192
+    /// How long the groups of a dropped table are waited for: more than a change of leaders takes, less than clients wait.
+    public var dropPatience: Nanoseconds = .seconds(3)
     /// Table requests that wait.
     public var requestsWaitingMax = 10_000
     /// Entries of the audit log that are kept: 5,000 commands.

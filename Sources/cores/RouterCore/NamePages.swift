@@ -22,7 +22,8 @@ extension ListedRecord {
 extension RequestRouter {
     /// Whether a listed name is still to be given back by a table that was dropped.
     public func isGone(_ record: ListedRecord) -> Bool {
-        record.claimant.map { claimant($0) == .gone } ?? false
+        guard let table = record.claimant, map.tables[table] == nil else { return false }
+        return formerNames[table] != nil || goneTables.contains(table)
     }
 }
 

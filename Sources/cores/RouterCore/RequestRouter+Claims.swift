@@ -1,7 +1,9 @@
 // Names that are claimed by tables which the map does not have.
 //
 // Such a table is newer than the map, or it was dropped and the group that owns the name has not heard of that yet.
-// A controller can tell. What is to be done to the name waits for that; then it says that the table is gone.
+// A controller can tell, and does so only when no group serves the table any more to routers with an older map: that a
+// table has left this router's map is not enough. What is to be done to the name waits for that; then it says that the table
+// is gone.
 
 import KVBase
 import ShardCore
@@ -27,19 +29,27 @@ extension RequestRouter {
         return goneTables.contains(table) ? .gone : .unknown
     }
 
-    /// A controller was asked about `tables`. `isMapConfirmed`: the map is at least as new as the question.
+    /// A controller was asked about `table`. `isMapConfirmed`: the map is at least as new as the question.
     public mutating func settle(
-        _ tables: [TableID], isMapConfirmed: Bool, now: Instant, into effects: inout RouterEffects
+        _ table: TableID, isMapConfirmed: Bool, now: Instant, into effects: inout RouterEffects
     ) {
-        askedTables.subtract(tables)
-        if isMapConfirmed { noteGone(tables.filter { map.tables[$0] == nil }) }
+        askedTables.remove(table)
+        if isMapConfirmed, map.tables[table] == nil {
+            if goneTables.count > Self.goneTablesMax { goneTables = [] }
+            // Numbers of tables are never used again.
+            goneTables.insert(table)
+        }
         retryHeld(now: now, isWorldChanged: true, into: &effects)
     }
 
-    /// Numbers of tables are never used again.
-    mutating func noteGone(_ tables: [TableID]) {
-        if goneTables.count > Self.goneTablesMax { goneTables = [] }
-        goneTables.formUnion(tables)
+    mutating func noteFormer(_ tables: [Table]) {
+        if !tables.isEmpty, formerNames.count > Self.goneTablesMax { formerNames = [:] }
+        for table in tables { formerNames[table.id] = table.name }
+    }
+
+    /// Of a table that has left the map lately.
+    public func formerName(of table: TableID) -> Bytes? {
+        formerNames[table].map { Bytes($0.utf8) }
     }
 
     /// Holds an update that was refused since `table` claims the name. False: it is that table's, and the client

@@ -167,11 +167,13 @@ extension RequestRouter {
         _ update: MapUpdate, now: Instant, into effects: inout RouterEffects
     ) -> Bool {
         stepTime = now
+        var before = update.changes.compactMap { change in
+            if case .tableRemoved(let table) = change { map.tables[table] } else { nil }
+        }
+        // A whole map, and the last of several pieces, remove tables that they do not name.
+        if update.isLast, update.isFull || update.piece > 0 { before = Array(map.tables.elements) }
         let isTaken = map.apply(update)
-        noteGone(
-            update.changes.compactMap { change in
-                if case .tableRemoved(let table) = change { table } else { nil }
-            })
+        noteFormer(before.filter { map.tables[$0.id] == nil })
         routeVersion += 1
         for node in map.nodes.elements { addLink(node.id) }
         findNearNodes()

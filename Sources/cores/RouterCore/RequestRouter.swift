@@ -92,6 +92,8 @@ public struct RequestRouter {
     /// Tables that claim names and that a controller is asked about; and those that it did not know.
     var askedTables: Set<TableID> = []
     var goneTables: Set<TableID> = []
+    /// Of tables that have left the map. For look-up only.
+    var formerNames: [TableID: String] = [:]
     /// The time of the step under way.
     var stepTime = Instant.origin
     /// Of operations that were not answered at their first attempt, by their serial. For look-up only.

@@ -82,6 +82,8 @@ final class RouterLoop: LoopService {
     /// Sessions with replies to write, and those that may go on, this turn.
     private var dirty: [ClientSession] = []
     private var resumable: [ClientSession] = []
+    /// Who waits to hear whether a table is gone. For look-up only.
+    private var askers: [TableID: [(DatabaseError?) -> Void]] = [:]
     private var timer: LoopTimer?
     private var timerAt = Instant.distantFuture
     private var isControllerTimerArmed = false
@@ -435,18 +437,24 @@ final class RouterLoop: LoopService {
         for node in current.unreachable { controllers.reportUnreachable(node) }
         for (node, inquiry) in current.inquiries { nodes[node]?.send(inquiry) }
         if current.wantsMapRefresh { controllers.refresh(now: now) }
-        if !current.unknownTables.isEmpty { ask(about: current.unknownTables) }
+        for table in current.unknownTables { ask(about: table) }
         for failure in current.failures {
             // The client may have left since.
             sessions[Int(failure.destination.client)]?.answer(failure.destination, failure.error)
         }
     }
 
-    /// Finds out whether tables that claim names are newer than the map, or gone. `then` hears of an error.
-    func ask(about tables: [TableID], _ then: @escaping (DatabaseError?) -> Void = { _ in }) {
+    /// Finds out whether a table that claims a name is newer than the map, or gone, once for all who ask meanwhile. `then`
+    /// hears of an error.
+    func ask(about table: TableID, _ then: @escaping (DatabaseError?) -> Void = { _ in }) {
+        guard askers[table] == nil else { return askers[table]!.append(then) }
+        askers[table] = [then]
+        let hadLeft = core.formerName(of: table) != nil
         controllers.request(.confirmMap) { [unowned self] error in
-            core.settle(tables, isMapConfirmed: error == nil, now: now, into: &effects)
-            then(error)
+            // The answer has not waited for a drop that came behind the question.
+            let isSure = error == nil && (hadLeft || core.formerName(of: table) == nil)
+            core.settle(table, isMapConfirmed: isSure, now: now, into: &effects)
+            for asker in askers.removeValue(forKey: table) ?? [] { asker(error) }
         }
     }
 

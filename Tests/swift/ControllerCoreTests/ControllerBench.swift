@@ -55,6 +55,17 @@ final class ControllerBench {
         return all
     }
 
+    /// Has the nodes carry out the commands among `effects`, and all that follow; answers these effects and the further ones.
+    @discardableResult
+    func obey(_ effects: [ControllerEffect]) -> [ControllerEffect] {
+        effects
+            + effects.commands.flatMap { command in
+                let outcome = CommandOutcome(
+                    id: command.id, controllerTerm: controller.term, error: nil)
+                return obey(step(.outcomes(command.connection, [outcome])))
+            }
+    }
+
     /// Ticks every 20 ms for as long as `duration`.
     @discardableResult
     func pass(_ duration: Nanoseconds) -> [ControllerEffect] {

@@ -133,14 +133,7 @@ import Testing
     /// Who is told that a table is gone may write to its name, and those writes must not go to that table.
     @Test func aTableIsNotGoneBeforeThatIsPublished() throws {
         let bench = try ControllerBench.threeNodes()
-        func answer(_ effects: [ControllerEffect]) {
-            for command in effects.commands {
-                let outcome = CommandOutcome(
-                    id: command.id, controllerTerm: bench.controller.term, error: nil)
-                answer(bench.step(.outcomes(command.connection, [outcome])))
-            }
-        }
-        answer(bench.step(.tableRequest(RequestID(1), Self.create("t"))))
+        bench.obey(bench.step(.tableRequest(RequestID(1), Self.create("t"))))
         #expect(bench.store.durable.tables.map(\.state) == [.active])
         bench.holdsStores = true
         for number: UInt64 in [2, 3] {
@@ -148,9 +141,9 @@ import Testing
         }
         bench.holdsStores = false
         let effects = bench.release()
-        #expect(effects.answers.map { $0?.code } == [nil, .tableNotFound])
         #expect(
             effects.published.contains { if case .tableRemoved = $0 { true } else { false } })
+        #expect(bench.obey(effects).answers.map { $0?.code } == [nil, .tableNotFound])
     }
 
     @Test func replacesTheLeaderOfADeadNodeAtOnce() {

@@ -124,13 +124,6 @@ import Testing
             .tableRequest(
                 RequestID(2), ControllerSimulationTests.create("one", replicas: 1)))
         /// Every command succeeds.
-        func answer(_ effects: [ControllerEffect]) {
-            for command in effects.commands {
-                let outcome = CommandOutcome(
-                    id: command.id, controllerTerm: bench.controller.term, error: nil)
-                answer(bench.step(.outcomes(command.connection, [outcome])))
-            }
-        }
         func beat() {
             for node: UInt32 in 1...3 {
                 var reports = [
@@ -147,24 +140,24 @@ import Testing
                                 last: (1, 1)))
                     }
                 }
-                answer(bench.beat(UInt64(node), node: node, reports))
+                bench.obey(bench.beat(UInt64(node), node: node, reports))
             }
         }
         for _ in 0..<10 {
-            answer(bench.pass(.milliseconds(100)))
+            bench.obey(bench.pass(.milliseconds(100)))
             beat()
         }
         let group = try #require(bench.controller.groups.last?.record)
         #expect(group.placements.count == 1)
-        answer(bench.step(.tableRequest(RequestID(3), .drop(name: "one"))))
+        bench.obey(bench.step(.tableRequest(RequestID(3), .drop(name: "one"))))
         var looks = 0
         while bench.controller.groups.last?.record.id == group.id, looks < 500 {
             looks += 1
             bench.holdsStores = false
-            answer(bench.release())
+            bench.obey(bench.release())
             beat()
             bench.holdsStores = true
-            answer(bench.pass(.milliseconds(20)))
+            bench.obey(bench.pass(.milliseconds(20)))
         }
         #expect(bench.controller.groups.last?.record.id == GroupID(1))
         // Decided, not stored: its replica is not touched, and a table of its kind gets another.

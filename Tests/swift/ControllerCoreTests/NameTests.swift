@@ -47,6 +47,16 @@ import ValueCore
         Tests.expectConverged(simulation, "every table")
     }
 
+    /// A router with an older map would take it for that of a table which is there.
+    @Test func aDropIsAnsweredWhenTheClaimIsTakenBack() {
+        let simulation = Self.cluster(1)
+        workload(simulation)
+        #expect(simulation.names["b"] != nil)
+        simulation.request(8, .drop(name: "b"))
+        simulation.run(for: .seconds(1)) { simulation.answers[RequestID(8)] != nil }
+        #expect(simulation.answers[RequestID(8)] == [nil] && simulation.names["b"] == nil)
+    }
+
     @Test func claimsOutlastACrashAtEveryStoredStep() {
         EveryMoment.crashController(
             storesMin: 20, in: { Self.cluster(5) },

@@ -59,7 +59,7 @@ import ValueCore
         for operation in second.dropFirst() { fixture.answer(operation) }
 
         fixture.router.settle(
-            [Self.claimant], isMapConfirmed: true, now: fixture.now, into: &fixture.effects)
+            Self.claimant, isMapConfirmed: true, now: fixture.now, into: &fixture.effects)
         let third = fixture.flush()
         #expect(fixture.answer(third[0], .isTable, claimant: Self.claimant) == .held)
         for operation in third.dropFirst() { fixture.answer(operation) }
@@ -105,17 +105,24 @@ import ValueCore
         #expect(fixture.answer(again).slot == slot)
     }
 
-    @Test func aTableThatTheMapHadIsGoneWithIt() {
+    /// Groups may serve it still, to routers that have not heard of the drop.
+    @Test(arguments: [false, true])
+    func aTableThatHasLeftTheMapIsGoneOnceAControllerSaysSo(isFull: Bool) {
         var fixture = RouterFixture()
         take(.active, into: &fixture)
         #expect(fixture.router.claimant(Self.claimant) == .table)
         let isTaken = fixture.router.apply(
             MapUpdate(
-                isFull: false, from: Revision(2), to: Revision(3),
-                changes: [
-                    .shardRemoved(ShardID(90), Self.claimant), .tableRemoved(Self.claimant),
-                ]), now: fixture.now, into: &fixture.effects)
-        #expect(isTaken && fixture.router.claimant(Self.claimant) == .gone)
+                isFull: isFull, from: Revision(2), to: Revision(3),
+                changes: isFull
+                    ? []
+                    : [.shardRemoved(ShardID(90), Self.claimant), .tableRemoved(Self.claimant)]),
+            now: fixture.now, into: &fixture.effects)
+        #expect(isTaken && fixture.router.claimant(Self.claimant) == .unknown)
+        #expect(fixture.router.formerName(of: Self.claimant) != nil)
+        fixture.router.settle(
+            Self.claimant, isMapConfirmed: true, now: fixture.now, into: &fixture.effects)
+        #expect(fixture.router.claimant(Self.claimant) == .gone)
     }
 
     /// It claims its name before it appears.
@@ -135,7 +142,7 @@ import ValueCore
         fixture.answer(fixture.flush()[0], .isTable, claimant: Self.claimant)
         fixture.effects.unknownTables = []
         fixture.router.settle(
-            [Self.claimant], isMapConfirmed: false, now: fixture.now, into: &fixture.effects)
+            Self.claimant, isMapConfirmed: false, now: fixture.now, into: &fixture.effects)
         #expect(fixture.router.claimant(Self.claimant) == .unknown)
         fixture.answer(fixture.flush()[0], .isTable, claimant: Self.claimant)
         #expect(fixture.effects.unknownTables == [Self.claimant])

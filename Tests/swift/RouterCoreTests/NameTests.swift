@@ -87,7 +87,7 @@ import ValueCore
         #expect(!fixture.router.isGone(record("t", claimedBy: 1)))
         #expect(!fixture.router.isGone(record("u", claimedBy: 8)))
         fixture.router.settle(
-            [TableID(8)], isMapConfirmed: true, now: fixture.now, into: &fixture.effects)
+            TableID(8), isMapConfirmed: true, now: fixture.now, into: &fixture.effects)
         #expect(fixture.router.isGone(record("u", claimedBy: 8)))
         #expect(!fixture.router.isGone(record("a")))
     }

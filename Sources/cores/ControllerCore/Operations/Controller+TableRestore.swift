@@ -484,7 +484,8 @@ extension Controller {
                 record, to: .writing, "table \(table.name) is there: \(record.outcome)", now: now,
                 into: &effects)
         }
-        guard tables.procedures[table.id] == nil else { return }
+        guard tables.procedures[table.id] == nil, tables.lingering.table(named: table.name) == nil
+        else { return }
         table.state = .creating
         let own = shards.elements.filter { $0.table == table.id }
         var procedure = TableProcedure(

@@ -101,6 +101,8 @@ extension Controller {
         return shards.elements.filter { $0.table == table }
     }
 
+    func home(of name: String) -> Shard? { homes.first { $0.holds(name) } }
+
     /// The table is dropped. One that is made of its name may claim that before the table of names is there, and would
     /// keep this one from it for ever.
     mutating func claimNoMore(_ table: TableID) {
@@ -181,7 +183,7 @@ extension Controller {
                 "hashes become tables up to \(settings.tablesMax / 2) tables; drop one first")
         }
         guard let id = tables.id(named: Table.ofNames), tables.isActive(id),
-            let names = tables[id], let home = homes.first(where: { $0.holds(name) })
+            let names = tables[id], let home = home(of: name)
         else { return refuse(waiter, .tableNotFound, "there is no hash named \(name)") }
         var table = names
         table.id = IDAllocators.take(&ids.table)

@@ -140,14 +140,20 @@ extension Controller {
     /// Whether everybody who can has the first placement, and these are enough to fill others from. When writes need more
     /// of them they wait for repair, which begins once the table is there.
     func isReady(_ status: OwnerStatus, _ table: Table) -> Bool {
-        guard let terms = table.quorum, let group = groups[status.group] else { return false }
-        let isSomebodyLate = status.members.contains { member in
-            !member.isSettled && !member.isRefused
-                && group.place(of: member.replica).map { nodes[$0.node]?.isLive == true } ?? false
-        }
+        guard let terms = table.quorum, groups[status.group] != nil else { return false }
         let settled = status.settled
         let needed = terms.among(status.placement.owners.count)
-        return !isSomebodyLate
+        return !isSomebodyLate(status)
             && status.placement.owners.count(where: settled.contains) >= needed.reads
+    }
+
+    /// Whether a replica that could do what it is told of the shard has not done it yet.
+    func isSomebodyLate(_ status: OwnerStatus) -> Bool {
+        status.members.contains { member in
+            !member.isSettled && !member.isRefused
+                && groups[status.group]?.place(of: member.replica).map {
+                    nodes[$0.node]?.isLive == true
+                } ?? false
+        }
     }
 }

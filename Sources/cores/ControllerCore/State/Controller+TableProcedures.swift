@@ -2,8 +2,8 @@
 //
 // Creation: store table and shards as creating (new groups with them) -> each shard's group leader
 // puts it through its log -> the name is claimed (Controller+Names.swift) -> store all as active -> publish -> answer.
-// Removal: store the table as dropping, which frees the name -> publish -> answer -> each group leader
-// removes its shards -> the claim is taken back -> delete the records.
+// Removal: store the table as dropping -> publish -> each group leader removes its shards -> the claim is taken back ->
+// answer, and the name may be used again (LingeringTables.swift) -> delete the records.
 
 import KVBase
 import ShardCore
@@ -43,11 +43,7 @@ extension Controller {
                 for shard in procedure.shards { outbox.publish(.shardRemoved(shard.id, id)) }
             }
             if wasActive || showsNewTables { outbox.publish(.tableRemoved(id)) }
-            for waiter in procedure.dropWaiters { outbox.answer(waiter.request, waiter.refusal) }
-            tables.update(id) { procedure in
-                procedure.dropWaiters = []
-                procedure.phase = .commanding
-            }
+            tables.update(id) { $0.phase = .commanding }
             tables.wake(id)
         case (true, .finishing):
             for shard in procedure.shards {
@@ -104,6 +100,7 @@ extension Controller {
     /// Sends the commands that are due and finishes the procedure when none is left.
     mutating func pump(_ id: TableID, now: Instant, into effects: inout ControllerEffects) {
         guard let procedure = tables.procedures[id], procedure.phase.isTelling else { return }
+        defer { if procedure.isDrop { endLingering(id, now: now, into: &effects) } }
         if procedure.phase == .naming { return pumpNames(procedure, now: now, into: &effects) }
         if procedure.table.quorum != nil {
             return pumpOwners(procedure, now: now, into: &effects)

@@ -17,7 +17,8 @@ extension Controller {
         case .drop(let name): drop(waiter, name, into: &effects)
         case .grow(let name): grow(waiter, name, into: &effects)
         // What was acknowledged to anyone was published before this answer goes out.
-        case .confirmMap: outbox.answer(request, nil)
+        case .confirmMap where tables.lingering.isEmpty: outbox.answer(request, nil)
+        case .confirmMap: followLingering(waiter, body)
         case .number: issueNumber(request, into: &effects)
         }
     }
@@ -41,6 +42,9 @@ extension Controller {
             return ifMissing
                 ? join(waiter, id)
                 : refuse(waiter, .tableExists, "there is a table named \(name)")
+        }
+        guard tables.lingering.table(named: name) == nil else {
+            return followLingering(waiter, request)
         }
         guard tables.total < settings.tablesMax else {
             return refuse(
@@ -202,7 +206,7 @@ extension Controller {
     ) {
         guard let id = tables.id(named: name) else {
             let refusal = DatabaseError(.tableNotFound, "there is no table named \(name)")
-            guard let leaving = tables.leaving(name) else {
+            guard let leaving = tables.lingering.table(named: name) else {
                 return outbox.answer(waiter.request, refusal)
             }
             // Clients still find it, and would write to it after this answer.
@@ -258,8 +262,47 @@ extension Controller {
                 table: dropped, isDrop: true, phase: .storing,
                 pending: marked.map { TableProcedure.Pending(shard: $0) }, shards: marked,
                 dropWaiters: waiters))
+        tables.lingering.add(dropped, hasServed: tables[table.id]?.state == .active)
         claimNoMore(table.id)
         store(transaction, then: .table(table.id), into: &effects)
+    }
+
+    private mutating func followLingering(_ waiter: TableProcedure.Waiter, _ request: TableRequest)
+    {
+        guard tables.lingering.followerCount < settings.requestsWaitingMax else {
+            return refuse(waiter, .overloaded, "too many requests wait for a table to be dropped")
+        }
+        tables.lingering.follow(waiter, request)
+    }
+
+    /// Answers those who wait for a removal, once no group knows the table any more or they have had their time.
+    mutating func endLingering(_ id: TableID, now: Instant, into effects: inout ControllerEffects) {
+        guard let procedure = tables.procedures[id],
+            let until = tables.lingering.settleEnd(of: id, now + settings.dropPatience)
+        else { return }
+        let isWaitedFor =
+            procedure.phase == .naming
+            ? home(of: procedure.table.name).map { !hasLostMajority($0.group) } ?? false
+            : procedure.pending.contains { mayBeServed($0.shard, now: now) }
+        guard now >= until || !isWaitedFor else { return }
+        for waiter in procedure.dropWaiters { outbox.answer(waiter.request, waiter.refusal) }
+        tables.update(id) { $0.dropWaiters = [] }
+        for (waiter, request) in tables.lingering.remove(id) {
+            if request == .confirmMap {
+                outbox.answer(waiter.request, nil)
+            } else {
+                create(waiter, request, now: now, into: &effects)
+            }
+        }
+    }
+
+    /// Of a shard whose removal is not confirmed. Nobody waits for nodes that are down.
+    private func mayBeServed(_ shard: Shard, now: Instant) -> Bool {
+        guard let group = groups[shard.group] else { return false }
+        if group.record.isLed { return !hasLostMajority(shard.group) }
+        guard let status = owners[shard.id], status.members.contains(where: { !$0.isSettled })
+        else { return false }
+        return now - actingSince < settings.takeOverGrace || isSomebodyLate(status)
     }
 
     mutating func retryParked(now: Instant, into effects: inout ControllerEffects) {

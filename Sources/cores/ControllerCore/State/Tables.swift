@@ -22,7 +22,7 @@ struct TableProcedure: Sendable {
     struct Waiter: Sendable {
         var request: RequestID
         var deadline: Instant
-        /// Why the creation that it asked for was given up; told once the removal is stored.
+        /// Why the creation that it asked for was given up; told with those who wait for the removal.
         var refusal: DatabaseError?
     }
 
@@ -77,6 +77,7 @@ public struct Tables: RecordKeeper, Sendable {
     private var woken: [TableID] = []
     /// Requests that wait until enough nodes are there, while the cluster starts.
     private(set) var parked: [(waiter: TableProcedure.Waiter, request: TableRequest)] = []
+    var lingering = LingeringTables()
 
     /// As the store has them. Procedures that it shows unfinished are taken up; the shards of a table that is
     /// being dropped are marked by the table alone.
@@ -94,6 +95,7 @@ public struct Tables: RecordKeeper, Sendable {
             if table.state != .dropping { names[table.name] = table.id }
             guard var own = found.removeValue(forKey: table.id) else { continue }
             if table.state == .dropping {
+                lingering.add(table, hasServed: true)
                 for index in own.indices {
                     own[index].state = .dropping
                     shards.set(own[index])
@@ -111,12 +113,6 @@ public struct Tables: RecordKeeper, Sendable {
     var total: Int { names.count + procedures.elements.count(where: \.isDrop) }
 
     func id(named name: String) -> TableID? { names[name] }
-
-    /// The table that has given up the name, but not yet in the store.
-    func leaving(_ name: String) -> TableID? {
-        procedures.elements.last { $0.isDrop && $0.phase == .storing && $0.table.name == name }?
-            .table.id
-    }
 
     /// Whether a table has the number, whatever its state.
     func has(_ id: TableID) -> Bool {

@@ -53,6 +53,7 @@ extension ClientSession {
     func answer(_ destination: Destination, _ answer: OperationAnswer) {
         // A list that failed leaves pages behind.
         guard isWaiting(for: destination) else { return }
+        if !readsOfDropped.isEmpty, takesAsLook(destination, answer) { return }
         let slot = ring[destination.slot]
         let id = CommandID(rawValue: slot.kind)!
         if slot.isKept { return hashDidAnswer(destination, id, answer) }
@@ -68,7 +69,7 @@ extension ClientSession {
         case .unknown:
             let record = Bytes(answer.payload)
             var again = answer
-            router.ask(about: [table]) { [weak self] error in
+            router.ask(about: table) { [weak self] error in
                 guard let self else { return }
                 if let error { return self.answer(destination, error) }
                 record.withUnsafeBytes { bytes in
@@ -160,24 +161,13 @@ extension ClientSession {
     /// Takes an error of the router's own as the answer of one operation.
     func answer(_ destination: Destination, _ error: DatabaseError) {
         if error.code == .tableNotFound, isWaiting(for: destination) {
-            return answerDropped(destination, error)
+            return answerDropped(destination)
         }
         let message = Bytes(error.message.utf8)
         message.withUnsafeBytes {
             answer(
                 destination,
                 OperationAnswer(error: error.code, flags: [], sequencer: .zero, payload: $0))
-        }
-    }
-
-    /// The table was dropped while the operation was on its way: there is no record, and a write that comes
-    /// again makes the table anew.
-    private func answerDropped(_ destination: Destination, _ error: DatabaseError) {
-        let id = CommandID(rawValue: ring[destination.slot].kind)!
-        if id.operationClass == .get || id == .hdel {
-            answer(destination, .nothing)
-        } else {
-            answer(destination, DatabaseError(.overloaded, error.message))
         }
     }
 

@@ -262,6 +262,10 @@ extension ClientSession {
                 return failWalk(
                     DatabaseError(.unavailable, "the shards of the table do not settle"))
             }
+            if requests.isEmpty, router.core.map.tables[ring[destination.slot].table] == nil {
+                let part = Self.part(plan: walk!.walk.plan, source: 0)
+                return findNothingIfNameIsFree(Destination(client, destination.slot, part))
+            }
             ask(requests)
             return finishWalkIfDone()
         }
@@ -288,7 +292,7 @@ extension ClientSession {
         finish(slot) { $0.error(error) }
     }
 
-    private func finishWalkIfDone() {
+    func finishWalkIfDone() {
         if isWholeTableThere { return beginWholeReply() }
         guard let walk, walk.walk.asked == 0 else { return }
         if walk.scan != nil { return continueScan() }

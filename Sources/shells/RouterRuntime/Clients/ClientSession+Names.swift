@@ -292,7 +292,14 @@ extension ClientSession {
                 for (_, part) in given { answer(Destination(client, slot, part), told) }
                 return drop(tables.dropFirst(given.count), slot)
             }
-            answer(destination, error == nil ? .found(Self.nothing) : .nothing)
+            Bytes(table.name.utf8).withUnsafeBytes { name in
+                guard error != nil else { return answer(destination, .found(Self.nothing)) }
+                // The map was old: the name may be a value's by now.
+                guard let route = router.core.map.route(ofName: name) else {
+                    return answer(destination, .nothing)
+                }
+                submit(RecordUpdate(.value(ValueUpdate(.remove))), route, name, destination)
+            }
             drop(tables.dropFirst(), slot)
         }
     }

@@ -195,7 +195,7 @@ extension ClientSession {
         switch router.core.claimant(refused.table) {
         case .unknown:
             isAwaitingClaimant = true
-            router.ask(about: [refused.table]) { [weak self] error in
+            router.ask(about: refused.table) { [weak self] error in
                 guard let self else { return }
                 isAwaitingClaimant = false
                 if let error { answer(destination, error) }

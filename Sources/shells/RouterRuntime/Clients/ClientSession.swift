@@ -87,6 +87,8 @@ final class ClientSession {
     var lastAlone: UInt32?
     /// Until it is known what claims the name of the next one.
     var isAwaitingClaimant = false
+    /// Wait to hear whether the name of their table is free. The first of each gets the answer of the look at it.
+    var readsOfDropped: [TableID: [Destination]] = [:]
     /// A leader has answered a write of this connection that it alone had: that one may be lost.
     var hasUnconfirmedWrite = false
     /// The version replies are written in. Kept apart from the writers, so that what writes a reply may

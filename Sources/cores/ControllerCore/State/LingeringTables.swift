@@ -1,0 +1,58 @@
+// Dropped tables that a router with an older map may still reach, and the requests that wait for that to end.
+
+import KVBase
+import ShardCore
+
+/// Routers learn of a drop one by one, so only the groups can end a table for all of them at once. Until they have, nobody
+/// is told that it is gone, and its name is not used again.
+struct LingeringTables: Sendable {
+    private struct Entry: Sendable {
+        var table: TableID
+        var name: String
+        var serial: UInt64
+        /// When its groups are waited for no longer; nil before they are told.
+        var until: Instant?
+    }
+
+    /// Both in order of their serials. A request has that of the newest table before it: later drops cannot starve it.
+    private var entries: [Entry] = []
+    private var followers:
+        [(waiter: TableProcedure.Waiter, request: TableRequest, serial: UInt64)] = []
+    private var lastSerial: UInt64 = 0
+
+    var isEmpty: Bool { entries.isEmpty }
+    var followerCount: Int { followers.count }
+    var waiters: [TableProcedure.Waiter] { followers.map(\.waiter) }
+
+    func table(named name: String) -> TableID? { entries.last { $0.name == name }?.table }
+
+    /// One that has never served lingers only until its removal is stored.
+    mutating func add(_ table: Table, hasServed: Bool) {
+        lastSerial += 1
+        entries.append(
+            Entry(
+                table: table.id, name: table.name, serial: lastSerial,
+                until: hasServed ? nil : .origin))
+    }
+
+    /// Until when the table lingers at most: `latest`, unless that was settled before. Nil when it does not.
+    mutating func settleEnd(of table: TableID, _ latest: Instant) -> Instant? {
+        guard let place = entries.firstIndex(where: { $0.table == table }) else { return nil }
+        entries[place].until = entries[place].until ?? latest
+        return entries[place].until
+    }
+
+    /// Precondition: a table lingers.
+    mutating func follow(_ waiter: TableProcedure.Waiter, _ request: TableRequest) {
+        followers.append((waiter, request, lastSerial))
+    }
+
+    /// Answers the requests that wait for nothing else.
+    mutating func remove(_ table: TableID) -> [(TableProcedure.Waiter, TableRequest)] {
+        entries.removeAll { $0.table == table }
+        let oldest = entries.first?.serial ?? .max
+        let free = followers.prefix { $0.serial < oldest }.map { ($0.waiter, $0.request) }
+        followers.removeFirst(free.count)
+        return free
+    }
+}
