@@ -120,7 +120,8 @@ private final class PeerByHand: TCPConnectionDelegate {
         #expect(!connection.isOpen)
         loop.run()
         #expect(client.connected == 1)
-        #expect(client.received == sent)
+        // A failed `==` would have the difference of megabytes worked out, for minutes.
+        #expect(client.received.elementsEqual(sent))
         #expect(client.closed == [nil])
         #expect(server.closed.first??.message == "closed by the peer")
         #expect(connection.pendingWriteBytes == 0)
@@ -183,11 +184,12 @@ private final class PeerByHand: TCPConnectionDelegate {
                 if server.received.count == size { loop.stop() }
             }
         }
-        client.onConnect = { $0.write((0..<size).map { UInt8(truncatingIfNeeded: $0 / 1_000) }) }
+        let sent = (0..<size).map { UInt8(truncatingIfNeeded: $0 / 1_000) }
+        client.onConnect = { $0.write(sent) }
         let connection = try dial(listener)
         loop.run()
         withExtendedLifetime(connection) {}
-        #expect(server.received == (0..<size).map { UInt8(truncatingIfNeeded: $0 / 1_000) })
+        #expect(server.received.elementsEqual(sent))
     }
 
     @Test func writeBoundCountsWhatWaitsForTheHandshake() throws {

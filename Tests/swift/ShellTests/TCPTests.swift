@@ -33,7 +33,8 @@ import Testing
             loop: loop, to: listener.localAddress, timeout: loopTimeMax, delegate: client)
         loop.run()
         #expect(client.connected == 1)
-        #expect(client.received == sent)
+        // A failed `==` would have the difference of megabytes worked out, for minutes.
+        #expect(client.received.elementsEqual(sent))
         #expect(client.closed == [nil])
         #expect(server.closed.count == 1)
         #expect(server.closed.first??.code == .unavailable)
