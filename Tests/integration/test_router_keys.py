@@ -529,6 +529,30 @@ def test_a_router_that_hears_late_of_a_drop_misses_nothing_that_has_the_name_now
     assert answer == of_successor
 
 
+def test_a_read_of_a_dropped_table_does_not_see_a_later_deletion_of_its_connection(fake, router, names):
+    client = router.redis()
+    client.hset("other:small", "a", "new")
+    fake.add_table("t")
+    fake.publish()
+    wait_for(lambda: b"t" in client.execute_command("KV.TABLES"))
+    del fake.tables["t"]
+    records = fake.records[fake.tables[NAMES][2][0][0]]
+    records[b"t"] = records[b"other:small"]
+    fake.revision += 1
+    questions, answer = [], fake._table
+    fake._table = lambda *question: questions.append(question)
+    connection = router.raw()
+    connection.sendall(encode("HGET", "t", "a"))
+    wait_for(lambda: questions)
+    connection.sendall(encode("DEL", "t"))
+    wait_for(lambda: b"t" not in records)
+
+    async def go_on():
+        answer(*questions[0])
+    fake.call(go_on())
+    assert read_until(connection, b":1\r\n").startswith(b"-TRYAGAIN ")
+
+
 def test_a_command_waits_for_the_table_that_takes_the_place_of_its_hash(fake, router, names):
     client = router.redis()
     client.hset("user:1", "a", "1")

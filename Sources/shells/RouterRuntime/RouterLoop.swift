@@ -449,11 +449,17 @@ final class RouterLoop: LoopService {
     func ask(about table: TableID, _ then: @escaping (DatabaseError?) -> Void = { _ in }) {
         guard askers[table] == nil else { return askers[table]!.append(then) }
         askers[table] = [then]
+        confirmMap(about: table)
+    }
+
+    private func confirmMap(about table: TableID) {
         let hadLeft = core.formerName(of: table) != nil
         controllers.request(.confirmMap) { [unowned self] error in
             // The answer has not waited for a drop that came behind the question.
-            let isSure = error == nil && (hadLeft || core.formerName(of: table) == nil)
-            core.settle(table, isMapConfirmed: isSure, now: now, into: &effects)
+            if error == nil, !hadLeft, core.formerName(of: table) != nil {
+                return confirmMap(about: table)
+            }
+            core.settle(table, isMapConfirmed: error == nil, now: now, into: &effects)
             for asker in askers.removeValue(forKey: table) ?? [] { asker(error) }
         }
     }

@@ -275,7 +275,7 @@ extension Controller {
         tables.lingering.follow(waiter, request)
     }
 
-    /// Answers those who wait for a removal, once no group knows the table any more or they have had their time.
+    /// Answers those who wait for a removal, once its shards and its claim are gone or the groups have had their time.
     mutating func endLingering(_ id: TableID, now: Instant, into effects: inout ControllerEffects) {
         guard let procedure = tables.procedures[id],
             let until = tables.lingering.settleEnd(of: id, now + settings.dropPatience)

@@ -33,7 +33,7 @@ extension ClientSession {
             return answer(destination, Self.tableWasDropped)
         }
         readsOfDropped[table] = [destination]
-        router.controllers.request(.confirmMap) { [weak self] error in
+        router.ask(about: table) { [weak self] error in
             guard let self, isWaiting(for: destination) else { return }
             name.withUnsafeBytes { name in
                 guard error == nil, router.core.map.table(named: name) == nil else {
@@ -54,10 +54,20 @@ extension ClientSession {
     /// True when the answer is that of a look at the name of a dropped table.
     func takesAsLook(_ destination: Destination, _ answer: OperationAnswer) -> Bool {
         guard let table = lookedAfter(by: destination) else { return false }
+        let isMissing = !answer.isFound && !mayHaveFreedName(behind: destination.slot)
         nameIsKnown(
-            of: table,
-            isFree: answer.error == nil && (!answer.isFound || answer.claimant == table))
+            of: table, isFree: answer.error == nil && (isMissing || answer.claimant == table))
         return true
+    }
+
+    /// Later commands have gone on meanwhile, and an earlier one must not see what they did.
+    private func mayHaveFreedName(behind slot: UInt32) -> Bool {
+        let names = ClusterMap.namesTable.withUnsafeBytes { router.core.map.table(named: $0) }
+        return (Int(slot &- ring.head) + 1..<ring.count).contains { offset in
+            let later = ring[ring.head &+ UInt32(offset)]
+            return later.table == names?.table.id
+                && CommandID(rawValue: later.kind)?.operationClass != .get
+        }
     }
 
     private func lookedAfter(by destination: Destination) -> TableID? {

@@ -276,10 +276,13 @@ extension ClientSession {
                 answer(Destination(client, slot, UInt32(part)), .nothing)
             }
         }
-        drop(tables[...], slot)
+        drop(tables[...], slot, hasMetClaim: reopened != nil)
     }
 
-    private func drop(_ tables: ArraySlice<(name: String, part: UInt32)>, _ slot: UInt32) {
+    /// `hasMetClaim`: the name was that of the table when the command came, and later commands may have gone on.
+    private func drop(
+        _ tables: ArraySlice<(name: String, part: UInt32)>, _ slot: UInt32, hasMetClaim: Bool
+    ) {
         guard let table = tables.first else { return }
         router.controllers.request(.drop(name: table.name)) { [weak self] error in
             guard let self else { return }
@@ -290,17 +293,17 @@ extension ClientSession {
                 // The others would wait as long in vain.
                 let given = lateForControllers == nil ? tables.prefix(1) : tables
                 for (_, part) in given { answer(Destination(client, slot, part), told) }
-                return drop(tables.dropFirst(given.count), slot)
+                return drop(tables.dropFirst(given.count), slot, hasMetClaim: hasMetClaim)
             }
             Bytes(table.name.utf8).withUnsafeBytes { name in
                 guard error != nil else { return answer(destination, .found(Self.nothing)) }
                 // The map was old: the name may be a value's by now.
-                guard let route = router.core.map.route(ofName: name) else {
+                guard !hasMetClaim, let route = router.core.map.route(ofName: name) else {
                     return answer(destination, .nothing)
                 }
                 submit(RecordUpdate(.value(ValueUpdate(.remove))), route, name, destination)
             }
-            drop(tables.dropFirst(), slot)
+            drop(tables.dropFirst(), slot, hasMetClaim: hasMetClaim)
         }
     }
 }

@@ -354,7 +354,7 @@ final class ClientSession {
 
     /// `claimant`: the table that has the name, if that is known.
     private func confirmMap(claimant: TableID = .none) {
-        router.controllers.request(.confirmMap) { [weak self] error in
+        let confirmed: (DatabaseError?) -> Void = { [weak self] error in
             guard let self, mode == .waitingForTable else { return }
             if let error {
                 hasAskedInVain = true
@@ -368,6 +368,8 @@ final class ClientSession {
                 goOn()
             }
         }
+        guard claimant == .none else { return router.ask(about: claimant, confirmed) }
+        router.controllers.request(.confirmMap, confirmed)
     }
 
     /// The table has its name, and cannot be used yet.
