@@ -10,6 +10,17 @@ struct ClientOperation {
     var floor: UInt64
 }
 
+/// A read that its replica has neither confirmed nor refused.
+struct WaitingRead {
+    var token: UInt64
+    var operation: ClientOperation
+    var mode: ReadMode
+    /// True time.
+    var came: UInt64
+    /// The end of the log then.
+    var last: LogIndex
+}
+
 enum NodeInput {
     case event(Event)
     case writes([ClientOperation])
@@ -53,8 +64,7 @@ final class SimulatedNode {
     var timerAt: UInt64 = .max
     var proposals: [(term: Term, index: LogIndex, operation: ClientOperation)] = []
     var proposalsHead = 0
-    /// `last`: the end of the log when it came.
-    var reads: [(token: UInt64, operation: ClientOperation, mode: ReadMode, last: LogIndex)] = []
+    var reads: [WaitingRead] = []
     var readyReads: [(index: LogIndex, operation: ClientOperation)] = []
     var changes: [(token: UInt64, change: MembershipChange)] = []
     var seenTerm: Term = .none

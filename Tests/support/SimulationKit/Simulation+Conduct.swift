@@ -14,6 +14,8 @@ struct Conduct {
     var candidacies: [Term: (last: LogPosition, leaseReleased: Bool)] = [:]
     /// The end of its log when its engine was put back.
     var heldBefore = LogPosition()
+    /// When something of each other one has last reached it, in true time. For look-up only.
+    var heard: [ReplicaID: UInt64] = [:]
 }
 
 extension Simulation {
@@ -21,6 +23,11 @@ extension Simulation {
     func checkConduct(
         of node: SimulatedNode, after input: NodeInput, commit: LogIndex?
     ) throws(Violation) {
+        switch input {
+        case .event(.message(let from, _)), .event(.snapshotInstalled(_, _, let from)):
+            node.conduct.heard[from] = time
+        default: break
+        }
         // Canaries are there to show that the other checks can fail.
         guard options.canary == nil, let replica = node.replica else { return }
         let now = node.localTime(time)
@@ -81,6 +88,18 @@ extension Simulation {
         if voter.isPutBack, (asked.last.term, asked.last.index) < (held.term, held.index) {
             throw Violation(
                 description: "\(voter.id) votes for \(candidate.id), who lacks what it had itself")
+        }
+    }
+
+    /// Most voters have heard of the leader since the read came.
+    func checkConfirmation(of read: WaitingRead, at node: SimulatedNode) throws(Violation) {
+        guard let membership = node.replica?.membership else { return }
+        for voters in [membership.voters, membership.outgoing] where !voters.isEmpty {
+            let witnesses = voters.map { self.node($0.replica) }.count {
+                $0 === node || $0.conduct.heard[node.id] ?? 0 >= read.came
+            }
+            guard witnesses <= voters.count / 2 else { continue }
+            throw Violation(description: "\(node.id) confirms a read without a majority")
         }
     }
 

@@ -42,7 +42,10 @@ extension Simulation {
         case .read(let operation, let mode):
             let token = nextToken
             nextToken += 1
-            node.reads.append((token, operation, mode, node.log.last.index))
+            node.reads.append(
+                WaitingRead(
+                    token: token, operation: operation, mode: mode, came: time,
+                    last: node.log.last.index))
             node.replica!.step(.read(token: token, mode), now: now, into: &effects)
         case .change(let change):
             let token = nextToken
@@ -70,6 +73,7 @@ extension Simulation {
                 throw Violation(description: "a read was answered twice at \(node.id)")
             }
             let read = node.reads.remove(at: place)
+            if read.mode == .quorum { try checkConfirmation(of: read, at: node) }
             if ready.index <= node.machine.position.index {
                 try serve(read.operation, mode: read.mode, node)
             } else {
