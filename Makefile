@@ -107,7 +107,7 @@ DRAWN := $(wildcard $(addprefix Tests/integration/test_,*_sessions.py disasters.
     drawn_loads.py passing_troubles.py))
 
 .PHONY: upgrades
-upgrades: build .build/venv ## mixed clusters with work after each step; chaos of controllers, tables without a leader under kills and changes of owners; rare troubles of backups; newer forms given to released programs; a long outage of etcd; names while leaders are cut off
+upgrades: build .build/venv ## mixed clusters with work after each step, and amid faults; chaos of controllers, tables without a leader under kills and changes of owners; rare troubles of backups; newer forms given to released programs; a long outage of etcd; names while leaders are cut off
 	$(PYTEST) -m long $(addprefix --ignore=,$(DRAWN)) Tests/integration
 
 # How long `make chaos` takes, and what it and `make sessions` draw.

@@ -166,12 +166,24 @@ class Chaos(NetworkHarm):
         names = self.generator.sample([name for name in self.faults if name != left_out], 2 * PAIRS)
         return list(zip(names[::2], names[1::2], strict=True))
 
-    def victims(self, names):
+    def victims(self, names, spared=()):
         found = []
         for name in names:
             kind = name.partition(" ")[0]
-            found.append(self.victim(kind if kind in ("router", "controller") else "node", found))
+            found.append(self.victim(kind if kind in ("router", "controller") else "node", [*found, *spared]))
         return found
+
+    def meet(self, names, victims):
+        """Faults at once, from their begin to their end: (fault, begin, end)."""
+        def do(name, victim, seed):
+            start = time.monotonic()
+            Chaos(self.cluster, random.Random(seed)).faults[name](victim)
+            return name, start, time.monotonic()
+
+        print(" and ".join(f"{name}: {victim}" for name, victim in zip(names, victims, strict=True)), flush=True)
+        seeds = [self.generator.random() for _ in names]
+        with ThreadPoolExecutor() as pool:
+            return list(pool.map(do, names, victims, seeds))
 
     def victim(self, kind, taken):
         """Mostly one that leads."""
@@ -358,20 +370,11 @@ class Round:
         """Two faults from their begin to their end: (kind of tables, fault, begin, end)."""
         self.cluster.wait_for_acting()
         victims = self.harm.victims(pair)
-        print(" and ".join(f"{name}: {victim}" for name, victim in zip(pair, victims, strict=True)), flush=True)
         self.harm.reshape()
         groups = dict(zip(PROBED, ([self.cluster.group_of(table) for table in PROBED[""]], self.cluster.unled()),
                           strict=True))
         waiting = [kind for kind in PROBED if is_majority_met(groups[kind], victims)]
-
-        def do(name, victim, seed):
-            start = time.monotonic()
-            Chaos(self.cluster, random.Random(seed)).faults[name](victim)
-            return name, start, time.monotonic()
-
-        seeds = [self.generator.random() for _ in pair]
-        with ThreadPoolExecutor() as pool:
-            spans = list(pool.map(do, pair, victims, seeds))
+        spans = self.harm.meet(pair, victims)
         whole = (NO_MAJORITY, min(start for _, start, _ in spans), max(end for *_, end in spans))
         return [(kind, *span) for kind in PROBED for span in ([whole] if kind in waiting else spans)]
 
