@@ -60,9 +60,6 @@ extension Simulation {
         // A late snapshot is of what others have committed.
         if case .event(.snapshotInstalled) = input { return }
         if let commit, replica.commit > commit { try checkCommit(of: node, replica) }
-        if node.reads.contains(where: { $0.last < replica.commit }) {
-            throw Violation(description: "\(node.id) commits a write while an earlier read waits")
-        }
         if case .change = input, !effects.persists.isEmpty,
             node.log.term(at: replica.commit) != replica.term
         {
@@ -103,9 +100,12 @@ extension Simulation {
         }
     }
 
-    /// Only entries of its own term, and only those on the disks of most voters.
+    /// Only entries of its own term, only those on the disks of most voters, and none behind a read that waits.
     private func checkCommit(of node: SimulatedNode, _ replica: Replica) throws(Violation) {
         let commit = replica.commit
+        if node.reads.contains(where: { $0.last < commit }) {
+            throw Violation(description: "\(node.id) commits a write while an earlier read waits")
+        }
         guard node.log.term(at: commit) == replica.term else {
             throw Violation(description: "\(node.id) commits \(commit), of an earlier term")
         }
