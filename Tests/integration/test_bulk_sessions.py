@@ -121,10 +121,10 @@ class Table:
             self.records |= added
 
     def thin_out(self):
-        """The oldest, as in a queue, or others that lie together; up to half of them are any. Answers where those begin."""
+        """The oldest, as in a queue, or others that lie together; half or all of them may be any. Answers where those begin."""
         count = self.sizes["deleted records"]
-        together = self.source.choice([count, count - count // 2])
-        start = self.source.choice([0, self.source.randint(0, self.sizes["records"])])
+        together = self.source.choice([count, count - count // 2, 0])
+        start = self.source.choice([0, self.source.randrange(self.sizes["records"])])
         gone = self.keys[start:start + together]
         gone += self.source.sample(self.keys[:start] + self.keys[start + together:], count - together)
         for keys in self.batches(gone):
