@@ -30,16 +30,15 @@ from test_faults import NetworkHarm, seed_of, wait_for_progress
 from test_metadata_chaos import (
     ENDS,
     ENVIRONMENT,
-    RECORDS,
     ChaosCluster,
     Operator,
+    light_traffic,
     wait_for_doctor,
     wait_for_ends,
 )
 from test_partition_chaos import ChaosNetwork
 from test_partitions import PORT
-from test_split import Traffic
-from workload import Inserts, Workload
+from workload import Workload
 
 pytestmark = pytest.mark.fault
 
@@ -65,6 +64,16 @@ class Battered(StallableCluster):
 
     #: Faults that it cannot have.
     WITHOUT = ()
+
+    def running(self):
+        """The body of a fixture."""
+        self.prepare([preloadable(name, self.directory.parent) for name in ("stalled_disk", "shifted_clock")])
+        try:
+            self.up()
+            yield self
+        finally:
+            self.unstall()
+            self.down()
 
     def prepare(self, libraries):
         self.control, backup = self.directory.with_name("stalled"), str(self.directory.with_name("backup"))
@@ -136,13 +145,7 @@ def cluster(tmp_path, small_disk):
             small_disk(directory / name, "1g")
     else:
         cluster = BatteredPlayground(directory)
-    cluster.prepare([preloadable(name, tmp_path) for name in ("stalled_disk", "shifted_clock")])
-    try:
-        cluster.up()
-        yield cluster
-    finally:
-        cluster.unstall()
-        cluster.down()
+    yield from cluster.running()
 
 
 class Chaos(NetworkHarm):
@@ -325,6 +328,19 @@ def check_every_replica(cluster, *tables):
     assert found[0] == found[1] == found[2], "replicas differ"
 
 
+def check_recovery(cluster, operator):
+    """When faults have ended: all daemons run, all operations end, and all replicas are whole."""
+    ended = [name for kind in ("controller", "node", "router") for name in cluster.named(kind)
+             if not is_alive(cluster.pid(name))]
+    assert not ended, f"{ended} ended by themselves"
+    operations = wait_for_ends(cluster, 120)
+    operator.watch(operations)
+    assert not operator.contradictions, operator.contradictions[:3]
+    assert all(one["step"] in ENDS for one in operations), operations
+    wait_for_doctor(cluster, 60)
+    cluster.wait_until_equal()
+
+
 class Round:
     """What its seed draws: the faults, the clients and the operator."""
 
@@ -333,9 +349,7 @@ class Round:
         self.harm = Chaos(cluster, self.generator)
         self.pairs = self.harm.draw()
         self.drawn = [name for pair in self.pairs for name in pair]
-        self.traffic = Traffic(cluster, records=RECORDS)
-        self.traffic.workload = Workload(cluster, "table", threads=3, keys=24, seed=seed, pause=0.01)
-        self.traffic.inserts = Inserts(cluster, "table", threads=1, pause=0.01)
+        self.traffic = light_traffic(cluster, seed)
         clients = [Redis(host, port, socket_timeout=10, retry=Retry(NoBackoff(), 0))
                    for host, port in cluster.routers()]
         self.names = Names(cluster, clients, threads=5, seed=seed, pause=0.01,
@@ -380,15 +394,7 @@ class Round:
 
     def check(self):
         cluster = self.cluster
-        ended = [name for kind in ("controller", "node", "router") for name in cluster.named(kind)
-                 if not is_alive(cluster.pid(name))]
-        assert not ended, f"{ended} ended by themselves"
-        operations = wait_for_ends(cluster, 120)
-        self.operator.watch(operations)
-        assert not self.operator.contradictions, self.operator.contradictions[:3]
-        assert all(one["step"] in ENDS for one in operations), operations
-        wait_for_doctor(cluster, 60)
-        cluster.wait_until_equal()
+        check_recovery(cluster, self.operator)
         answers = sum(one.succeeded() for one in self.clients)
         errors = sum((Counter(one.errors) for one in (self.traffic.workload, self.registers, *self.bookkeepers)),
                      self.names.errors())

@@ -272,6 +272,13 @@ def wait_for_doctor(cluster, seconds=30):
     wait_for(healthy, seconds, "a doctor who finds nothing")
 
 
+def light_traffic(cluster, seed):
+    traffic = Traffic(cluster, records=RECORDS)
+    traffic.workload = Workload(cluster, "table", threads=3, keys=24, seed=seed, pause=0.01)
+    traffic.inserts = Inserts(cluster, "table", threads=1, pause=0.01)
+    return traffic
+
+
 def run_chaos(cluster, harms, record_property):
     """Splits, moves and replacements under load while each of `harms` is done once, in any order: called
     with the cluster and a generator, it returns when everything is whole again."""
@@ -280,9 +287,7 @@ def run_chaos(cluster, harms, record_property):
     generator = random.Random(seed)
     result = cluster.kvctl("config", "set", "release.after", "1s")
     assert result.returncode == 0, result.stderr
-    traffic = Traffic(cluster, records=RECORDS)
-    traffic.workload = Workload(cluster, "table", threads=3, keys=24, seed=seed, pause=0.01)
-    traffic.inserts = Inserts(cluster, "table", threads=1, pause=0.01)
+    traffic = light_traffic(cluster, seed)
     operator = Operator(cluster, seed)
     with traffic:
         operator.start()

@@ -498,6 +498,19 @@ def test_a_hash_becomes_a_table_though_another_client_wanted_an_empty_one(fake, 
     assert client.execute_command("KV.GET", "user:1", "a")[0] == b"1" and "user:1" in fake.tables
 
 
+def drop_unheard(fake, client):
+    """A table "t" that the router knows is dropped, and nobody is told. Answers its number, the records of names, and that
+    of a small hash."""
+    client.hset("other:small", "a", "new")
+    fake.add_table("t")
+    fake.publish()
+    wait_for(lambda: b"t" in client.execute_command("KV.TABLES"))
+    number, *_ = fake.tables.pop("t")
+    fake.revision += 1
+    records = fake.records[fake.tables[NAMES][2][0][0]]
+    return number, records, records[b"other:small"]
+
+
 @pytest.mark.parametrize("successor", ["nothing", "its claim", "a small hash", "a table"])
 @pytest.mark.parametrize("command, of_nothing, of_successor", [
     (("HMGET", "t", "a", "b"), [None, None], [b"new", None]), (("HVALS", "t"), [], [b"new"]), (("DEL", "t"), 0, 1)],
@@ -505,20 +518,13 @@ def test_a_hash_becomes_a_table_though_another_client_wanted_an_empty_one(fake, 
 def test_a_router_that_hears_late_of_a_drop_misses_nothing_that_has_the_name_now(
         fake, router, names, successor, command, of_nothing, of_successor):
     client = router.redis()
-    client.hset("other:small", "a", "new")
-    fake.add_table("t")
-    fake.publish()
-    wait_for(lambda: b"t" in client.execute_command("KV.TABLES"))
-    # Nobody is told.
-    number, *_ = fake.tables.pop("t")
-    records = fake.records[fake.tables[NAMES][2][0][0]]
+    number, records, small_hash = drop_unheard(fake, client)
     if successor == "its claim":
         fake.claim("t", number)
     elif successor != "nothing":
-        records[b"t"] = records[b"other:small"]
+        records[b"t"] = small_hash
         if successor == "a table":
             fake.grow("t")
-    fake.revision += 1
     if successor in ("nothing", "its claim"):
         assert client.execute_command(*command) == of_nothing
         return
@@ -530,15 +536,8 @@ def test_a_router_that_hears_late_of_a_drop_misses_nothing_that_has_the_name_now
 
 
 def test_a_read_of_a_dropped_table_does_not_see_a_later_deletion_of_its_connection(fake, router, names):
-    client = router.redis()
-    client.hset("other:small", "a", "new")
-    fake.add_table("t")
-    fake.publish()
-    wait_for(lambda: b"t" in client.execute_command("KV.TABLES"))
-    del fake.tables["t"]
-    records = fake.records[fake.tables[NAMES][2][0][0]]
-    records[b"t"] = records[b"other:small"]
-    fake.revision += 1
+    _, records, small_hash = drop_unheard(fake, router.redis())
+    records[b"t"] = small_hash
     questions, answer = [], fake._table
     fake._table = lambda *question: questions.append(question)
     connection = router.raw()

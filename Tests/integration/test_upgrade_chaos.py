@@ -8,14 +8,13 @@ import os
 import random
 import signal
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
-from conftest import BINARIES, is_alive, preloadable, wait_for
-from test_chaos import PASSING, BatteredNetwork, Chaos, check_every_replica
+from conftest import BINARIES, wait_for
+from test_chaos import PASSING, BatteredNetwork, Chaos, check_every_replica, check_recovery
 from test_faults import seed_of, wait_for_progress
-from test_metadata_chaos import ENDS, RECORDS, Operator, wait_for_doctor, wait_for_ends
-from test_split import Traffic
-from workload import Inserts, Workload
+from test_metadata_chaos import Operator, light_traffic
 
 pytestmark = [pytest.mark.long, pytest.mark.fault,
               pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")]
@@ -29,11 +28,18 @@ class Upgraded(BatteredNetwork):
         super().__init__(directory)
         self.programs = dict.fromkeys(self.HOSTS, released)
 
+    def prepare(self, libraries):
+        """The first release has no backup of the data."""
+        super().prepare(libraries)
+        self.environment = {name: value for name, value in self.environment.items() if "DATA_BACKUP" not in name}
+
     def command(self, name):
         return [self.programs[name] / word.name if getattr(word, "parent", None) == BINARIES else word
                 for word in super().command(name)]
 
     def upgrade(self, name):
+        wait_for(lambda: Path(f"/proc/{self.pid(name)}/exe").resolve().parent == self.programs[name].resolve(),
+                 what=f"{name} as it was released")
         self.kill(name, signal_number=signal.SIGTERM)
         self.programs[name] = BINARIES
         self.start(name)
@@ -41,16 +47,7 @@ class Upgraded(BatteredNetwork):
 
 @pytest.fixture
 def cluster(tmp_path, released):
-    cluster = Upgraded(tmp_path / "cluster", released / "programs")
-    cluster.prepare([preloadable(name, tmp_path) for name in ("stalled_disk", "shifted_clock")])
-    # The first release has no backup of the data.
-    cluster.environment = {name: value for name, value in cluster.environment.items() if "DATA_BACKUP" not in name}
-    try:
-        cluster.up()
-        yield cluster
-    finally:
-        cluster.unstall()
-        cluster.down()
+    yield from Upgraded(tmp_path / "cluster", released / "programs").running()
 
 
 def amid_two_faults(harm, what, step, spared=()):
@@ -68,9 +65,7 @@ def test_each_step_of_an_upgrade_meets_two_faults(cluster):
     seed = seed_of(1)
     harm, operator = Chaos(cluster, random.Random(seed)), Operator(cluster, seed)
     assert cluster.kvctl("config", "set", "release.after", "1s").returncode == 0
-    traffic = Traffic(cluster, records=RECORDS)
-    traffic.workload = Workload(cluster, "table", threads=3, keys=24, seed=seed, pause=0.01)
-    traffic.inserts = Inserts(cluster, "table", threads=1, pause=0.01)
+    traffic = light_traffic(cluster, seed)
 
     def finish():
         wait_for(lambda: cluster.kvctl("upgrade", "finish", "--yes").returncode == 0, 120, "the end of the upgrade")
@@ -86,14 +81,9 @@ def test_each_step_of_an_upgrade_meets_two_faults(cluster):
             wait_for_progress(traffic.workload, traffic.inserts, seconds=60)
         finally:
             operator.stop()
-    assert all(is_alive(cluster.pid(name)) for name in cluster.HOSTS)
+    assert operator.started
     cluster.wait_until_risen()
-    operations = wait_for_ends(cluster, 120)
-    operator.watch(operations)
-    assert operator.started and not operator.contradictions, operator.contradictions[:3]
-    assert all(one["step"] in ENDS for one in operations), operations
-    wait_for_doctor(cluster, 60)
-    cluster.wait_until_equal()
+    check_recovery(cluster, operator)
     wrong = [text for text in traffic.workload.errors if not text.startswith((*PASSING, "ConnectionError"))]
     assert not wrong, wrong
     check_every_replica(cluster, "table")
