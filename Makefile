@@ -110,12 +110,13 @@ DRAWN := $(wildcard $(addprefix Tests/integration/test_,*_sessions.py disasters.
 upgrades: build .build/venv ## mixed clusters with work after each step, and amid faults; chaos of controllers, tables without a leader under kills and changes of owners; rare troubles of backups; newer forms given to released programs; a long outage of etcd; names while leaders are cut off
 	$(PYTEST) -m long $(addprefix --ignore=,$(DRAWN)) Tests/integration
 
-# How long `make chaos` takes, and what it and `make sessions` draw.
+# How long the rounds of `make chaos` take, and what it and `make sessions` draw.
 MINUTES ?= 10
 SEED ?= $(shell echo $$RANDOM)
 .PHONY: chaos
-chaos: build .build/venv ## two faults at once, again and again, while clients and operators work; MINUTES=60 SEED=7
-	CHAOS_MINUTES=$(MINUTES) RANGEKEEPER_SEED=$(SEED) $(PYTEST) -s Tests/integration/test_chaos.py
+chaos: build .build/venv ## two faults at once, again and again, while clients and operators work, and upgrades amid them; MINUTES=60 SEED=7
+	CHAOS_MINUTES=$(MINUTES) RANGEKEEPER_SEED=$(SEED) $(PYTEST) -s -x -m "" \
+	    $(if $(filter-out 0,$(MINUTES)),Tests/integration/test_upgrade_chaos.py) Tests/integration/test_chaos.py
 
 .PHONY: sessions
 sessions: build .build/venv ## drawn sessions, troubles and disasters, the long ones too; SEED=7

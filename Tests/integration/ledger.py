@@ -7,7 +7,7 @@ from itertools import count
 from typing import NamedTuple
 
 import redis
-from workload import UNKNOWN, Clients, outcome_of
+from workload import UNKNOWN, Clients, kind_of, outcome_of
 
 KEYS = 200
 #: Only a clock tells on which side of a version a deletion lies: so many seconds from it, that is certain.
@@ -85,11 +85,11 @@ class Bookkeeper(Clients):
         try:
             if self.generator.random() < 0.2:
                 value = None
-                client.execute_command("KV.DEL", self.table, key)
+                client.execute_command("KV.DEL", self.table, key, *self._condition(key, value))
             else:
-                sequencer = client.execute_command("KV.PUT", self.table, key, value).decode()
+                sequencer = client.execute_command("KV.PUT", self.table, key, value, *self._condition(key, value)).decode()
         except redis.RedisError as error:
-            self.errors[f"{type(error).__name__}: {str(error)[:60]}"] += 1
+            self.errors[kind_of(error)] += 1
             if outcome_of(error) == UNKNOWN:
                 self.ledger.note(place, Change(value, None, start, time.time(), is_certain=False))
             time.sleep(0.01)
@@ -97,5 +97,36 @@ class Bookkeeper(Clients):
             self.answered += 1
             self.ledger.note(place, Change(value, sequencer, start, time.time()))
 
+    def _condition(self, key, value):
+        return ()
+
     def succeeded(self):
         return self.answered
+
+
+class Comparer(Bookkeeper):
+    """Writes under conditions. Since it knows every version, it knows which of them hold."""
+
+    def _work(self, number, client):
+        if self.generator.random() < 0.2:
+            self._write_in_vain(client)
+        super()._work(number, client)
+
+    def _condition(self, key, value):
+        changes = self.ledger.changes.get(key)
+        if changes and changes[-1].sequencer:
+            return "IF", changes[-1].sequencer
+        return () if value is None else ("IF", "ABSENT")
+
+    def _write_in_vain(self, client):
+        """If the record is as it once was. Should this come about later, the ledger's check finds it."""
+        key = self.generator.choice(self.ledger.keys)
+        former = [change.sequencer for change in self.ledger.changes.get(key, [])[:-1] if change.sequencer]
+        if not former:
+            return
+        try:
+            client.execute_command("KV.PUT", self.table, key, b"in vain", "IF", former[-1])
+            self.errors[f"{key} was written as of its former version {former[-1]}"] += 1
+        except redis.RedisError as error:
+            if not str(error).startswith("CONDITION"):
+                self.errors[kind_of(error)] += 1

@@ -10,7 +10,7 @@ from math import inf
 import redis
 from conftest import wait_for
 from history import ANY, Call, inexplicable
-from workload import Clients
+from workload import Clients, kind_of
 
 #: How much later than by the clock of this machine a key may end, in seconds: leaders judge, by their versions' time.
 LATE = 0.02
@@ -269,7 +269,7 @@ class Session:
                 self.connection.disconnect()
                 answer = lost = error
             if isinstance(answer, redis.RedisError):
-                self.errors[f"{type(answer).__name__}: {str(answer)[:60]}"] += 1
+                self.errors[kind_of(answer)] += 1
             yield answer
 
     def take(self, subject, steps, is_watched=False):

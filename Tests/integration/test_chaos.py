@@ -1,7 +1,7 @@
 """Two faults at once, again and again, while clients write, read, delete and compare, and an operator has shards and
 replicas moved, leaders changed, tables backed up and restored.
 
-Of each round everything is checked once the cluster is whole again. `make chaos MINUTES=60 SEED=7` goes on for so long;
+Of each round everything is checked once the cluster is whole again. `make chaos MINUTES=60 SEED=7` has rounds for so long;
 without a time there is one short round. Each round has a seed of its own, which leads to that of the next one, so a round
 that fails is the first one of the command that it prints.
 """
@@ -15,16 +15,18 @@ import threading
 import time
 from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
 from itertools import chain, pairwise
 
 import pytest
 from conftest import Cluster, StallableCluster, fill_up, is_alive, preloadable, wait_for
 from failover import Prober
-from ledger import Bookkeeper, Ledger
+from ledger import Bookkeeper, Comparer, Ledger
 from name_workload import Names
 from redis import Redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
+from test_backup_sessions import Clock
 from test_disk_faults import flip_byte
 from test_faults import NetworkHarm, seed_of, wait_for_progress
 from test_metadata_chaos import (
@@ -43,12 +45,14 @@ from workload import Workload
 pytestmark = pytest.mark.fault
 
 #: What right commands may be told while there are faults, by redis-py's class and the first words. Any other error says that
-#: the command was wrong. The last two tell of the state: RENAME of nothing, and a deadline for a table. Whether a command was
-#: applied is judged by what is read afterwards.
-PASSING = ("ResponseError: UNAVAILABLE", "ResponseError: UNKNOWN", "TryAgainError", "ResponseError: no such key",
-           "ResponseError: WRONGTYPE")
+#: the command was wrong. Whether a command was applied is judged by what is read afterwards.
+PASSING = ("ResponseError: UNAVAILABLE", "ResponseError: UNKNOWN", "TryAgainError")
+#: These tell of the state of names: RENAME of nothing, and a deadline for a table.
+OF_NAMES = ("ResponseError: no such key", "ResponseError: WRONGTYPE")
 #: By how many seconds wall clocks are wrong at most.
 SHIFT = 2
+#: For how long rounds are begun.
+MINUTES = float(os.environ.get("CHAOS_MINUTES", "0"))
 #: Pairs of faults in a round, and answers that clients must get in it: a run without traffic proves nothing.
 PAIRS, ANSWERS = 3, 2_000
 #: Counts by itself, whatever the faults are.
@@ -67,7 +71,7 @@ class Battered(StallableCluster):
 
     def running(self):
         """The body of a fixture."""
-        self.prepare([preloadable(name, self.directory.parent) for name in ("stalled_disk", "shifted_clock")])
+        self.prepare(*(preloadable(name, self.directory.parent) for name in ("stalled_disk", "stepped_clock")))
         try:
             self.up()
             yield self
@@ -75,15 +79,15 @@ class Battered(StallableCluster):
             self.unstall()
             self.down()
 
-    def prepare(self, libraries):
+    def prepare(self, disk_library, clock_library):
+        self.clock = cache(lambda name: Clock(self.directory.with_name(f"clock-{name}"), clock_library))
         self.control, backup = self.directory.with_name("stalled"), str(self.directory.with_name("backup"))
         self.environment = ENVIRONMENT | {
             "KVNODE_DATA_BACKUP_TO": backup, "KVCONTROLLERD_DATA_BACKUP_TO": backup,
             # Whoever was away for long needs a snapshot.
             "KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0",
-            "LD_PRELOAD": ":".join(map(str, libraries)), "STALL_CONTROL": str(self.control)}
-        #: Nanoseconds by which the clocks of daemons are ahead.
-        self.shifts = {}
+            "LD_PRELOAD": f"{disk_library}:{clock_library}", "STALL_CONTROL": str(self.control),
+            "CLOCK_STEPS": str(self.clock("true").path)}
 
     def groups(self):
         """Those with a leader."""
@@ -104,7 +108,7 @@ class BatteredNetwork(ChaosNetwork, Battered):
     HOSTS = ChaosNetwork.HOSTS | {"router-2": 22}
 
     def command(self, name):
-        return ["env", f"CLOCK_SHIFT={self.shifts.get(name, 0)}", *super().command(name)]
+        return ["env", f"CLOCK_STEPS={self.clock(name).path}", *super().command(name)]
 
     def routers(self):
         return [(f"{self.net}.{self.HOSTS[name]}", PORT) for name in self.named("router")]
@@ -126,7 +130,7 @@ class BatteredPlayground(ChaosCluster, Battered):
     def start(self, name):
         with self.turn:
             # It fails where the daemon has to wait for others that are away. The daemon runs all the same.
-            self.kvctl("playground", "start", name, env={"CLOCK_SHIFT": str(self.shifts.get(name, 0))})
+            self.kvctl("playground", "start", name, env={"CLOCK_STEPS": str(self.clock(name).path)})
 
     def routers(self):
         return [("127.0.0.1", int(router["resp"].rpartition(":")[2])) for router in self.info["routers"]]
@@ -225,11 +229,15 @@ class Chaos(NetworkHarm):
         (self.cluster.directory / victim / "ballast").unlink()
 
     def shift_clock(self, victim):
-        self.cluster.shifts[victim] = int(self.generator.uniform(-SHIFT, SHIFT) * 1e9)
+        """It starts with a wrong clock, which is set a few times while it runs, and at last set right."""
+        clock = self.cluster.clock(victim)
+        clock.step(self.generator.choice((-SHIFT, SHIFT)))
         self.kill(victim, 0)
-        self.wait(1, 4)
-        del self.cluster.shifts[victim]
-        self.kill(victim, 0)
+        self.wait(1, 2)
+        for _ in range(self.generator.randrange(6)):
+            clock.step(self.generator.randint(-SHIFT, SHIFT) - clock.ahead)
+            self.wait(0.05, 0.7)
+        clock.step(-clock.ahead)
 
 
 class Watch(threading.Thread):
@@ -356,7 +364,7 @@ class Round:
                            deadlines="clock wrong" not in self.drawn)
         cluster.create_unled("unled")
         self.registers = Workload(cluster, "unled", threads=2, keys=12, seed=seed, pause=0.01)
-        self.bookkeepers = [Bookkeeper(cluster, one, seed) for one in (ledger, unled_ledger)]
+        self.bookkeepers = [Comparer(cluster, ledger, seed), Bookkeeper(cluster, unled_ledger, seed)]
         self.clients = (self.traffic.workload, self.traffic.inserts, self.names, self.registers, *self.bookkeepers)
         self.operator = Everything(cluster, seed, ledger)
 
@@ -396,8 +404,8 @@ class Round:
         cluster = self.cluster
         check_recovery(cluster, self.operator)
         answers = sum(one.succeeded() for one in self.clients)
-        errors = sum((Counter(one.errors) for one in (self.traffic.workload, self.registers, *self.bookkeepers)),
-                     self.names.errors())
+        errors = sum((Counter(one.errors) for one in self.clients if one is not self.names), Counter())
+        errors.update({text: count for text, count in self.names.errors().items() if not text.startswith(OF_NAMES)})
         print(f"{answers} answers; errors: {dict(errors)}; {len(self.operator.started)} operations, "
               f"{len(self.operator.refused)} refused")
         assert answers >= ANSWERS, "too little traffic to prove anything"
@@ -446,15 +454,24 @@ def summary(outages):
                    "max": quantile(sorted(gaps), 1)} for name, gaps in sorted(outages.items())}
 
 
-def test_two_faults_at_once(cluster, record_property):
-    seed, end = seed_of(1), time.monotonic() + 60 * float(os.environ.get("CHAOS_MINUTES", "0"))
-    cluster.wait_until_risen()
-    assert cluster.kvctl("config", "set", "release.after", "1s").returncode == 0
+def create_lasting_tables(cluster):
+    """Those that all rounds share. Answers their ledgers."""
     for table in (*PROBED[""], "ledger"):
         assert cluster.kvctl("table", "create", table).returncode == 0
     for table in (*PROBED["no leader: "], "unled-ledger"):
         cluster.create_unled(table)
-    ledgers, outages = (Ledger("ledger"), Ledger("unled-ledger")), defaultdict(list)
+    return Ledger("ledger"), Ledger("unled-ledger")
+
+
+def seed_behind(seed):
+    return random.Random(seed).randrange(1 << 32)
+
+
+def test_two_faults_at_once(cluster, record_property):
+    seed, end = seed_of(1), time.monotonic() + 60 * MINUTES
+    cluster.wait_until_risen()
+    assert cluster.kvctl("config", "set", "release.after", "1s").returncode == 0
+    ledgers, outages = create_lasting_tables(cluster), defaultdict(list)
     while True:
         print(f"--- a round with seed {seed}", flush=True)
         try:
@@ -469,7 +486,7 @@ def test_two_faults_at_once(cluster, record_property):
             break
         for table in ("table", "unled"):
             cluster.redis().execute_command("KV.DROP", table)
-        seed = random.Random(seed).randrange(1 << 32)
+        seed = seed_behind(seed)
     found = summary(outages)
     print(f"{'longest time without a write, ms':34} {'count':>6} {'p50':>6} {'p99':>6} {'max':>6}")
     for name, row in found.items():

@@ -94,8 +94,15 @@ class Operator(threading.Thread):
         self.ending = threading.Event()
         self.started, self.refused, self.uncertain = {}, [], []
         self.seen, self.contradictions = {}, []
+        self.failure = None
 
     def run(self):
+        try:
+            self.work()
+        except Exception as failure:
+            self.failure = failure
+
+    def work(self):
         first = iter((self.split, self.replace, self.move))
         while not self.ending.is_set():
             choice = next(first, None) or self.generator.choice(self.choices())
@@ -111,6 +118,8 @@ class Operator(threading.Thread):
     def stop(self):
         self.ending.set()
         self.join()
+        if self.failure:
+            raise self.failure
 
     def choices(self):
         """What may come next, each as often as it stands here."""
@@ -142,7 +151,8 @@ class Operator(threading.Thread):
     def note(self, words, result):
         if result.returncode == 0:
             operation = json.loads(result.stdout)["id"]
-            assert operation not in self.started, f"{words}: operation {operation} a second time"
+            if operation in self.started:
+                self.contradictions.append((operation, self.started[operation], words))
             self.started[operation] = words
         elif result.returncode == 7:
             self.refused.append((words, result.stderr))

@@ -1,9 +1,11 @@
 """A cluster of released programs is upgraded daemon by daemon, in a drawn order, and its level rises, each step amid two
-faults, while clients write and an operator has shards and replicas moved.
+faults, while clients write, read, delete and compare, and an operator has shards and replicas moved. Then it meets a round
+of test_chaos, with logs and engines that the released programs have begun.
 
-RANGEKEEPER_SEED (1) draws other orders and faults.
+`make upgrades` does so with one cluster, `make chaos MINUTES=60 SEED=7` with several.
 """
 
+import math
 import os
 import random
 import signal
@@ -12,30 +14,46 @@ from pathlib import Path
 
 import pytest
 from conftest import BINARIES, wait_for
-from test_chaos import PASSING, BatteredNetwork, Chaos, check_every_replica, check_recovery
+from ledger import Comparer, Ledger
+from test_chaos import (
+    MINUTES,
+    PASSING,
+    BatteredNetwork,
+    Chaos,
+    Round,
+    check_every_replica,
+    check_recovery,
+    create_lasting_tables,
+    records,
+    seed_behind,
+)
 from test_faults import seed_of, wait_for_progress
 from test_metadata_chaos import Operator, light_traffic
+from test_storage import fill
 
 pytestmark = [pytest.mark.long, pytest.mark.fault,
               pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")]
 
+#: `make chaos` upgrades one cluster for so many minutes of rounds.
+MINUTES_PER_UPGRADE = 20
+
 
 class Upgraded(BatteredNetwork):
-    #: The first release is known not to get over the former two; the last has to be repaired before the next fault.
+    #: Until the upgrade is finished. The first release is known not to get over the former two; the last has to be
+    #: repaired before the next fault.
     WITHOUT = ("disk full", "disk rots", "node wiped")
 
     def __init__(self, directory, released):
         super().__init__(directory)
         self.programs = dict.fromkeys(self.HOSTS, released)
 
-    def prepare(self, libraries):
-        """The first release has no backup of the data."""
-        super().prepare(libraries)
-        self.environment = {name: value for name, value in self.environment.items() if "DATA_BACKUP" not in name}
-
     def command(self, name):
-        return [self.programs[name] / word.name if getattr(word, "parent", None) == BINARIES else word
-                for word in super().command(name)]
+        if self.programs[name] == BINARIES:
+            return super().command(name)
+        # The first release has no backup of the data.
+        unset = [f"--unset={variable}" for variable in self.environment if "DATA_BACKUP" in variable]
+        return ["env", *unset, *(self.programs[name] / word.name if getattr(word, "parent", None) == BINARIES else word
+                                 for word in super().command(name))]
 
     def upgrade(self, name):
         wait_for(lambda: Path(f"/proc/{self.pid(name)}/exe").resolve().parent == self.programs[name].resolve(),
@@ -61,30 +79,61 @@ def amid_two_faults(harm, what, step, spared=()):
         stepping.result()
 
 
-def test_each_step_of_an_upgrade_meets_two_faults(cluster):
-    seed = seed_of(1)
+def upgrade_amid_faults(cluster, seed):
     harm, operator = Chaos(cluster, random.Random(seed)), Operator(cluster, seed)
     assert cluster.kvctl("config", "set", "release.after", "1s").returncode == 0
-    traffic = light_traffic(cluster, seed)
+    assert cluster.kvctl("table", "create", "compared").returncode == 0
+    traffic, comparer = light_traffic(cluster, seed), Comparer(cluster, Ledger("compared"), seed)
+    clients = (traffic.workload, traffic.inserts, comparer)
 
     def finish():
         wait_for(lambda: cluster.kvctl("upgrade", "finish", "--yes").returncode == 0, 120, "the end of the upgrade")
 
-    with traffic:
+    with traffic, comparer:
         operator.start()
         try:
             for name in harm.generator.sample(sorted(cluster.HOSTS), len(cluster.HOSTS)):
                 amid_two_faults(harm, f"{name} is upgraded", lambda name=name: cluster.upgrade(name), [name])
-                wait_for_progress(traffic.workload, traffic.inserts, seconds=60)
+                wait_for_progress(*clients, seconds=60)
             assert cluster.json("upgrade", "status")["phase"] != "done"
             amid_two_faults(harm, "the level rises", finish)
-            wait_for_progress(traffic.workload, traffic.inserts, seconds=60)
+            wait_for_progress(*clients, seconds=60)
         finally:
             operator.stop()
     assert operator.started
     cluster.wait_until_risen()
     check_recovery(cluster, operator)
-    wrong = [text for text in traffic.workload.errors if not text.startswith((*PASSING, "ConnectionError"))]
+    wrong = [text for one in clients for text in one.errors if not text.startswith((*PASSING, "ConnectionError"))]
     assert not wrong, wrong
-    check_every_replica(cluster, "table")
+    check_every_replica(cluster, "table", "compared")
     traffic.check()
+    comparer.ledger.check(records(cluster, "compared"))
+    cluster.redis().execute_command("KV.DROP", "table")
+
+
+def meet_a_round(cluster, seed):
+    """Answers the last version that was written in it."""
+    # Its disks are not small ones of their own.
+    cluster.WITHOUT = ("disk full",)
+    one = Round(cluster, seed, *create_lasting_tables(cluster))
+    one.play()
+    one.check()
+    return one.ledger.sequencers[-1]
+
+
+@pytest.mark.parametrize("number", range(max(1, math.ceil(MINUTES / MINUTES_PER_UPGRADE))))
+def test_each_step_of_an_upgrade_meets_two_faults(cluster, number):
+    seed = seed_of(1)
+    for _ in range(number):
+        seed = seed_behind(seed)
+    assert cluster.kvctl("table", "create", "old", "--split", "k000500").returncode == 0
+    old = fill(cluster.redis(), "old", 1_000)
+    try:
+        upgrade_amid_faults(cluster, seed)
+        moment = meet_a_round(cluster, seed)
+        result = cluster.kvctl("restore-table", "old", "--at", moment, "--as", "old-again", "--wait")
+        assert result.returncode == 0, result.stderr
+        assert records(cluster, "old") == records(cluster, "old-again") == old
+    except BaseException:
+        print(f"--- begin with this upgrade: make chaos MINUTES=1 SEED={seed}", flush=True)
+        raise

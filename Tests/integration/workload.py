@@ -3,6 +3,7 @@
 import random
 import threading
 import time
+from collections import Counter
 
 import redis
 from conftest import wait_for
@@ -21,6 +22,11 @@ def outcome_of(error):
     if isinstance(error, redis.ResponseError) and str(error).startswith(NOT_APPLIED):
         return FAILED
     return UNKNOWN
+
+
+def kind_of(error):
+    """What errors are counted by."""
+    return f"{type(error).__name__}: {str(error)[:60]}"
 
 
 class Clients:
@@ -128,7 +134,7 @@ class Workload(Clients):
             if operation:
                 self.history.append(operation)
             if error is not None:
-                word = f"{type(error).__name__}: {str(error)[:60]}"
+                word = kind_of(error)
                 self.errors[word] = self.errors.get(word, 0) + 1
 
 
@@ -139,6 +145,7 @@ class Inserts(Clients):
         super().__init__(cluster, table, threads, pause)
         self.acknowledged = []
         self.unknown = set()
+        self.errors = Counter()
         self._counts = [0] * threads
 
     def _work(self, number, client):
@@ -148,6 +155,7 @@ class Inserts(Clients):
             client.hset(self.table, key, b"value of " + key)
             self.acknowledged.append(key)
         except redis.RedisError as error:
+            self.errors[kind_of(error)] += 1
             if outcome_of(error) == UNKNOWN:
                 self.unknown.add(key)
             time.sleep(0.005)
