@@ -12,7 +12,7 @@ import Testing
     /// Every rule holds, and everything that was begun ends. The seeds are the first ones: chosen ones would hide
     /// that others fail.
     @Test func holdsUnderDisturbances() {
-        var total = (writes: 0, reads: 0, operations: 0, paused: 0)
+        var total = (writes: 0, reads: 0, operations: 0, paused: 0, clocksSet: 0)
         var missing = Set(Disturbance.allCases)
         var untried = Set(Trial.allCases)
         for seed: UInt64 in 1...16 {
@@ -25,6 +25,7 @@ import Testing
             total.reads += report.reads
             total.operations += report.operationsDone
             if let trial = report.trial { untried.remove(trial) }
+            total.clocksSet += report.clocksSet
             total.paused += report.leftWorkPaused ? 1 : 0
         }
         // Runs in which little happened show little.
@@ -32,6 +33,7 @@ import Testing
         #expect(total.writes > 1_000)
         #expect(total.reads > 1_000)
         #expect(total.operations > 2)
+        #expect(total.clocksSet > 100)
         #expect(untried.isEmpty && total.paused > 0)
     }
 

@@ -312,7 +312,7 @@ final class ClusterController {
     private func tellClock() { step(.clock(cluster.wallClock(of: process) / 1_000_000)) }
 
     func isAhead(_ node: ClusterNode) -> Bool {
-        node.process.wallSkew > process.wallSkew + Self.clockBound
+        node.wallClock > cluster.wallClock(of: process) + Self.clockBound.count
     }
 
     private var clocksAhead: [ConnectionID] {

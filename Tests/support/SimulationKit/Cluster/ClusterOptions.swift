@@ -87,6 +87,8 @@ public struct ClusterOptions: Sendable {
     var diskMicrosMax: UInt64 = 1_000
     var driftPartsPerMillionMax: UInt64 = 0
     var wallSkewMillisMax: UInt64 = 0
+    /// Wall clocks jump while the cluster is disturbed.
+    var setsClocks = false
     var pauseMillisMax: UInt64 = 2_000
     var thinkMillisMax: UInt64 = 20
     /// The cluster rises to the highest level while it is disturbed. From the second one on routers number writes, so
@@ -150,6 +152,7 @@ public struct ClusterOptions: Sendable {
             tuning.restoreBytesMax = 4_096
         }
         losesMajority = raisesLevels && !idles && coin()
+        setsClocks = random.chance(1, in: 3) && !revives
         if revives { (raisesLevels, losesMajority, trial) = (true, true, nil) }
     }
 
@@ -202,6 +205,7 @@ public struct ClusterReport: Sendable {
     public var errors = 0
     /// In the order of `Disturbance.allCases`.
     public var disturbances = [Int](repeating: 0, count: Disturbance.allCases.count)
+    public var clocksSet = 0
     /// Of the operators, that ended well.
     public var operationsDone = 0
     /// Nil also when the cluster had nothing to do it with.

@@ -9,6 +9,8 @@ final class SimulatedProcess {
     let clock: DriftingClock
     /// By so much its wall clock is ahead.
     let wallSkew: Nanoseconds
+    /// By so many nanoseconds somebody has set it forward, or back.
+    var wallStep: Int64 = 0
     /// Rises with each start and each end: what was under way before does not concern it any more.
     private(set) var life: UInt64 = 0
     private(set) var isUp = false

@@ -25,6 +25,19 @@ extension WholeCluster {
         }
     }
 
+    /// Now this wall clock and now that one is set, wrong by up to nine minutes either way; at times in quick succession.
+    func setClocks(_ random: SeededRandom) {
+        var random = random
+        let process = processes[Int(random.below(UInt64(processes.count)))]
+        let millis = Int64(random.below(1 << random.below(20)))
+        let step = (random.chance(1, in: 2) ? millis : -millis) * 1_000_000
+        end(after: 1 + random.below(1 << random.below(12))) { [self, random] in
+            process.wallStep = step
+            report.clocksSet += 1
+            setClocks(random)
+        }
+    }
+
     private func disturb(_ kind: Disturbance, _ random: inout SeededRandom) -> Bool {
         guard !kind.isWork else { return work(kind, &random) }
         let node = nodes[Int(random.below(UInt64(nodes.count)))]

@@ -121,6 +121,7 @@ public final class WholeCluster {
             isDisturbed = true
             for client in clients { begin(client) }
             scheduleDisturbance()
+            if options.setsClocks { setClocks(SeededRandom(seed: SeededRandom.mix(options.seed))) }
             pass(.seconds(options.seconds))
             heal()
             if settle() {
@@ -155,6 +156,7 @@ public final class WholeCluster {
         isDisturbed = false
         healLinks()
         for process in processes where process.isPaused { process.resume() }
+        for process in processes { process.wallStep = 0 }
         for node in nodes { node.isDiskFull = false }
         for controller in controllers where !controller.process.isUp { controller.start() }
         for router in routers where !router.process.isUp { router.start() }
@@ -193,7 +195,7 @@ public final class WholeCluster {
 
     /// In nanoseconds since 1970.
     func wallClock(of process: SimulatedProcess) -> UInt64 {
-        1_800_000_000_000_000_000 + time + process.wallSkew.count
+        UInt64(1_800_000_000_000_000_000 + process.wallStep) + time + process.wallSkew.count
     }
 
     /// With a process: unless that ends before.
