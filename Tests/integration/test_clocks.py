@@ -6,6 +6,7 @@ import time
 import pytest
 
 from conftest import Cluster, preloadable, wait_for
+from test_backup_sessions import Clock
 from test_etcd import ETCD
 from test_metrics import scrape, value
 
@@ -105,6 +106,29 @@ def test_no_record_is_dated_by_a_clock_that_is_ahead(tmp_path, shifting_library)
         wait_for(lambda: (value(cluster.daemons["node-1"], OFFSET) or 0) > 4 * 3_600,
                  what="an offset of 5 hours")
         assert wait_for(hours_ahead, what="a write") == pytest.approx(2, abs=0.1)
+    finally:
+        cluster.down("--wipe", "--yes")
+
+
+def test_a_clock_that_jumps_ahead_ends_no_record(tmp_path):
+    clock = Clock(tmp_path / "clock", preloadable("stepped_clock", tmp_path))
+    cluster = Cluster(tmp_path / "cluster", "--nodes", "1", "--spares", "0", "--replicas", "1", "--groups", "1")
+    try:
+        cluster.up()
+        cluster.wait_until_risen()
+        client = cluster.redis()
+        restart(cluster, "node-1", **clock.environment)
+        wait_for(lambda: value(cluster.daemons["node-1"], OFFSET) is not None, what="an offset")
+        wait_for(lambda: client.set("lock", "mine", ex=3_600), what="a write")
+        client.hset("t", "k", "v")
+        for step in (86_400, -86_400):
+            clock.step(step)
+            # Before the next ping, and behind it.
+            for _ in range(15):
+                version = client.execute_command("KV.PUT", "t", "k", "v")
+                assert int(version[:16], 16) / 1e9 == pytest.approx(time.time(), abs=60)
+                assert client.get("lock") == b"mine"
+                time.sleep(0.1)
     finally:
         cluster.down("--wipe", "--yes")
 

@@ -31,11 +31,21 @@ public final class ClockOffset: Sendable {
     static let window = 8
     /// Without an answer for so long nothing is known.
     static let memory = Nanoseconds.seconds(30)
+    /// Samples that differ by more than this and their round trips have the setting of a clock between them.
+    static let step = Nanoseconds.milliseconds(100)
 
     private struct Sample {
         var offset: Int64
         var duration: Nanoseconds
         var takenAt: Instant
+        /// The other side's wall clock less this side's monotonic one.
+        var origin: UInt64
+
+        func agrees(with other: Sample) -> Bool {
+            let error = (duration + other.duration + step).count
+            return (offset &- other.offset).magnitude <= error
+                && Int64(bitPattern: origin &- other.origin).magnitude <= error
+        }
     }
 
     private struct State {
@@ -43,7 +53,11 @@ public final class ClockOffset: Sendable {
         /// The newest last.
         var samples: [Sample] = []
 
-        var estimate: Int64? { samples.min { $0.duration < $1.duration }?.offset }
+        var best: Sample? { samples.min { $0.duration < $1.duration } }
+
+        func isFresh(at now: Instant) -> Bool {
+            samples.last.map { now < $0.takenAt + memory } ?? false
+        }
     }
 
     private let state = Mutex(State())
@@ -57,11 +71,13 @@ public final class ClockOffset: Sendable {
     ) {
         let there = trip.peerWallClock &+ trip.duration.count / 2
         let sample = Sample(
-            offset: Int64(bitPattern: wallClock &- there), duration: trip.duration, takenAt: now)
+            offset: Int64(bitPattern: wallClock &- there), duration: trip.duration, takenAt: now,
+            origin: there &- now.nanoseconds)
         state.withLock { state in
             // Another clock to go by: what was measured before says nothing of it.
             if state.reference != reference { state.samples.removeAll() }
             state.reference = reference
+            state.samples.removeAll { !$0.agrees(with: sample) }
             if state.samples.count == Self.window { state.samples.removeFirst() }
             state.samples.append(sample)
         }
@@ -74,24 +90,24 @@ public final class ClockOffset: Sendable {
 
     /// In nanoseconds; above zero when this daemon's clock is ahead. Nil when nothing is known.
     public func value(at now: Instant) -> Int64? {
+        state.withLock { $0.isFresh(at: now) ? $0.best?.offset : nil }
+    }
+
+    /// What the acting controller's clock says when this daemon's says `wallClock`; `wallClock` when that was never
+    /// known. Fresh samples are carried on by the monotonic clock, since the wall clock may have been set behind them.
+    /// Old ones are not: that clock misses the pauses of a virtual machine, and no answer comes to show one.
+    public func reference(_ wallClock: UInt64, at now: Instant) -> UInt64 {
         state.withLock { state in
-            guard let newest = state.samples.last, now < newest.takenAt + Self.memory else {
-                return nil
-            }
-            return state.estimate
+            guard let best = state.best else { return wallClock }
+            return state.isFresh(at: now)
+                ? best.origin &+ now.nanoseconds : wallClock &- UInt64(bitPattern: best.offset)
         }
     }
 
-    /// What the acting controller's clock says when this daemon's says `wallClock`, by the newest estimate,
-    /// however old; `wallClock` when there was none.
-    public func reference(_ wallClock: UInt64) -> UInt64 {
-        wallClock &- UInt64(bitPattern: state.withLock(\.estimate) ?? 0)
-    }
-
     /// `wallClock`, but at most `warningBound` ahead of the acting controller's.
-    public func bounded(_ wallClock: UInt64) -> UInt64 {
+    public func bounded(_ wallClock: UInt64, at now: Instant) -> UInt64 {
         // What the controller said of its clock may be absurd.
-        let latest = Instant(nanoseconds: reference(wallClock)) + Self.warningBound
+        let latest = Instant(nanoseconds: reference(wallClock, at: now)) + Self.warningBound
         return min(wallClock, latest.nanoseconds)
     }
 }

@@ -33,16 +33,18 @@ import WireProtocol
         let clock = ClockOffset()
         let tripMillis: [UInt64] = [9, 3, 40, 8, 7, 7, 7, 7]
         for (index, millis) in tripMillis.enumerated() {
+            let there = Self.wall + at(UInt64(index)).nanoseconds
             clock.take(
-                trip(.milliseconds(millis), there: Self.wall), from: "c", now: at(UInt64(index)),
-                wallClock: Self.wall + millis * 500_000 + UInt64(index))
+                trip(.milliseconds(millis), there: there), from: "c", now: at(UInt64(index)),
+                wallClock: there + millis * 500_000 + UInt64(index))
         }
         #expect(clock.value(at: at(8)) == 1)
         // Two more, and the shortest is out of the window.
         for index in 8..<10 as Range<UInt64> {
+            let there = Self.wall + at(index).nanoseconds
             clock.take(
-                trip(.milliseconds(20), there: Self.wall), from: "c", now: at(index),
-                wallClock: Self.wall + 10_000_000 + index)
+                trip(.milliseconds(20), there: there), from: "c", now: at(index),
+                wallClock: there + 10_000_000 + index)
         }
         #expect(clock.value(at: at(10)) == 4)
     }
@@ -62,34 +64,65 @@ import WireProtocol
 
     @Test func recordsAreDatedALittleAheadAtMost() {
         let clock = ClockOffset()
-        #expect(clock.bounded(Self.wall) == Self.wall)
+        #expect(clock.bounded(Self.wall, at: at(1)) == Self.wall)
         let hours = 2 * 3_600 * 1_000_000_000 as UInt64
         clock.take(
             trip(.zero, there: Self.wall), from: "c", now: at(1), wallClock: Self.wall + hours)
-        #expect(clock.reference(Self.wall + hours) == Self.wall)
-        #expect(clock.bounded(Self.wall + hours) == Self.wall + ClockOffset.warningBound.count)
+        #expect(clock.reference(Self.wall + hours, at: at(1)) == Self.wall)
+        #expect(
+            clock.bounded(Self.wall + hours, at: at(1)) == Self.wall
+                + ClockOffset.warningBound.count)
         // A clock that is behind, or ahead within the bound, counts as it is.
         for offset in [-5_000_000_000, 200_000_000] as [Int64] {
             let there = Self.wall &- UInt64(bitPattern: offset)
             clock.take(
                 trip(.zero, there: there), from: "\(offset)", now: at(2), wallClock: Self.wall)
-            #expect(clock.reference(Self.wall) == there)
-            #expect(clock.bounded(Self.wall) == Self.wall)
+            #expect(clock.reference(Self.wall, at: at(2)) == there)
+            #expect(clock.bounded(Self.wall, at: at(2)) == Self.wall)
         }
+    }
+
+    @Test func aClockThatIsSetWhileItRunsDatesNothingAhead() {
+        let clock = ClockOffset()
+        let (second, day) = (1_000_000_000 as UInt64, 86_400_000_000_000 as UInt64)
+        let bound = ClockOffset.warningBound.count
+        clock.take(trip(.zero, there: Self.wall), from: "c", now: at(0), wallClock: Self.wall)
+        var time = Self.wall + second
+        #expect(clock.bounded(time + day, at: at(1)) == time + bound)
+        // The sample from before has the shorter round trip, and counts no more.
+        clock.take(
+            trip(.milliseconds(2), there: time - 1_000_000), from: "c", now: at(1),
+            wallClock: time + day)
+        #expect(clock.value(at: at(1)) == Int64(day))
+        time += second
+        #expect(clock.bounded(time + day, at: at(2)) == time + bound)
+        // Set right again.
+        #expect(clock.reference(time, at: at(2)) == time)
+        #expect(clock.bounded(time, at: at(2)) == time)
+    }
+
+    /// The monotonic clock has stood still for an hour.
+    @Test func aPausedMachineCatchesUpWithTheNextAnswerOrWithout() {
+        let clock = ClockOffset()
+        clock.take(trip(.zero, there: Self.wall), from: "c", now: at(0), wallClock: Self.wall)
+        let time = Self.wall + at(3_600).nanoseconds
+        #expect(clock.bounded(time, at: at(30)) == time)
+        clock.take(trip(.milliseconds(2), there: time), from: "c", now: at(1), wallClock: time)
+        #expect(clock.bounded(time, at: at(1)) == time)
     }
 
     @Test func anAbsurdClockOfAControllerEndsNobody() {
         let clock = ClockOffset()
         clock.take(trip(.zero, there: .max), from: "c", now: at(1), wallClock: Self.wall)
-        #expect(clock.reference(Self.wall) == .max)
-        #expect(clock.bounded(Self.wall) == Self.wall)
+        #expect(clock.reference(Self.wall, at: at(1)) == .max)
+        #expect(clock.bounded(Self.wall, at: at(1)) == Self.wall)
     }
 
     /// A controller without a clock of its own says 1970; then the own clock is set back.
     @Test func absurdClocksOverflowNothing() {
         let clock = ClockOffset()
         clock.take(trip(.zero, there: 0), from: "c", now: at(1), wallClock: Self.wall)
-        #expect(clock.bounded(Self.wall - 1) == Self.wall - 1)
+        #expect(clock.bounded(Self.wall - 1, at: at(1)) == ClockOffset.warningBound.count)
     }
 
     @Test func whatIsOldIsNotKnown() {

@@ -161,13 +161,15 @@ extension ClusterViews {
         }
         let datedAhead = controller.nodes.elements.filter(\.isLive).flatMap(\.datedAhead)
         if let most = datedAhead.map(\.time).max() {
-            let groups = datedAhead.prefix(8).map { "\($0.group)" }.joined(separator: ", ")
+            // Each owner of a table without a leader tells of its group.
+            let numbers = Set(datedAhead.map(\.group)).sorted()
+            let groups = numbers.prefix(8).map { "\($0)" }.joined(separator: ", ")
             add(
                 "RK027", "notice",
                 "versions of records are dated up to \(most.count / 1_000_000_000) s ahead of the clocks, in "
-                    + "groups \(groups)" + (datedAhead.count > 8 ? " and more" : ""),
-                "no record is at risk: they count on from there until the clocks have caught up; do not go by "
-                    + "their times until then")
+                    + "groups \(groups)" + (numbers.count > 8 ? " and more" : ""),
+                "they count on from there until the clocks have caught up; until then do not go by their times, "
+                    + "nor by deadlines of records in these groups")
         }
         for node in controller.nodes.elements where node.isInMaintenance {
             let missed = node.groups.count(where: { misses(node, in: $0) })

@@ -184,7 +184,8 @@ extension ClientSession {
     /// For deadlines, which nodes go by. Theirs is the acting controller's time, as far as it is known.
     var time: Moment {
         let wallClock = EventLoop.wallClockNanoseconds()
-        return Moment(milliseconds: router.status.clockOffset.reference(wallClock) / 1_000_000)
+        let reference = router.status.clockOffset.reference(wallClock, at: router.loop.now)
+        return Moment(milliseconds: reference / 1_000_000)
     }
 
     // MARK: Changing
