@@ -6,8 +6,9 @@
 The faults are in Tests/mutations, each as text of the sources and what takes its place. They go into a copy of
 the sources below .build/mutations, all at once: the programs there have the one that their environment names.
 All simulators look for a fault, each for --seconds of CPU time at most. One that is out of their sight, in a shell
-or a parser, names a test that draws what it does: that runs with seed after seed for so long. No machine is told
-where to look, and without a fault it must find nothing. --check only sees whether every fault still fits the sources.
+or a parser, names a test that draws what it does: that runs with seed after seed for so long, by the clock.
+Beyond that no machine is told where to look, and without a fault it must find nothing. --check only sees whether every
+fault still fits the sources.
 
 Exit status: 0 when 95 % are found, 1 when fewer are or a machine finds something without a fault, 2 when a
 fault does not fit the sources.
