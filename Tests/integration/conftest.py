@@ -13,6 +13,7 @@ import random
 import shutil
 import signal
 import socket
+import struct
 import subprocess
 import time
 from pathlib import Path
@@ -378,6 +379,20 @@ class StallableCluster(Cluster):
 
     def unstall(self):
         self.control.unlink(missing_ok=True)
+
+
+class Clock:
+    """Of the programs that get its environment; see stepped_clock.c."""
+
+    def __init__(self, path, library):
+        self.path, self.ahead = path, 0
+        self.environment = {"LD_PRELOAD": str(library), "CLOCK_STEPS": str(path)}
+        path.write_bytes(bytes(8))
+
+    def step(self, seconds):
+        self.ahead += seconds
+        with self.path.open("r+b") as file:
+            file.write(struct.pack("q", self.ahead))
 
 
 def preloadable(name, directory):

@@ -13,12 +13,11 @@ RANGEKEEPER_SEED (1) draws other sessions.
 import os
 import random
 import shutil
-import struct
 import time
 from dataclasses import dataclass
 
 import pytest
-from conftest import Cluster, preloadable, wait_for
+from conftest import Clock, Cluster, preloadable, wait_for
 from s3_double import S3Double
 from test_backup import create, metrics, read
 
@@ -34,20 +33,6 @@ PASSING = [(503, "SlowDown"), (503, "ServiceUnavailable"), (500, "InternalError"
 LASTING = [(403, "AccessDenied"), (403, "AllAccessDisabled"), (403, "AccountProblem"), (403, "InvalidObjectState"), (400, "ExpiredToken"),
            (404, "NoSuchBucket"), (301, "PermanentRedirect"), (405, "MethodNotAllowed")]
 REFUSED, UNHEALTHY = 7, 5
-
-
-class Clock:
-    """Of the programs that get its environment."""
-
-    def __init__(self, path, library):
-        self.path, self.ahead = path, 0
-        self.environment = {"LD_PRELOAD": str(library), "CLOCK_STEPS": str(path)}
-        path.write_bytes(bytes(8))
-
-    def step(self, seconds):
-        self.ahead += seconds
-        with self.path.open("r+b") as file:
-            file.write(struct.pack("q", self.ahead))
 
 
 @dataclass

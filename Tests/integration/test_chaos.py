@@ -19,14 +19,13 @@ from functools import cache
 from itertools import chain, pairwise
 
 import pytest
-from conftest import Cluster, StallableCluster, fill_up, is_alive, preloadable, wait_for
+from conftest import Clock, Cluster, StallableCluster, fill_up, is_alive, preloadable, wait_for
 from failover import Prober
 from ledger import Bookkeeper, Comparer, Ledger
 from name_workload import Names
 from redis import Redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
-from test_backup_sessions import Clock
 from test_disk_faults import flip_byte
 from test_faults import NetworkHarm, seed_of, wait_for_progress
 from test_metadata_chaos import (

@@ -5,8 +5,7 @@ import time
 
 import pytest
 
-from conftest import Cluster, preloadable, wait_for
-from test_backup_sessions import Clock
+from conftest import Clock, Cluster, preloadable, wait_for
 from test_etcd import ETCD
 from test_metrics import scrape, value
 
