@@ -14,12 +14,12 @@ extension NodeServer {
     }
 
     /// The wall clock by which records are dated, in nanoseconds since 1970.
-    var versionTime: UInt64 { clockOffset.bounded(EventLoop.wallClockNanoseconds(), at: loop.now) }
+    var versionTime: UInt64 { clockOffset.bounded(EventLoop.wallClockNanoseconds(), at: now) }
 
     /// Groups led here whose newest versions are dated further ahead than any clock may be, the furthest first.
     var datedAhead: [DatedAhead] {
         let wallClock = EventLoop.wallClockNanoseconds()
-        let present = Instant(nanoseconds: clockOffset.reference(wallClock, at: loop.now))
+        let present = Instant(nanoseconds: clockOffset.reference(wallClock, at: now))
         let ahead = replicas.elements.filter(\.isLeader).compactMap { replica -> DatedAhead? in
             let time = Instant(nanoseconds: replica.clock.floor.time) - present
             return time > ClockOffset.bound ? DatedAhead(group: replica.group, time: time) : nil
@@ -32,6 +32,6 @@ extension NodeServer {
     /// A controller that acts has answered.
     func compareClock(_ trip: RoundTrip, with name: String) {
         clockOffset.take(
-            trip, from: name, now: loop.now, wallClock: EventLoop.wallClockNanoseconds())
+            trip, from: name, now: now, wallClock: EventLoop.wallClockNanoseconds())
     }
 }
