@@ -24,6 +24,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 REPOSITORY = Path(__file__).resolve().parents[1]
+#: The first three parts of IPv4 addresses.
+NETWORK = "10.0.0"
 
 #: /etc/hosts as Debian's installer writes it, but for the other machines.
 OWN_HOSTS = """\
@@ -55,6 +57,10 @@ ip link set lo up
 
 class MachinesError(Exception):
     """What cannot be done here, in words for a person."""
+
+
+class NoNamespaces(MachinesError):
+    """Not for this user, or not on this system."""
 
 
 def _call(*arguments: object, text: str | None = None) -> str:
@@ -97,7 +103,7 @@ def _hold(*spaces: str) -> Holder:
     end = time.monotonic() + 10
     while Path(f"/proc/{holder.pid}/comm").read_text().strip() != "sleep":
         if holder.poll() is not None or time.monotonic() > end:
-            raise MachinesError("no namespaces here: that needs root, and a system that allows it")
+            raise NoNamespaces("no namespaces here: that needs root, and a system that allows it")
         time.sleep(0.001)
     return Holder(holder.pid, _birth(holder.pid))
 
@@ -105,8 +111,9 @@ def _hold(*spaces: str) -> Holder:
 class Machine:
     """One of them. Paths are as it sees them itself."""
 
-    def __init__(self, directory: Path, name: str, holder: Holder, number: int) -> None:
+    def __init__(self, directory: Path, name: str, holder: Holder, number: int, network: str = NETWORK) -> None:
         self.directory = directory
+        self.network = network
         self.name = name
         self.holder = holder
         #: The last part of its addresses.
@@ -120,7 +127,7 @@ class Machine:
 
     @property
     def ipv4(self) -> str:
-        return f"10.0.0.{self.number}"
+        return f"{self.network}.{self.number}"
 
     @property
     def ipv6(self) -> str:
@@ -234,16 +241,19 @@ def binaries() -> list[Path]:
 
 class Machines:
     """All machines of a network, by name. `image`: the directory of an earlier machine, which has ended; these
-    begin with what it installed."""
+    begin with what it installed. `network`, as in 10.177.0: the real machine is in it too, with the number 254, so
+    that its programs can be clients. It must not be in use there."""
 
     STATE = "machines.json"
 
-    def __init__(self, directory: Path, names: Iterable[str], image: Path | None = None) -> None:
+    def __init__(
+        self, directory: Path, names: Iterable[str], image: Path | None = None, network: str | None = None
+    ) -> None:
         names = list(names)
         if wrong := [name for name in names if not re.fullmatch("[a-z][a-z0-9-]{0,14}", name)]:
             raise MachinesError(f"{wrong[0]}: a name has up to 15 small letters, digits and hyphens")
         if os.geteuid() != 0:
-            raise MachinesError("machines are namespaces, and those need root")
+            raise NoNamespaces("machines are namespaces, and those need root")
         self.directory = directory.resolve()
         self.directory.mkdir(parents=True, exist_ok=True)
         if (self.directory / self.STATE).exists():
@@ -255,7 +265,9 @@ class Machines:
             self._at_switch("ip", "link", "add", "switch", "type", "bridge")
             self._at_switch("ip", "link", "set", "switch", "up")
             for number, name in enumerate(names, 1):
-                self._add(name, number, image)
+                self._add(name, number, image, network or NETWORK)
+            if network:
+                self._let_in(f"{network}.254/24")
             self.name_all()
         except BaseException:
             self.close()
@@ -269,9 +281,9 @@ class Machines:
         assert self.switch
         _call("nsenter", "-t", self.switch.pid, "--net", *arguments)
 
-    def _add(self, name: str, number: int, image: Path | None) -> None:
+    def _add(self, name: str, number: int, image: Path | None, network: str) -> None:
         holder = _hold("--net", "--mount", "--uts")
-        machine = self.machines[name] = Machine(self.directory / name, name, holder, number)
+        machine = self.machines[name] = Machine(self.directory / name, name, holder, number, network)
         machine.directory.mkdir(exist_ok=True)
         machine.call("sh", "-eu", "-c", SET_UP, "sh", machine.directory, name,
                      image.resolve() if image else "")
@@ -282,6 +294,15 @@ class Machines:
         self._at_switch("ip", "link", "set", name, "master", "switch", "up")
         machine.call("ip", "link", "set", "eth0", "up")
         machine.renumber(number)
+
+    def _let_in(self, address: str) -> None:
+        """A cable from the real machine. It goes with the switch."""
+        assert self.switch
+        cable = f"rk{self.switch.pid}"
+        _call("ip", "link", "add", cable, "type", "veth", "peer", "name", "Real", "netns", self.switch.pid)
+        self._at_switch("ip", "link", "set", "Real", "master", "switch", "up")
+        _call("ip", "addr", "add", address, "dev", cable)
+        _call("ip", "link", "set", cable, "up")
 
     def name_all(self, names: Mapping[str, str] | None = None) -> None:
         """Writes /etc/hosts everywhere: what Debian has of a machine itself, and the others. `names`: further

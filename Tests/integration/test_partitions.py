@@ -1,9 +1,8 @@
 """Broken links between real processes: what clients see stays linearizable, service is where a
 majority is, everything heals, and terms do not run away.
 
-Every daemon gets a network namespace of its own on one bridge. A link is cut in one direction by
-giving the sender a wrong hardware address for the receiver, so packets vanish without a word. Needs
-root and veth devices; skipped otherwise.
+Every daemon gets a machine of its own (scripts/machines.py). A link is cut in one direction by
+the receiver's firewall, so packets vanish without a word. Needs root; skipped otherwise.
 """
 
 import itertools
@@ -17,21 +16,16 @@ import pytest
 import redis
 
 from conftest import WORKER, BINARIES, Cluster, run, wait_for
+from machines import Machines, NoNamespaces
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 from workload import Workload
 
 pytestmark = pytest.mark.fault
 
-#: Networks of this process, each with its own addresses and names: two may exist at once.
+#: Networks of this process, each with its own addresses: two may exist at once.
 NETWORKS = itertools.count()
-NOWHERE = "02:00:00:00:fe:fe"
 PORT = 7000
-
-
-def ip(*arguments, namespace=None):
-    prefix = ["ip", "-n", namespace] if namespace else ["ip"]
-    return subprocess.run([*prefix, *map(str, arguments)], capture_output=True, text=True)
 
 
 class NetworkCluster(Cluster):
@@ -47,28 +41,20 @@ class NetworkCluster(Cluster):
 
     def __init__(self, directory, environment=None):
         self.directory, self.environment = directory, environment or {}
-        number = next(NETWORKS)
-        self.tag = f"rk{os.getpid() % 100_000}{chr(ord('a') + number % 26)}"
-        self.net = f"10.{177 + WORKER}.{number % 256}"
-        self.processes = {}
+        self.net = f"10.{177 + WORKER}.{next(NETWORKS) % 256}"
+        self.machines, self.processes = None, {}
+        #: By receiver, the senders that it does not hear.
+        self.unheard = {}
 
     def up(self):
         (self.directory / "logs").mkdir(parents=True)
-        results = [ip("link", "add", self.tag, "type", "bridge"),
-                   ip("addr", "add", f"{self.net}.254/24", "dev", self.tag),
-                   ip("link", "set", self.tag, "up")]
+        try:
+            self.machines = Machines(self.directory / "machines", self.HOSTS, network=self.net)
+        except NoNamespaces as error:
+            pytest.skip(str(error))
         for name, number in self.HOSTS.items():
-            space, outer, inner = self.space(name), f"{self.tag}h{number}", f"{self.tag}g{number}"
-            results += [
-                ip("netns", "add", space),
-                ip("link", "add", outer, "type", "veth", "peer", "name", inner, "netns", space),
-                ip("link", "set", outer, "master", self.tag, "up"),
-                ip("link", "set", "lo", "up", namespace=space),
-                ip("addr", "add", f"{self.net}.{number}/24", "dev", inner, namespace=space),
-                ip("link", "set", inner, "up", namespace=space)]
-        wrong = [result.stderr.strip() for result in results if result.returncode]
-        if wrong:
-            pytest.skip(f"no network namespaces here: {wrong[0]}")
+            self.machines[name].renumber(number)
+        self.machines.name_all()
         for name in self.HOSTS:
             self.start(name)
         wait_for(lambda: self.redis().execute_command("KV.CREATE", "t", "IFMISSING"), 30, "a table")
@@ -78,13 +64,8 @@ class NetworkCluster(Cluster):
             process.send_signal(signal.SIGTERM)
         for process in self.processes.values():
             process.wait(timeout=30)
-        for name, number in self.HOSTS.items():
-            ip("link", "del", f"{self.tag}h{number}")
-            ip("netns", "del", self.space(name))
-        ip("link", "del", self.tag)
-
-    def space(self, name):
-        return f"{self.tag}-{name}"
+        if self.machines:
+            self.machines.close()
 
     def address(self, name):
         return f"{self.net}.{self.HOSTS[name]}:{PORT}"
@@ -99,7 +80,7 @@ class NetworkCluster(Cluster):
     def start(self, name):
         with open(self.directory / "logs" / f"{name}.log", "ab") as log:
             self.processes[name] = subprocess.Popen(
-                ["ip", "netns", "exec", self.space(name), *map(str, self.command(name))],
+                self.machines[name].command(*self.command(name)),
                 stdout=log, stderr=log, stdin=subprocess.DEVNULL,
                 env=os.environ | self.environment)
 
@@ -153,19 +134,17 @@ class NetworkCluster(Cluster):
 
     def cut(self, sender, receiver):
         """Nothing that `sender` sends arrives at `receiver`."""
-        result = ip("neigh", "replace", f"{self.net}.{self.HOSTS[receiver]}", "lladdr", NOWHERE, "nud",
-                    "permanent", "dev", f"{self.tag}g{self.HOSTS[sender]}",
-                    namespace=self.space(sender))
-        assert result.returncode == 0, result.stderr
+        senders = self.unheard.setdefault(receiver, set())
+        senders.add(sender)
+        self.machines[receiver].block(*(f"ip saddr {self.machines[one].ipv4}" for one in senders))
 
     def cut_both(self, one, other):
         self.cut(one, other)
         self.cut(other, one)
 
     def heal(self):
-        for sender in self.HOSTS:
-            ip("neigh", "flush", "nud", "permanent", "dev",
-               f"{self.tag}g{self.HOSTS[sender]}", namespace=self.space(sender))
+        while self.unheard:
+            self.machines[self.unheard.popitem()[0]].block()
 
 
 class SparedNetworkCluster(NetworkCluster):
