@@ -67,6 +67,7 @@ struct ClusterRuns {
         let start = cpuSeconds()
         var simulated = 0.0
         var operations = 0
+        var met: [String: Int] = [:]
         for seed in first..<first + count {
             if isVerbose {
                 // Before the run, so that even a trap leaves the seed on the screen.
@@ -79,6 +80,10 @@ struct ClusterRuns {
                     canary: canary, revives: revives))
             simulated += Double(report.simulatedNanoseconds) / 1e9
             operations += report.reads + report.writes
+            for (kind, count) in zip(Disturbance.allCases, report.disturbances) {
+                met[kind.rawValue, default: 0] += count
+            }
+            if let trial = report.trial { met[trial.rawValue, default: 0] += 1 }
             if isVerbose { print(describe(report)) }
             if report.failure != nil {
                 fail(report)
@@ -86,6 +91,8 @@ struct ClusterRuns {
             }
         }
         let elapsed = max(cpuSeconds() - start, 0.001)
+        let names = Disturbance.allCases.map(\.rawValue) + Trial.allCases.map(\.rawValue)
+        print("met: " + names.map { "\($0) \(met[$0] ?? 0)" }.joined(separator: ", "))
         print(
             "\(count) clusters held: \(tenths(simulated / elapsed)) simulated seconds per CPU second, "
                 + "\(operations) reads and writes")
