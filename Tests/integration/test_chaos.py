@@ -10,11 +10,11 @@ import asyncio
 import json
 import os
 import random
-import shutil
 import threading
 import time
 from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from functools import cache
 from itertools import chain, pairwise
 
@@ -37,6 +37,7 @@ from test_metadata_chaos import (
     wait_for_doctor,
     wait_for_ends,
 )
+from test_older_disks import empty, older_disk
 from test_partition_chaos import ChaosNetwork
 from test_partitions import PORT
 from workload import Workload
@@ -58,8 +59,8 @@ PAIRS, ANSWERS = 3, 2_000
 NO_MAJORITY = "a group without majority"
 #: Tables of whose writes it is known how long none was taken, and what their rows begin with.
 PROBED = {"": ("probed-1", "probed-2"), "no leader: ": ("probed-3",)}
-#: After both of them, within one round, the records of a group may be gone for good.
-LOSSES = ("node wiped", "disk rots")
+#: After two of them, within one round, the records of a group may be gone for good.
+LOSSES = ("node wiped", "disk rots", "disk put back")
 
 
 class Battered(StallableCluster):
@@ -102,7 +103,7 @@ class Battered(StallableCluster):
 
 
 class BatteredNetwork(ChaosNetwork, Battered):
-    """Every daemon has a network of its own too, and every node a small disk."""
+    """Every daemon has a machine of its own too, and every node a small disk."""
 
     HOSTS = ChaosNetwork.HOSTS | {"router-2": 22}
 
@@ -161,6 +162,7 @@ class Chaos(NetworkHarm):
             "node frozen": lambda victim: self.freeze(victim, 0.1, 0.5, 1.5, 4),
             "node cut off": self.cut_off, "node wiped": self.wipe, "clock wrong": self.shift_clock,
             "disk rots": self.rot, "disk slow": self.stall, "disk full": self.fill,
+            "disk put back": self.put_back,
             "router killed": lambda victim: self.kill(victim, 0.1, 1),
             "controller killed": lambda victim: self.kill(victim, 0.3, 1.5, 4),
             "controller frozen": lambda victim: self.freeze(victim, 0.3, 1.5, 4)}
@@ -168,8 +170,8 @@ class Chaos(NetworkHarm):
 
     def draw(self):
         """Pairs of faults, each but once: a node that was wiped has to be replaced before the next one is."""
-        left_out = self.generator.choice(LOSSES)
-        names = self.generator.sample([name for name in self.faults if name != left_out], 2 * PAIRS)
+        left_out = self.generator.sample(LOSSES, len(LOSSES) - 1)
+        names = self.generator.sample([name for name in self.faults if name not in left_out], 2 * PAIRS)
         return list(zip(names[::2], names[1::2], strict=True))
 
     def victims(self, names, spared=()):
@@ -201,8 +203,12 @@ class Chaos(NetworkHarm):
 
     def wipe(self, victim):
         self.cluster.kill(victim)
-        for path in (self.cluster.directory / victim).iterdir():
-            shutil.rmtree(path) if path.is_dir() else path.unlink()
+        empty(self.cluster.directory / victim)
+        self.cluster.start(victim)
+
+    def put_back(self, victim):
+        with older_disk(self.cluster, victim):
+            self.wait(0.1, 1, 4)
         self.cluster.start(victim)
 
     def rot(self, victim):
@@ -362,16 +368,22 @@ class Round:
         self.names = Names(cluster, clients, threads=5, seed=seed, pause=0.01,
                            deadlines="clock wrong" not in self.drawn)
         cluster.create_unled("unled")
-        self.registers = Workload(cluster, "unled", threads=2, keys=12, seed=seed, pause=0.01)
-        self.bookkeepers = [Comparer(cluster, ledger, seed), Bookkeeper(cluster, unled_ledger, seed)]
-        self.clients = (self.traffic.workload, self.traffic.inserts, self.names, self.registers, *self.bookkeepers)
+        self.unled_ledger, self.registers = unled_ledger, []
+        self.writers = [self.names, Comparer(cluster, ledger, seed)]
+        # Tables without a leader have no guard against that. What they had before must stay.
+        if "disk put back" not in self.drawn:
+            self.registers = [Workload(cluster, "unled", threads=2, keys=12, seed=seed, pause=0.01)]
+            self.writers += [*self.registers, Bookkeeper(cluster, unled_ledger, seed)]
+        self.clients = (self.traffic.workload, self.traffic.inserts, *self.writers)
         self.operator = Everything(cluster, seed, ledger)
 
     def play(self):
         """Answers how long tables took no write: (fault, seconds)."""
         spans = []
         with Watch(self.cluster) as watch:
-            with self.traffic, self.names, self.registers, self.bookkeepers[0], self.bookkeepers[1]:
+            with ExitStack() as working:
+                for one in (self.traffic, *self.writers):
+                    working.enter_context(one)
                 wait_for_progress(*self.clients)
                 self.operator.start()
                 try:
@@ -415,9 +427,10 @@ class Round:
         self.traffic.check()
         self.names.check()
         self.names.clear()
-        self.registers.check()
-        for one in self.bookkeepers:
-            one.ledger.check(records(cluster, one.table))
+        for one in self.registers:
+            one.check()
+        for ledger in (self.ledger, self.unled_ledger):
+            ledger.check(records(cluster, ledger.table))
         self.check_restored()
         self.check_disks()
 

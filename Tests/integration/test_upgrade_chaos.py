@@ -39,9 +39,9 @@ MINUTES_PER_UPGRADE = 20
 
 
 class Upgraded(BatteredNetwork):
-    #: Until the upgrade is finished. The first release is known not to get over the former two; the last has to be
+    #: Until the upgrade is finished. The first release is known not to get over the first three; the last has to be
     #: repaired before the next fault.
-    WITHOUT = ("disk full", "disk rots", "node wiped")
+    WITHOUT = ("disk full", "disk rots", "disk put back", "node wiped")
 
     def __init__(self, directory, released):
         super().__init__(directory)

@@ -26,6 +26,12 @@ public enum Event: Sendable {
     /// The majority is gone for good: these, this replica among them, are all that the group has from now
     /// on. Stands for election above the term.
     case reform([Member], Term)
+    /// The process begins to take messages. What it found on its disk may be an older copy, of which a reminder will
+    /// tell.
+    case restarted
+    /// A controller has admitted the node, and remembers that this replica had this committed entry; the first
+    /// position where it remembers nothing.
+    case reminded(of: LogPosition)
     /// The shell finds this replica unfit to lead (its disk does not answer): a leader gives up at
     /// once, without a successor. Others have no use for it.
     case stepDown

@@ -168,6 +168,8 @@ extension Replica {
     mutating func receive(
         _ request: VoteRequest, from: ReplicaID, now: Instant, into effects: inout Effects
     ) {
+        // The candidate asks again.
+        guard now >= reminderDue else { return }
         let left = promiseLeft(against: from, leaseReleased: request.leaseReleased, now: now)
         let isUpToDate = request.last.isUpToDate(with: electionFloor)
         if request.isPreVote {

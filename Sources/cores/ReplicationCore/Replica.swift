@@ -35,8 +35,10 @@ public struct Replica: Sendable {
     var stateAge: StateAge
     var jitter: SeededRandom
     var durability: Durability
-    /// `RestoredState.owed`.
-    let owed: LogPosition?
+    /// `RestoredState.owed`. A reminder may raise it, and the shell stores it then.
+    public internal(set) var owed: LogPosition?
+    /// Until then it takes no part in elections, unless the reminder comes before.
+    var reminderDue = Instant.origin
 
     // Follower: promises and timers.
     /// Up to here the log is known to equal that of the leader of `term`.
@@ -152,6 +154,10 @@ public struct Replica: Sendable {
             startTransfer(to: target, now: now, into: &effects)
         case .reform(let voters, let term):
             reform(voters, term: term, now: now, into: &effects)
+        case .restarted:
+            awaitReminder(now: now)
+        case .reminded(let held):
+            remind(of: held, now: now, into: &effects)
         case .stepDown:
             guard role == .leader else { break }
             becomeFollower(
@@ -277,12 +283,6 @@ public struct Replica: Sendable {
     /// Whether this replica may have to lead.
     var isElectable: Bool { memberships.isVoter(id, sinceCommit: commit) && !owesEntries }
 
-    /// Lacks entries that it may count as holding.
-    public var owesEntries: Bool { owed.map { !log.last.isUpToDate(with: $0) } ?? false }
-
-    /// Whom this replica votes for has a log at least as complete as this.
-    var electionFloor: LogPosition { owesEntries ? owed ?? log.last : log.last }
-
     /// Memberships came, went or were committed: a follower may have become a learner, or back.
     mutating func updateRole(now: Instant, into effects: inout Effects) {
         guard role == .follower || role == .learner, isElectable == (role == .learner) else {
@@ -307,7 +307,7 @@ public struct Replica: Sendable {
             // A pre-vote guards the earlier election; the controller usually still comes first.
             let base = tuning.fallbackElectionTimeout.count
             let earlier = now + tuning.leaseDuration + Nanoseconds(jitter.below(max(1, base)))
-            fallbackDeadline = min(fallbackDeadline, earlier)
+            fallbackDeadline = min(fallbackDeadline, max(earlier, reminderDue))
         }
     }
 }

@@ -83,23 +83,36 @@ public struct NodeAdmission: Hashable, Sendable {
     public var node: NodeID
     public var cluster: UInt64
     public var controllerTerm: Term
+    public var reminders: [LogReminder]
 
-    public init(node: NodeID, cluster: UInt64, controllerTerm: Term) {
+    public init(node: NodeID, cluster: UInt64, controllerTerm: Term, reminders: [LogReminder] = [])
+    {
         self.node = node
         self.cluster = cluster
         self.controllerTerm = controllerTerm
+        self.reminders = reminders
     }
 
     public func encode(into writer: inout ByteWriter) {
         writer.write(node)
         writer.write(cluster)
         writer.write(controllerTerm)
+        // Older nodes do not read on.
+        guard !reminders.isEmpty else { return }
+        writer.write(list: reminders) { writer, reminder in reminder.encode(into: &writer) }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         node = try reader.read()
         cluster = try reader.readUInt64()
         controllerTerm = try reader.read()
+        reminders =
+            reader.isAtEnd
+            ? []
+            : try reader.readList(elementBytesMin: LogReminder.byteCount) {
+                (reader) throws(DatabaseError) in
+                try LogReminder(from: &reader)
+            }
     }
 }
 

@@ -556,3 +556,97 @@ struct ReplicaTests {
         #expect(leader.effects.readsRefused.map(\.token) == [1, 2])
     }
 }
+
+private func position(_ index: UInt64, _ term: UInt64) -> LogPosition {
+    LogPosition(index: LogIndex(index), term: Term(term))
+}
+
+extension Driven {
+    /// Has entries 1 to `last` of term 1, and is bound to nobody.
+    fileprivate init(upTo last: UInt64) {
+        self.init()
+        receive(
+            .append(
+                term: Term(1), previous: LogPosition(), entries: entries(1...last, term: 1),
+                commit: .none))
+        now = now + .seconds(1)
+    }
+
+    /// Nil when it does not answer.
+    fileprivate mutating func wouldVote(for last: LogPosition) -> Bool? {
+        receive(
+            .voteRequest(term: Term(9), lastPosition: last, isPreVote: true, leaseReleased: false),
+            from: 3)
+        guard case .voteResponse(_, _, let granted, _) = effects.messages.first?.1 else {
+            return nil
+        }
+        return granted
+    }
+}
+
+/// Of a disk that was put back from an older copy.
+@Suite struct ReminderTests {
+    @Test func whoLacksWhatItHadElectsAsIfItHadIt() {
+        var old = Driven(upTo: 2)
+        #expect(old.wouldVote(for: position(4, 1)) == true)
+        old.step(.reminded(of: position(6, 1)))
+        #expect(old.wouldVote(for: position(5, 1)) == false)
+        #expect(old.wouldVote(for: position(6, 1)) == true)
+        old.step(.nominate(Term(2)))
+        #expect(old.replica.role == .learner && old.replica.term == Term(1))
+        old.receive(
+            .append(
+                term: Term(1), previous: position(2, 1), entries: entries(3...6, term: 1),
+                commit: LogIndex(6)))
+        #expect(old.replica.role == .follower)
+    }
+
+    @Test func whoHasItIsLeftAlone() {
+        var whole = Driven(upTo: 2)
+        whole.step(.reminded(of: position(2, 1)))
+        #expect(whole.replica.owed == nil && whole.replica.leader == ReplicaID(2))
+    }
+
+    @Test func anOldTermIsLeftWithAllThatItHas() {
+        var old = Driven(upTo: 20)
+        old.step(.reminded(of: position(6, 2)))
+        #expect(old.wouldVote(for: position(20, 1)) == false)
+        old.receive(
+            .append(
+                term: Term(1), previous: position(20, 1), entries: entries(21...21, term: 1),
+                commit: .none))
+        #expect(old.replica.lastPosition == position(20, 1), "that leader was deposed")
+    }
+
+    @Test func whoLeadsByThenStepsDown() {
+        var alone = Driven(voters: [1])
+        alone.lead()
+        #expect(alone.replica.role == .leader)
+        alone.step(.reminded(of: position(6, 1)))
+        #expect(alone.replica.role == .learner)
+    }
+
+    @Test func anOperatorMayGiveUpWhatIsOwed() {
+        var old = Driven(upTo: 2)
+        old.step(.reminded(of: position(6, 1)))
+        old.step(.reform([member(1)], Term(50)))
+        old.step(.reminded(of: position(6, 1)))
+        #expect(old.replica.role == .leader)
+    }
+
+    /// However long the recovery took.
+    @Test func electionsWaitForTheReminderButNotForEver() {
+        var reminded = Driven(upTo: 2)
+        reminded.now = reminded.now + .seconds(60)
+        reminded.step(.restarted)
+        let due = reminded.now + Tuning().fallbackElectionTimeout
+        reminded.step(.unreachable(ReplicaID(2)))
+        #expect(reminded.replica.deadline >= due)
+        #expect(reminded.wouldVote(for: position(2, 1)) == nil)
+        var unheard = reminded
+        reminded.step(.reminded(of: LogPosition()))
+        #expect(reminded.wouldVote(for: position(2, 1)) == true)
+        unheard.now = due
+        #expect(unheard.wouldVote(for: position(2, 1)) == true)
+    }
+}

@@ -25,18 +25,18 @@ public struct Revival: Sendable {
     public var replicas: [Replica]
     /// Leads the group from then on: the others that are left follow it.
     public var chosen: Placement
+    /// Up to here the log is known to have been committed, whoever has it now.
+    var committed: LogIndex
 
     /// The log of the chosen one ends here.
     public var lastIndex: LogIndex {
         replicas.first { $0.place == chosen }?.lastIndex ?? LogIndex.none
     }
 
-    /// Entries that a lost replica is known to have had beyond it.
+    /// Entries that are known to have been there beyond it.
     public var lostEntries: UInt64 {
-        let last = lastIndex.rawValue
-        return replicas.reduce(0) { most, replica in
-            replica.isLeft ? most : max(most, max(last, replica.lastIndex?.rawValue ?? 0) - last)
-        }
+        let ends = replicas.filter { !$0.isLeft }.compactMap(\.lastIndex)
+        return ends.reduce(max(committed, lastIndex), max).rawValue - lastIndex.rawValue
     }
 }
 
@@ -89,7 +89,9 @@ extension Controller {
                     : "\(wanted ?? "") has no replica of group \(id) that is left; "
                         + "\(names.joined(separator: ", ")) do")
         }
-        return Revival(group: id, replicas: replicas, chosen: chosen.place)
+        return Revival(
+            group: id, replicas: replicas, chosen: chosen.place,
+            committed: group.logs.committed.index)
     }
 
     mutating func revive(

@@ -20,12 +20,20 @@ extension Controller {
             let index = group.placementIndex(replica: report.replica),
             group.record.placements[index].node == node
         else { return observeExtra(report, of: node, now: now, into: &effects) }
+        if group.reports[index] == nil, report.role == .learner, group.logs.isForgotten(in: report)
+        {
+            decide(
+                "\(name(node)) lacks entries of group \(report.group) that it had, as after its disk "
+                    + "was put back from a copy: it does not lead until it has them again",
+                kind: .daemon, nodes: [node], groups: [report.group], now: now, into: &effects)
+        }
+        let leads = report.role == .leader && report.state == .active
         groups.update(report.group) { group in
             group.reports[index] = report
             group.reportedAt[index] = now
             group.createdMask |= 1 << index
+            if leads, report.isServing { group.logs.hear(report) }
         }
-        let leads = report.role == .leader && report.state == .active
         if leads {
             if report.term > group.leader.term
                 || (report.term == group.leader.term && group.leader.node != node)

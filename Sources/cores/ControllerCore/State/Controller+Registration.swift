@@ -82,7 +82,9 @@ extension Controller {
         effects.append(
             .admit(
                 admission.connection,
-                NodeAdmission(node: id, cluster: cluster, controllerTerm: term)))
+                NodeAdmission(
+                    node: id, cluster: cluster, controllerTerm: term,
+                    reminders: reminders(for: before))))
         let text =
             "admitted \(admission.isNew ? "new node" : "node") \(id) \(admission.record.name) "
             + "at \(admission.record.rpcAddress)" + (admission.record.isSpare ? " as a spare" : "")

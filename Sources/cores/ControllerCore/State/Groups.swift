@@ -28,6 +28,7 @@ public struct GroupStatus: Sendable {
     public fileprivate(set) var leader: GroupLeader
     /// The leader's own term's first entry is applied.
     public internal(set) var isServing = false
+    var logs = LogMemory()
     /// When it was noticed that nobody leads.
     var leaderlessSince: Instant?
     /// The leader's node is known to be lost: no grace for hand-overs.
@@ -181,6 +182,7 @@ public struct Groups: RecordKeeper, Sendable {
         }
         group.leader = old.leader
         group.isServing = old.isServing
+        group.logs = old.logs
         group.leaderlessSince = old.leaderlessSince
         group.isLeaderLost = old.isLeaderLost
         group.former = old.former

@@ -48,6 +48,28 @@ struct DoctorView: Encodable {
 }
 
 extension ClusterViews {
+    private func advice(toServe group: GroupStatus) -> String {
+        func names(_ nodes: [NodeID]) -> String { nodes.map(nodeName).joined(separator: ", ") }
+        let lost = group.record.placements.map(\.node).filter {
+            controller.nodes[$0]?.isLive != true
+        }
+        let lacking = controller.lackingNodes(of: group)
+        let revive = "kvctl group revive \(group.record.id)"
+        if !lacking.isEmpty {
+            return
+                "writes are missing on \(names(lacking)), as after a disk was put back from a copy: "
+                + (lost.isEmpty ? "" : "start \(names(lost)); ")
+                + "if no node has them any more: \(revive)"
+        }
+        if lost.isEmpty {
+            return group.record.isLed
+                ? "an election is under way: repeat in a second"
+                : "it is being created: repeat in a second"
+        }
+        return "start \(names(lost))"
+            + (group.record.isLed ? "" : "; if their disks are lost for good: \(revive)")
+    }
+
     /// Everything that wants an operator's eye, the worst first, each with what to do.
     /// `own`: of what the cluster's records do not tell. `looksAhead`: also at what would be if nodes failed, which may
     /// cost a look at all shards.
@@ -69,19 +91,7 @@ extension ClusterViews {
             switch health {
             case .healthy: break
             case .unavailable:
-                let lost = group.record.placements
-                    .filter { controller.nodes[$0.node]?.isLive != true }
-                add(
-                    "RK010", "critical", controller.lackOfService(group),
-                    lost.isEmpty
-                        ? (group.record.isLed
-                            ? "an election is under way: repeat in a second"
-                            : "it is being created: repeat in a second")
-                        : "start " + lost.map { nodeName($0.node) }.joined(separator: ", ")
-                            + (group.record.isLed
-                                ? ""
-                                : "; if their disks are lost for good: kvctl group revive "
-                                    + "\(group.record.id)"))
+                add("RK010", "critical", controller.lackOfService(group), advice(toServe: group))
             case .underReplicated:
                 if let lack = lack(in: group) { findings.append(lack) }
             }

@@ -2,6 +2,7 @@
 
 import EventLoop
 import KVBase
+import NodeCore
 import RPC
 import SecurityCore
 import ShardCore
@@ -148,6 +149,7 @@ extension ControllerLink: RPCConnectionDelegate {
         case .registered:
             let admission = try NodeAdmission(from: &reader)
             try node.admitted(admission)
+            node.remindReplicas(Reminders(admission))
             isRegistered = true
             heardAt = node.now
             toldThrough = ShardID.none

@@ -188,7 +188,7 @@ final class NodeServer: LoopService {
                 settings.controllers.map { ControllerLink(node: self, address: $0) })
         }
         // What recovery found to be amended in the log goes there first.
-        for replica in replicas.elements { replica.step(.tick) }
+        for replica in replicas.elements { replica.step(.restarted) }
         publishStatus()
         loop.schedule(after: tuning.tickInterval, repeating: tuning.tickInterval) {
             [unowned self] in tick()

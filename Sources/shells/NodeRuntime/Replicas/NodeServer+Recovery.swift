@@ -25,6 +25,28 @@ extension NodeServer {
         recoverChanges(found.filter { $0.replica.disk.failure == nil })
     }
 
+    /// What they are found to owe outlasts this process, and the controller that remembers it.
+    func remindReplicas(_ reminders: Reminders) {
+        for replica in replicas.elements {
+            let before = replica.core.owed
+            replica.step(reminders.event(for: replica.id))
+            guard let owed = replica.core.owed, owed != before else { continue }
+            log.error(
+                "the disk is older than it was: the replica gets what is missing from its peers",
+                [
+                    LogField("group", replica.group), LogField("path", replica.disk.path),
+                    LogField("log", replica.core.lastPosition.index),
+                    LogField("had", owed.index),
+                ])
+            do throws(DatabaseError) {
+                try replica.store.noteOwed(owed)
+                replica.disk.checkpoint(replica.store.engine) {}
+            } catch {
+                replica.disk.report(error)
+            }
+        }
+    }
+
     private func recoverReplicas(
         on disk: Disk, _ found: inout [(replica: GroupReplica, source: SpanSource)]
     ) throws(DatabaseError) {

@@ -86,7 +86,7 @@ final class ClusterNode {
         for stored in stored.elements { replicas.set(recover(stored), for: stored.group) }
         // What is to be amended in the log goes there first.
         cluster.later(.zero, on: process) { [self] in
-            for replica in replicas.elements { replica.step(.tick) }
+            for replica in replicas.elements { replica.step(.restarted) }
         }
         cluster.every(Self.tickInterval, on: process) { [self] in
             for replica in replicas.elements { replica.tick() }
@@ -129,6 +129,19 @@ final class ClusterNode {
         }
         replica.engine = copy
         return replica
+    }
+
+    /// Copies all replicas as a crash would leave them. Answers what puts that copy back, while the node is down.
+    func copyDisk() -> () -> Void {
+        let copies = stored.elements.map {
+            ($0, $0.log, $0.engine, $0.snapshot, $0.owed, $0.promisedTerm)
+        }
+        return {
+            for (replica, log, engine, snapshot, owed, promisedTerm) in copies {
+                (replica.log, replica.engine, replica.snapshot) = (log, engine, snapshot)
+                (replica.owed, replica.promisedTerm, replica.copy) = (owed, promisedTerm, nil)
+            }
+        }
     }
 
     private func recover(_ stored: StoredReplica) -> HostedReplica {
@@ -374,6 +387,11 @@ final class ClusterNode {
         if id == .none { levels.written(levels.wanted) }
         id = admission.node
         clusterNumber = admission.cluster
+        let reminders = Reminders(admission)
+        for replica in replicas.elements {
+            replica.step(reminders.event(for: replica.id))
+            replica.stored.owed = replica.core.owed
+        }
         controllers[place]?.isRegistered = true
         isHeartbeatDue = true
         let revision = map.revision

@@ -56,6 +56,8 @@ public enum Trial: String, Sendable, CaseIterable {
     case manySlow
     /// A node dies while a copy for its group gets nowhere. Repair does not wait for that.
     case lossBesideCopy
+    /// One follower lags, the other's whole disk is put back from a copy, and their leader dies. They wait for it.
+    case olderDisk
 }
 
 /// A fault in the driver, not in the cores, that must be noticed: proof that the checks can fail.

@@ -2,6 +2,7 @@
 
 import ControllerCore
 import KVBase
+import ReplicationCore
 import ShardCore
 
 extension WholeCluster {
@@ -42,6 +43,7 @@ extension WholeCluster {
             for node in many { node.isDiskSlowUntil = time + length.count }
             expectReplicasStay(on: many) { pass(length) }
         case .lossBesideCopy: return loseNodeBesideCopy()
+        case .olderDisk: return putDiskBack()
         }
         return true
     }
@@ -79,6 +81,33 @@ extension WholeCluster {
         let known = operations.map(\.id)
         trouble()
         return operations.filter { !known.contains($0.id) && $0.origin == "repair" }
+    }
+
+    private func putDiskBack() -> Bool {
+        let leaders = nodes.flatMap(\.replicas.elements).filter(\.isLeader)
+        guard let leader = disturbanceRandom.any(of: leaders) else { return false }
+        let head = leader.node
+        let followers = leader.core.membership.voters.compactMap { node($0.node) }.filter {
+            $0 !== head
+        }
+        guard followers.count == 2 else { return false }
+        let (victim, laggard) = (followers[0], followers[1].process)
+        let putBack = victim.copyDisk()
+        pass(.milliseconds(1 + disturbanceRandom.below(1_000)))
+        blocked[head.process.place][laggard.place] = true
+        pass(.milliseconds(500))
+        // A controller cannot remember what it has not heard yet.
+        for router in routers { router.process.pause() }
+        pass(.milliseconds(400))
+        for node in [victim, head] { node.crash() }
+        for router in routers { router.process.resume() }
+        putBack()
+        healLinks()
+        pass(.milliseconds(1 + disturbanceRandom.below(3_000)))
+        victim.start()
+        pass(.seconds(4))
+        head.start()
+        return true
     }
 
     private func loseNodeBesideCopy() -> Bool {

@@ -1,0 +1,52 @@
+// How far the logs of a group's replicas have been, as its leader told. In memory only.
+
+import KVBase
+import ShardCore
+
+/// Each report of a leader renews this for a majority, which is enough to keep a candidate out.
+struct LogMemory: Sendable {
+    /// The newest entry that is known to be committed.
+    private(set) var committed = LogEnd(term: .none, index: .none)
+    private var reminders: [LogReminder] = []
+
+    func reminder(of replica: ReplicaID) -> LogReminder? {
+        reminders.first { $0.replica == replica }
+    }
+
+    func isForgotten(in report: ReplicaReport) -> Bool {
+        guard let held = reminder(of: report.replica) else { return false }
+        return (report.lastTerm, report.lastIndex) < (held.term, held.index)
+    }
+
+    /// Precondition: of a leader that serves, so that what it applied last is of its own term.
+    mutating func hear(_ leader: ReplicaReport) {
+        let applied = LogEnd(term: leader.term, index: leader.applied)
+        guard applied >= committed else { return }
+        committed = applied
+        // Nobody has more than a replica that is alone.
+        let members = leader.members.count > 1 ? leader.members : []
+        reminders = members.compactMap { member in
+            member.match >= applied.index
+                ? LogReminder(replica: member.replica, term: applied.term, index: applied.index)
+                : reminder(of: member.replica)
+        }
+    }
+}
+
+extension Controller {
+    func reminders(for node: NodeStatus) -> [LogReminder] {
+        node.groups.compactMap { id in
+            guard let group = groups[id], let index = group.placementIndex(node: node.record.id)
+            else { return nil }
+            return group.logs.reminder(of: group.record.placements[index].replica)
+        }
+    }
+
+    /// Live nodes whose replica has a place in the group, and lacks entries that it needs to lead.
+    public func lackingNodes(of group: GroupStatus) -> [NodeID] {
+        zip(group.record.placements, group.reports).filter { place, report in
+            nodes[place.node]?.isLive == true && report?.role == .learner
+                && report?.state == .active
+        }.map(\.0.node)
+    }
+}

@@ -1,0 +1,30 @@
+// What a controller tells a node of its past, so that a disk that was put back from an older copy is noticed.
+
+import KVBase
+
+/// A committed entry that a replica has had on its disk.
+public struct LogReminder: Hashable, Sendable {
+    static let byteCount = 20
+
+    public var replica: ReplicaID
+    public var term: Term
+    public var index: LogIndex
+
+    public init(replica: ReplicaID, term: Term, index: LogIndex) {
+        self.replica = replica
+        self.term = term
+        self.index = index
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(replica)
+        writer.write(term)
+        writer.write(index)
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        replica = try reader.read()
+        term = try reader.read()
+        index = try reader.read()
+    }
+}

@@ -1,0 +1,133 @@
+"""A node's whole disk is put back from an older copy, as with a snapshot of its machine."""
+
+import os
+import shutil
+import signal
+import time
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import pytest
+from conftest import Cluster, wait_for
+
+pytestmark = pytest.mark.fault
+
+#: Replicas elect by themselves after 3 s at the latest.
+ELECTIONS = 4
+
+
+def empty(directory):
+    for path in directory.iterdir():
+        shutil.rmtree(path) if path.is_dir() else path.unlink()
+
+
+def is_frozen(pid):
+    """All threads: one that is in a system call ends that first."""
+    with suppress(FileNotFoundError, ProcessLookupError):
+        return {path.read_text().rpartition(")")[2].split()[0] for path in Path(f"/proc/{pid}/task").glob("*/stat")} == {"T"}
+    return False
+
+
+@contextmanager
+def older_disk(cluster, node):
+    """Afterwards the node is killed, and its disk is as it was before."""
+    disk, copy, pid = cluster.directory / node, cluster.directory.with_name(f"copy-of-{node}"), cluster.pid(node)
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        wait_for(lambda: is_frozen(pid), what=f"{node} frozen")
+        shutil.copytree(disk, copy)
+    finally:
+        os.kill(pid, signal.SIGCONT)
+    yield
+    cluster.kill(node)
+    empty(disk)
+    shutil.copytree(copy, disk, dirs_exist_ok=True)
+    shutil.rmtree(copy)
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    cluster = Cluster(tmp_path / "cluster")
+    try:
+        cluster.up()
+        cluster.redis().hset("t", "old", "1")
+        cluster.wait_until_equal()
+        yield cluster
+    finally:
+        cluster.kvctl("playground", "down")
+
+
+def write_and_be_heard(cluster):
+    cluster.redis().hset("t", "new", "2")
+    time.sleep(0.5)
+
+
+def start_without_leaders(cluster, *names):
+    """kvctl would wait for them."""
+    for name in names:
+        cluster.kvctl("playground", "start", name, "--timeout", "1s")
+    time.sleep(ELECTIONS)
+
+
+def advice(cluster):
+    return " ".join(one["advice"] for one in cluster.json("doctor")["findings"] if one["code"] == "RK010")
+
+
+def test_what_two_nodes_had_is_waited_for(cluster):
+    """One of them has it no more, the other is away, and the third one never got it."""
+    group = cluster.group_of("t")
+    keeper, victim, laggard = (one["node"] for one in group["replicas"])
+    with older_disk(cluster, victim):
+        cluster.kill(laggard)
+        write_and_be_heard(cluster)
+        cluster.kill(keeper)
+    start_without_leaders(cluster, victim, laggard)
+    assert not cluster.group_of("t")["leader"]
+    said = f"writes are missing on {victim}, as after a disk was put back from a copy: start {keeper};"
+    assert said in advice(cluster)
+    assert f"{victim} lacks entries of group {group['id']} that it had" in cluster.kvctl("why").stdout
+    # The node knows it by now.
+    cluster.kill("controller-1", victim)
+    start_without_leaders(cluster, "controller-1", victim)
+    assert not cluster.group_of("t")["leader"] and said in advice(cluster)
+    cluster.start(keeper)
+    assert wait_for(lambda: cluster.redis().hgetall("t"), 30, "the table") == {b"old": b"1", b"new": b"2"}
+    wait_for(lambda: cluster.kvctl("doctor").returncode == 0, 30, "a healthy cluster")
+
+
+def test_what_no_node_has_is_given_up_by_an_operator(cluster):
+    cluster.wait_until_risen()
+    nodes = [one["node"] for one in cluster.group_of("t")["replicas"]]
+    with older_disk(cluster, nodes[0]), older_disk(cluster, nodes[1]), older_disk(cluster, nodes[2]):
+        write_and_be_heard(cluster)
+    start_without_leaders(cluster, *nodes)
+    group = cluster.group_of("t")["id"]
+    assert f"if no node has them any more: kvctl group revive {group}" in advice(cluster)
+    assert "entries that are known of" in cluster.kvctl("group", "revive", group, "--dry-run").stdout
+    for one in cluster.groups():
+        if not one["leader"]:
+            result = cluster.kvctl("group", "revive", one["id"], "--yes")
+            assert result.returncode == 0, result.stdout + result.stderr
+    assert wait_for(lambda: cluster.redis().hgetall("t"), 30, "the table") == {b"old": b"1"}
+    wait_for(lambda: cluster.kvctl("doctor").returncode == 0, 60, "a healthy cluster")
+
+
+def test_replicas_that_were_deleted_since_are_deleted_again(cluster):
+    """Else the node could never have a replica of their groups."""
+    group = cluster.group_of("t")
+    node = group["replicas"][0]["node"]
+
+    def replace(old, deletions):
+        result = cluster.kvctl("replace", "--group", group["id"], "--replica", old, "--wait")
+        assert result.returncode == 0, result.stdout + result.stderr
+        wait_for_deletions(deletions)
+
+    def wait_for_deletions(count):
+        wait_for(lambda: cluster.kvctl("why").stdout.count("has deleted its retired replica") == count, 30, "a deletion")
+
+    with older_disk(cluster, node):
+        replace(node, deletions=1)
+    cluster.start(node)
+    wait_for_deletions(2)
+    replace(group["replicas"][1]["node"], deletions=3)
+    assert node in [one["node"] for one in cluster.group_of("t")["replicas"]]
