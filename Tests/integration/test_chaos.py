@@ -466,6 +466,16 @@ def summary(outages):
                    "max": quantile(sorted(gaps), 1)} for name, gaps in sorted(outages.items())}
 
 
+def show(outages):
+    """Answers their summary."""
+    found = summary(outages)
+    print(f"{'longest time without a write, ms':34} {'count':>6} {'p50':>6} {'p99':>6} {'max':>6}")
+    for name, row in found.items():
+        print(f"{name:34} {row['count']:6} {row['p50']:6} {row['p99']:6} {row['max']:6}")
+    print(json.dumps(found))
+    return found
+
+
 def create_lasting_tables(cluster):
     """Those that all rounds share. Answers their ledgers."""
     for table in (*PROBED[""], "ledger"):
@@ -492,6 +502,7 @@ def test_two_faults_at_once(cluster, record_property):
                 outages[name].append(seconds)
             one.check()
         except BaseException:
+            show(outages)
             print(f"--- begin with this round: make chaos MINUTES=0 SEED={seed}", flush=True)
             raise
         if time.monotonic() >= end:
@@ -499,9 +510,4 @@ def test_two_faults_at_once(cluster, record_property):
         for table in ("table", "unled"):
             cluster.redis().execute_command("KV.DROP", table)
         seed = seed_behind(seed)
-    found = summary(outages)
-    print(f"{'longest time without a write, ms':34} {'count':>6} {'p50':>6} {'p99':>6} {'max':>6}")
-    for name, row in found.items():
-        print(f"{name:34} {row['count']:6} {row['p50']:6} {row['p99']:6} {row['max']:6}")
-    print(json.dumps(found))
-    record_property("outages", found)
+    record_property("outages", show(outages))

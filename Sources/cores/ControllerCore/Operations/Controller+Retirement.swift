@@ -10,7 +10,6 @@ extension Controller {
         _ report: ReplicaReport, of node: NodeID, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        leftovers.retireAgain(report.replica)
         guard leftovers.retired[report.replica] == nil else {
             return leftovers.hear(
                 LogEnd(term: report.lastTerm, index: report.lastIndex), of: report.replica)
@@ -101,7 +100,6 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         guard error == nil, let replica = leftovers.remove(id) else { return }
-        leftovers.remember(deleted: replica)
         var transaction = MetadataTransaction()
         transaction.changes.append(.delete(key: StoreKey.retired(id)))
         decide(

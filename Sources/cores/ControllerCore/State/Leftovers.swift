@@ -4,12 +4,8 @@ import KVBase
 import ShardCore
 
 public struct Leftovers: Sendable {
-    private static let deletedMax = 10_000
-
     /// Deleted when their nodes answer.
     public private(set) var retired = SortedRecords<ReplicaID, RetiredReplica>()
-    /// Since this controller acts, the newest ones: a disk that is put back from a copy has them again.
-    private var deleted = SortedRecords<ReplicaID, RetiredReplica>()
     /// Where the logs of retired replicas end, as heard last.
     private(set) var ends = SortedRecords<ReplicaID, LogEnd>()
     /// By the operation that moved the shard.
@@ -35,20 +31,6 @@ public struct Leftovers: Sendable {
     mutating func remove(_ replica: ReplicaID) -> RetiredReplica? {
         ends.remove(replica)
         return retired.remove(replica)
-    }
-
-    mutating func remember(deleted replica: RetiredReplica) {
-        if deleted.elements.count >= Self.deletedMax, let oldest = deleted.elements.first {
-            deleted.remove(oldest.replica)
-        }
-        deleted.set(replica, for: replica.replica)
-    }
-
-    /// A node has the replica. If it had deleted it, it is to do so again, at once.
-    mutating func retireAgain(_ id: ReplicaID) {
-        guard let replica = deleted.remove(id) else { return }
-        keep(replica)
-        retiredLookAt = .origin
     }
 
     mutating func hear(_ end: LogEnd, of replica: ReplicaID) { ends.set(end, for: replica) }
