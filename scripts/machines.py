@@ -111,7 +111,7 @@ def _hold(*spaces: str) -> Holder:
 class Machine:
     """One of them. Paths are as it sees them itself."""
 
-    def __init__(self, directory: Path, name: str, holder: Holder, number: int, network: str = NETWORK) -> None:
+    def __init__(self, directory: Path, name: str, holder: Holder, number: int, network: str) -> None:
         self.directory = directory
         self.network = network
         self.name = name
@@ -252,6 +252,8 @@ class Machines:
         names = list(names)
         if wrong := [name for name in names if not re.fullmatch("[a-z][a-z0-9-]{0,14}", name)]:
             raise MachinesError(f"{wrong[0]}: a name has up to 15 small letters, digits and hyphens")
+        if network and not re.fullmatch(r"\d+\.\d+\.\d+", network):
+            raise MachinesError(f"{network}: a network is the first three parts of its addresses, as in 10.177.0")
         if os.geteuid() != 0:
             raise NoNamespaces("machines are namespaces, and those need root")
         self.directory = directory.resolve()
@@ -334,7 +336,7 @@ class Machines:
 
     def _save(self) -> None:
         state = {"switch": self.switch, "machines": {
-            one.name: {"holder": one.holder, "number": one.number}
+            one.name: {"holder": one.holder, "number": one.number, "network": one.network}
             for one in self.machines.values()}}
         (self.directory / self.STATE).write_text(json.dumps(state))
 
@@ -348,7 +350,7 @@ class Machines:
         machines.directory = directory.resolve()
         machines.switch = Holder(*state["switch"])
         machines.machines = {
-            name: Machine(machines.directory / name, name, Holder(*one["holder"]), one["number"])
+            name: Machine(machines.directory / name, name, Holder(*one["holder"]), one["number"], one.get("network", NETWORK))
             for name, one in state["machines"].items()}
         return machines
 
