@@ -69,6 +69,13 @@ def start_without_leaders(cluster, *names):
     time.sleep(ELECTIONS)
 
 
+def revive_all(cluster):
+    for group in cluster.groups():
+        if not group["leader"]:
+            result = cluster.kvctl("group", "revive", group["id"], "--yes")
+            assert result.returncode == 0, result.stdout + result.stderr
+
+
 def advice(cluster):
     return " ".join(one["advice"] for one in cluster.json("doctor")["findings"] if one["code"] == "RK010")
 
@@ -104,16 +111,30 @@ def test_what_no_node_has_is_given_up_by_an_operator(cluster):
     group = cluster.group_of("t")["id"]
     assert f"if no node has them any more: kvctl group revive {group}" in advice(cluster)
     assert "entries that are known of" in cluster.kvctl("group", "revive", group, "--dry-run").stdout
-    for one in cluster.groups():
-        if not one["leader"]:
-            result = cluster.kvctl("group", "revive", one["id"], "--yes")
-            assert result.returncode == 0, result.stdout + result.stderr
+    revive_all(cluster)
     assert wait_for(lambda: cluster.redis().hgetall("t"), 30, "the table") == {b"old": b"1"}
     wait_for(lambda: cluster.kvctl("doctor").returncode == 0, 60, "a healthy cluster")
 
 
+def test_a_revival_keeps_what_the_copy_has(cluster):
+    """The one that is left whole has less."""
+    cluster.wait_until_risen()
+    group = cluster.group_of("t")
+    lost, victim, laggard = (one["node"] for one in group["replicas"])
+    cluster.kill(laggard)
+    cluster.redis().hset("t", "copied", "1")
+    with older_disk(cluster, victim):
+        write_and_be_heard(cluster)
+        cluster.kill(lost)
+    start_without_leaders(cluster, victim, laggard)
+    plan = wait_for(lambda: cluster.kvctl("group", "revive", group["id"], "--dry-run").stdout, what="a plan")
+    assert f"from its replica on {victim}" in plan and f"make sure yourself that {lost} are off" in plan
+    revive_all(cluster)
+    assert wait_for(lambda: cluster.redis().hgetall("t"), 30, "the table") == {b"old": b"1", b"copied": b"1"}
+
+
 def test_replicas_that_were_deleted_since_are_deleted_again(cluster):
-    """Else the node could never have a replica of their groups."""
+    """Else two of them would be a second group, and the node could never have a replica of the first."""
     group = cluster.group_of("t")
     node = group["replicas"][0]["node"]
 
@@ -127,7 +148,9 @@ def test_replicas_that_were_deleted_since_are_deleted_again(cluster):
 
     with older_disk(cluster, node):
         replace(node, deletions=1)
-    cluster.start(node)
+    cluster.kill("controller-1")
+    for name in ("controller-1", node):
+        cluster.start(name)
     wait_for_deletions(2)
     replace(group["replicas"][1]["node"], deletions=3)
     assert node in [one["node"] for one in cluster.group_of("t")["replicas"]]

@@ -299,6 +299,24 @@ import Testing
         #expect((reforms(effects) > 0) == (entries > 0 && leader == 0))
     }
 
+    /// Node 2 was put back from a copy, and has more than node 3, which lagged for long.
+    @Test func aReplicaThatLacksEntriesMayHaveTheMost() throws {
+        let bench = try ControllerBench.threeNodes()
+        bench.controller.rise = LevelRise(level: .second)
+        var older = ControllerBench.report(replica: 2, term: 1, last: (1, 14))
+        older.role = .learner
+        for _ in 0..<50 {
+            bench.beat(2, node: 2, [older])
+            bench.beat(3, node: 3, [ControllerBench.report(replica: 3, term: 1, last: (1, 10))])
+            bench.pass(.milliseconds(120))
+        }
+        for (wanted, chosen) in [(nil, 2), ("node-2", 2), ("node-3", 3)] as [(String?, UInt32)] {
+            let plan = try bench.controller.planRevival(
+                of: GroupID(1), from: wanted, now: bench.now)
+            #expect(plan.chosen.node == NodeID(chosen))
+        }
+    }
+
     /// Node 4 was to take the place of node 3, which lagged, and has caught up.
     @Test func aNewReplicaThatIsAheadOfTheSurvivorIsKept() throws {
         let bench = try ControllerBench.threeNodes()

@@ -10,6 +10,7 @@ extension Controller {
         _ report: ReplicaReport, of node: NodeID, now: Instant,
         into effects: inout ControllerEffects
     ) {
+        if leftovers.retired[report.replica] == nil { retireIfReturned(report, of: node) }
         guard leftovers.retired[report.replica] == nil else {
             return leftovers.hear(
                 LogEnd(term: report.lastTerm, index: report.lastIndex), of: report.replica)
@@ -21,6 +22,23 @@ extension Controller {
         else { return }
         groups.keep(newcomer: report)
         operations.wake(open.record.id)
+    }
+
+    /// A disk that is put back from a copy has replicas again that were deleted. Two of them would be a majority of
+    /// their old group. Not stored: the next controller sees the same.
+    private mutating func retireIfReturned(_ report: ReplicaReport, of node: NodeID) {
+        let id = report.replica
+        guard id.rawValue < ids.replica, let group = groups[report.group], group.record.isLed,
+            group.isServing, let leader = group.placementIndex(node: group.leader.node),
+            let members = group.reports[leader]?.members, !members.isEmpty,
+            !members.contains(where: { $0.replica == id }), group.place(of: id) == nil,
+            !operations.open.contains(where: { $0.record.new.replica == id })
+        else { return }
+        leftovers.keep(
+            RetiredReplica(
+                group: report.group, replica: id, node: node, reason: "its group has replaced it",
+                end: group.logs.committed))
+        leftovers.retiredLookAt = .origin
     }
 
     /// Replicas that came back to a group which went on without them, and how many log entries each has, at least,

@@ -9,6 +9,9 @@ public struct Revival: Sendable {
     public struct Replica: Sendable {
         public var place: Placement
         public var isLeft: Bool
+        /// It runs and does not stand for election: it has missed that it votes, or lost the end of its log. So it is
+        /// no part of a majority that is left, and may have the most all the same.
+        public var isLacking: Bool
         /// The end of its log as it was reported last; nil when it was not since this controller acts.
         public var lastIndex: LogIndex?
         var lastTerm = Term.none
@@ -74,20 +77,21 @@ extension Controller {
                 .unavailable,
                 "\(name(node)) was receiving a snapshot, and gives that up: repeat in 10 s")
         }
-        var chosen = left.max(by: Revival.Replica.isShorter)
+        let usable = left + replicas.filter { $0.isLacking && $0.lastIndex != LogIndex.none }
+        var chosen = usable.max(by: Revival.Replica.isShorter)
         if let wanted {
             let node = try find(node: wanted).record.id
-            chosen = left.first { $0.place.node == node }
+            chosen = usable.first { $0.place.node == node }
         }
         guard let chosen else {
-            let names = (left.isEmpty ? replicas : left).map { name($0.place.node) }
+            let names = (usable.isEmpty ? replicas : usable).map { name($0.place.node) }
             throw DatabaseError(
                 .refused,
-                left.isEmpty
+                usable.isEmpty
                     ? "no replica of group \(id) is left: start one of \(names.joined(separator: ", ")); "
                         + "if all are lost for good, drop the tables that it holds: kvctl shards"
                     : "\(wanted ?? "") has no replica of group \(id) that is left; "
-                        + "\(names.joined(separator: ", ")) do")
+                        + "\(names.joined(separator: ", ")) \(names.count == 1 ? "does" : "do")")
         }
         return Revival(
             group: id, replicas: replicas, chosen: chosen.place,
@@ -121,7 +125,9 @@ extension Controller {
         }
         try giveUpRestores(in: id, now: now, into: &effects)
         forgetConfirmations(of: id)
-        let lost = plan.replicas.filter { !$0.isLeft }.map { name($0.place.node) }
+        let lost = plan.replicas.filter { !$0.isLeft && $0.place != plan.chosen }.map {
+            name($0.place.node)
+        }
         var record = OperationRecord(
             id: operations.takeID(), kind: .revive, step: .moving, group: id,
             old: .nowhere, new: plan.chosen)
@@ -226,25 +232,14 @@ extension Controller {
     }
 
     private func replicas(of group: GroupStatus) -> [Revival.Replica] {
-        var replicas: [Revival.Replica] = []
-        var learners: [Int] = []
-        for (place, report) in zip(group.record.placements, group.reports) {
+        let lacking = lackingNodes(of: group)
+        return zip(group.record.placements, group.reports).map { place, report in
             let isThere = nodes[place.node]?.isLive == true && report?.state == .active
-            if isThere, report?.role == .learner, report?.lastIndex != LogIndex.none {
-                learners.append(replicas.count)
-            }
-            replicas.append(
-                Revival.Replica(
-                    place: place, isLeft: isThere && report?.role != .learner,
-                    lastIndex: report?.lastIndex, lastTerm: report?.lastTerm ?? .none))
+            let isLacking = lacking.contains(place.node)
+            return Revival.Replica(
+                place: place, isLeft: isThere && !isLacking, isLacking: isLacking,
+                lastIndex: report?.lastIndex, lastTerm: report?.lastTerm ?? .none)
         }
-        // It has missed that it votes, or lost the end of its log: better than nothing.
-        if !replicas.contains(where: \.isLeft), receiver(in: group) == nil,
-            let best = learners.max(by: { Revival.Replica.isShorter(replicas[$0], replicas[$1]) })
-        {
-            replicas[best].isLeft = true
-        }
-        return replicas
     }
 
     /// A live node whose replica is in the middle of a snapshot.

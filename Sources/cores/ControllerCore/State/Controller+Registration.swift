@@ -232,7 +232,7 @@ extension Controller {
 
 extension NodeStatus {
     /// A wiped node took its name over: it is refused should it come back.
-    var wasWiped: Bool {
+    public var wasWiped: Bool {
         record.name.contains("~") && record.name != Controller.unknownNode(record.id)
     }
 

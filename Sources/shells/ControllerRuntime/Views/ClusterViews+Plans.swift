@@ -191,12 +191,25 @@ extension ClusterViews {
         if let group = controller.groups[plan.group] {
             basis.groups.append(state(group, withLeader: true))
         }
-        let lost = plan.replicas.filter { !$0.isLeft }.map { nodeName($0.place.node) }
-            .joined(separator: ", ")
+        func names(_ replicas: [Revival.Replica]) -> String {
+            replicas.map { nodeName($0.place.node) }.joined(separator: ", ")
+        }
+        let lost = names(plan.replicas.filter { !$0.isLeft && !$0.isLacking })
+        let lacking = names(plan.replicas.filter(\.isLacking))
         let entries = plan.replicas.map { replica in
-            "\(nodeName(replica.place.node)) (\(replica.isLeft ? "left" : "lost")): "
+            let state = replica.isLeft ? "left" : replica.isLacking ? "writes missing" : "lost"
+            return "\(nodeName(replica.place.node)) (\(state)): "
                 + (replica.lastIndex.map { "entry \($0)" } ?? "not known")
         }
+        let caution =
+            "make sure yourself that \(lost) are off: those that run unheard serve the group on, and it "
+            + "loses what they take"
+        let loss =
+            plan.lostEntries > 0
+            ? "\(plan.lostEntries) entries that are known of, and what came later"
+            : lacking.isEmpty
+                ? "nothing that is known of, but what may have come later"
+                : "it is not known how much, but writes are missing on \(lacking)"
         return PlanDocument(
             request: PlanRequest(
                 plan: PlanDocument.version, verb: "group.revive", arguments: arguments,
@@ -205,13 +218,9 @@ extension ClusterViews {
             summary:
                 "forms group \(plan.group) again from its replica on \(nodeName(plan.chosen.node))",
             grounds: "the logs end at " + entries.joined(separator: ", "),
-            steps: [
-                "make sure yourself that \(lost) are off: those that run unheard serve the group on, and it "
-                    + "loses what they take",
-                "the group goes on without what only \(lost) had: "
-                    + (plan.lostEntries > 0
-                        ? "\(plan.lostEntries) entries that are known of, and what came later"
-                        : "nothing that is known of, but what may have come later"),
+            steps: (lost.isEmpty ? [] : [caution]) + [
+                "the group goes on without what "
+                    + (lost.isEmpty ? "it had beyond that" : "only \(lost) had") + ": \(loss)",
                 "shards that were made, cut, joined or moved in what is lost "
                     + (controller.level >= .fifth
                         ? "go on with the newest records that any group has of them, or empty"

@@ -50,23 +50,26 @@ struct DoctorView: Encodable {
 extension ClusterViews {
     private func advice(toServe group: GroupStatus) -> String {
         func names(_ nodes: [NodeID]) -> String { nodes.map(nodeName).joined(separator: ", ") }
-        let lost = group.record.placements.map(\.node).filter {
-            controller.nodes[$0]?.isLive != true
-        }
+        let hosts = group.record.placements.map(\.node)
+        let wiped = hosts.filter { controller.nodes[$0]?.wasWiped == true }
+        let away = hosts.filter { controller.nodes[$0]?.isLive != true && !wiped.contains($0) }
         let lacking = controller.lackingNodes(of: group)
+        let start = away.isEmpty ? "" : "start \(names(away)); "
         let revive = "kvctl group revive \(group.record.id)"
         if !lacking.isEmpty {
             return
                 "writes are missing on \(names(lacking)), as after a disk was put back from a copy: "
-                + (lost.isEmpty ? "" : "start \(names(lost)); ")
-                + "if no node has them any more: \(revive)"
+                + "\(start)if no node has them any more: \(revive)"
         }
-        if lost.isEmpty {
+        if 2 * wiped.count >= hosts.count {
+            return "\(names(wiped)) came back empty, so no majority is left: \(start)\(revive)"
+        }
+        if away.isEmpty {
             return group.record.isLed
                 ? "an election is under way: repeat in a second"
                 : "it is being created: repeat in a second"
         }
-        return "start \(names(lost))"
+        return "start \(names(away))"
             + (group.record.isLed ? "" : "; if their disks are lost for good: \(revive)")
     }
 
@@ -309,9 +312,11 @@ extension ClusterViews {
         let name = node.record.name
         // What has ended closes its connection.
         let start =
-            node.connection == nil
-            ? "start it again"
-            : "its connection is still open, so it hangs or its machine does: end it, then start it again"
+            node.wasWiped
+            ? "it came back empty, as a new node"
+            : node.connection == nil
+                ? "start it again"
+                : "its connection is still open, so it hangs or its machine does: end it, then start it again"
         if node.replicas == 0 {
             return "\(start); if it is gone for good: \(removal(of: node))"
         }
