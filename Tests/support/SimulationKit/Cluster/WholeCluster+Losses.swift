@@ -41,8 +41,8 @@ extension WholeCluster {
     /// An operator begins to replace a replica, pauses that, and goes home.
     func leaveWorkPaused() {
         guard work(.replace, &disturbanceRandom) else { return }
-        // In any of its steps.
-        pass(.milliseconds(1 + disturbanceRandom.below(500)))
+        // In any of its steps, of which most are short.
+        pass(.milliseconds(1 + disturbanceRandom.below(1 << disturbanceRandom.below(10))))
         _ = work(.pause, &disturbanceRandom)
         pass(.milliseconds(100))
         report.leftWorkPaused = operations.contains(where: \.isPaused)
