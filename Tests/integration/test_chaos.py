@@ -350,6 +350,9 @@ def check_recovery(cluster, operator):
     operator.watch(operations)
     assert not operator.contradictions, operator.contradictions[:3]
     assert all(one["step"] in ENDS for one in operations), operations
+    # Controllers look for gaps once a minute, and see only then that new copies have closed one.
+    wait_for(lambda: ("RK063", "warning") not in [(one["code"], one["severity"]) for one in cluster.json("doctor")["findings"]],
+             120, "the end of a gap in the backup")
     wait_for_doctor(cluster, 60)
     cluster.wait_until_equal()
 
