@@ -299,6 +299,31 @@ import Testing
         #expect((reforms(effects) > 0) == (entries > 0 && leader == 0))
     }
 
+    /// Node 4 has replica 4, of which the metadata knows nothing. `issued`: the next id of a replica.
+    @Test(
+        arguments: [
+            (issued: 5, members: 3, last: 8, fate: "removed"), (5, 3, 14, "set aside"),
+            (5, 4, 8, "left alone"), (4, 3, 8, "left alone"), (5, 0, 8, "left alone"),
+        ] as [(issued: UInt32, members: UInt32, last: UInt64, fate: String)])
+    func aReplicaThatReturnsFromACopy(issued: UInt32, members: UInt32, last: UInt64, fate: String)
+        throws
+    {
+        let bench = try ControllerBench.threeNodes()
+        bench.controller.ids.replica = issued
+        bench.register(4, ControllerBench.registration("node-4"))
+        var leader = ControllerBench.report(replica: 1, leads: true, term: 1, last: (1, 10))
+        leader.members = (0..<members).map {
+            MemberReport(
+                replica: ReplicaID($0 + 1), role: .voter, match: LogIndex(10), snapshotBytes: nil)
+        }
+        bench.beat(1, node: 1, [leader])
+        let returned = ControllerBench.report(replica: 4, term: 1, last: (1, last))
+        let effects = bench.beat(4, node: 4, [returned]) + bench.pass(.milliseconds(100))
+        let actions = effects.commands.map(\.action)
+        #expect(removed(actions) == (fate == "removed" ? [ReplicaID(4)] : []))
+        #expect(setAside(actions) == (fate == "set aside" ? [ReplicaID(4)] : []))
+    }
+
     /// Node 2 was put back from a copy, and has more than node 3, which lagged for long.
     @Test func aReplicaThatLacksEntriesMayHaveTheMost() throws {
         let bench = try ControllerBench.threeNodes()

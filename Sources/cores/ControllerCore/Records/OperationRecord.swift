@@ -265,8 +265,8 @@ public struct RetiredReplica: Hashable, Sendable {
     public var node: NodeID
     /// For the log of the node.
     public var reason: String
-    /// Of one that was lost when its group was revived: the log with which the group went on. What it has beyond that
-    /// may be nowhere else, so it stays until an operator lets go of it.
+    /// Of one that was lost when its group was revived, or has returned from a copy: the log with which the group went
+    /// on. What it has beyond that may be nowhere else, so it stays until an operator lets go of it.
     var end: LogEnd?
 
     func encode(into writer: inout ByteWriter) {
