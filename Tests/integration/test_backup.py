@@ -328,8 +328,9 @@ def test_the_backup_of_another_history_is_refused_and_that_is_told(tmp_path):
         for number in range(20):
             create(cluster, f"t{number}")
         wait_for(lambda: cluster.json("backup", "status")["lagSeconds"] == 0, 10, "everything there")
-        held = cluster.json("backup", "status")["revision"]
         cluster.kill("controller-1")
+        # Only now: a lag of 0 is one of less than a second.
+        held = read("list", place=tmp_path / "backup")[0]["spans"][-1]["to"]
         shutil.rmtree(data)
         shutil.move(tmp_path / "older", data)
         cluster.start("controller-1")
