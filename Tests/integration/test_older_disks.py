@@ -154,3 +154,16 @@ def test_replicas_that_were_deleted_since_are_deleted_again(cluster):
     wait_for_deletions(2)
     replace(group["replicas"][1]["node"], deletions=3)
     assert node in [one["node"] for one in cluster.group_of("t")["replicas"]]
+
+
+def test_nodes_that_came_back_empty_are_not_waited_for(cluster):
+    group = cluster.group_of("t")
+    nodes = [one["node"] for one in group["replicas"][:2]]
+    cluster.kill(*nodes)
+    for node in nodes:
+        empty(cluster.directory / node / "data")
+        cluster.kvctl("playground", "start", node, "--timeout", "1s")
+    said = f"came back empty, so no majority is left: kvctl group revive {group['id']}"
+    wait_for(lambda: said in advice(cluster), what="the advice")
+    remedies = [one["advice"] for one in cluster.json("doctor")["findings"] if one["code"] == "RK020"]
+    assert len(remedies) == 2 and all(one.startswith("it came back empty") for one in remedies), remedies
