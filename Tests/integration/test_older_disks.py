@@ -1,14 +1,12 @@
 """A node's whole disk is put back from an older copy, as with a snapshot of its machine."""
 
-import os
 import shutil
-import signal
 import time
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from conftest import Cluster, wait_for
+from conftest import wait_for
 
 pytestmark = pytest.mark.fault
 
@@ -32,12 +30,12 @@ def is_frozen(pid):
 def older_disk(cluster, node):
     """Afterwards the node is killed, and its disk is as it was before."""
     disk, copy, pid = cluster.directory / node, cluster.directory.with_name(f"copy-of-{node}"), cluster.pid(node)
-    os.kill(pid, signal.SIGSTOP)
+    cluster.pause(node)
     try:
         wait_for(lambda: is_frozen(pid), what=f"{node} frozen")
         shutil.copytree(disk, copy)
     finally:
-        os.kill(pid, signal.SIGCONT)
+        cluster.resume(node)
     yield
     cluster.kill(node)
     empty(disk)
@@ -46,18 +44,14 @@ def older_disk(cluster, node):
 
 
 @pytest.fixture
-def cluster(tmp_path):
-    cluster = Cluster(tmp_path / "cluster")
-    try:
-        cluster.up()
-        cluster.redis().hset("t", "old", "1")
-        cluster.wait_until_equal()
-        yield cluster
-    finally:
-        cluster.kvctl("playground", "down")
+def cluster(fresh_cluster):
+    fresh_cluster.redis().hset("t", "old", "1")
+    fresh_cluster.wait_until_equal()
+    return fresh_cluster
 
 
 def write_and_be_heard(cluster):
+    """The controller hears of the write with the leader's next heartbeat, of which there is one every 150 ms."""
     cluster.redis().hset("t", "new", "2")
     time.sleep(0.5)
 
