@@ -6,7 +6,7 @@
     scripts/machines.py down DIR
 
 Each machine has its own addresses, host name, /etc, /usr, /var and /srv, which begin as those of the real one.
-What it writes stands in DIR/NAME. All of it needs root; nothing outside of DIR changes, and no packet leaves.
+What it writes stands in DIR/NAME. All of it needs root; these commands change nothing outside of DIR, and no packet leaves.
 docs/machines.md has the details. The integration tests use this file as a module.
 """
 
