@@ -76,9 +76,10 @@ package.targets += [
     system("CCurl", pkgConfig: "libcurl", apt: "libcurl4-openssl-dev"),
 ]
 
-// Source of this repository: one text, which is written into finished programs; the pages of the console; and what
-// RocksDB's C interface leaves out.
+// Source of this repository: one text, which is written into finished programs; the pages of the console; what
+// RocksDB's C interface leaves out; and one instruction of the processor.
 package.targets += [
+    .systemLibrary(name: "CPrefetch", path: "Sources/C/CPrefetch"),
     .target(name: "CRevision", path: "Sources/C/CRevision"),
     .target(name: "CConsole", path: "Sources/C/CConsole"),
     .target(
@@ -119,7 +120,7 @@ package.targets += libraries(
         "RecordFiles": ["KVBase"],
         "StorageAPI": ["KVBase"],
         "ReplicatedLog": ["KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore"],
-        "StorageOverlay": ["KVBase", "StorageAPI"],
+        "StorageOverlay": ["KVBase", "StorageAPI", "CPrefetch"],
         "SecurityFiles": ["KVBase", "StorageAPI", "ReplicatedLog", "SecurityCore", "Cryptography"],
         "LSMEngine": ["KVBase", "StorageAPI", "StorageOverlay", "CRocksDB", "CRocksDBExtras"],
         "BTreeEngine": ["KVBase", "Checksum", "StorageAPI", "StorageOverlay", "CLMDB"],

@@ -10,6 +10,8 @@ public final class LSMEngine: OverlaidEngine, @unchecked Sendable {
     /// Opens or creates the database in the directory `path`.
     public init(path: String, options: LSMOptions = LSMOptions()) throws(DatabaseError) {
         store = try LSMStore(path: path, options: options)
-        super.init(above: store, OverlayBounds(bytesMax: options.overlayBytesMax))
+        super.init(
+            above: store,
+            OverlayBounds(bytesMax: options.overlayBytesMax, cacheBytes: options.recordCacheBytes))
     }
 }

@@ -23,7 +23,7 @@ public final class LSMCache: @unchecked Sendable {
     deinit { rocksdb_cache_destroy(handle) }
 }
 
-/// The defaults keep an engine's own memory near 100 MiB, plus the cache.
+/// The defaults keep an engine's own memory near 100 MiB, plus the caches.
 public struct LSMOptions: Sendable {
     /// Refuse to start without the files of an earlier run.
     public var expectExisting = false
@@ -35,6 +35,9 @@ public struct LSMOptions: Sendable {
     /// Shared with other engines; nil makes one of `cacheBytes`.
     public var cache: LSMCache?
     public var cacheBytes = 64 << 20
+    /// For small records that were read lately, of this engine alone. RocksDB's own cache of rows would answer what a
+    /// range deletion has removed.
+    public var recordCacheBytes = 0
     /// Table files kept open at once.
     public var openFilesMax = 512
     /// Flushes and compactions at once. The threads are shared by all engines of the process.

@@ -27,6 +27,18 @@ public struct RESPWriter: Sendable {
         return out
     }
 
+    /// Hands the bytes out, and goes on with what `send` returns: an empty array, whose memory is used.
+    @inlinable
+    public mutating func handOut(_ send: (consuming [UInt8]) -> [UInt8]) {
+        reuse(send(take()))
+    }
+
+    @usableFromInline
+    mutating func reuse(_ empty: consuming [UInt8]) {
+        bytes = empty
+        precondition(bytes.isEmpty)
+    }
+
     // MARK: Scalars
 
     public mutating func ok() { raw("+OK\r\n") }

@@ -99,12 +99,13 @@ final class LogWriter: @unchecked Sendable {
     func hand(
         _ submission: Submission, segment: UInt64
     ) throws(DatabaseError) -> (empty: LogBuffer, segmentBytes: Int) {
-        try monitor.locked { () throws(DatabaseError) in
+        // Behind the lock, or the thread would wake only to wait for that.
+        defer { monitor.wakeOne() }
+        return try monitor.locked { () throws(DatabaseError) in
             if let failure { throw failure }
             queue.append(submission)
             queue[queue.count - 1].handed = Self.monotonicNow()
             statistics.queuedBytes += submission.buffer.count
-            monitor.wakeOne()
             let written = segment == durableSegment ? durableOffset : LogFormat.alignment
             return (free.popLast() ?? LogBuffer(), written + statistics.queuedBytes)
         }

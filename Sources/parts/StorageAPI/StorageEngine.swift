@@ -132,6 +132,8 @@ public struct EngineStatistics: Hashable, Sendable {
     public var stallTimes = WriteStallTimes()
     /// Compactions under way.
     public var compactionsRunning: UInt64 = 0
+    /// Reads that its cache of records has answered, ever since the engine was opened.
+    public var cachedReads: UInt64 = 0
 
     public init() {}
 
@@ -155,6 +157,7 @@ public struct EngineStatistics: Hashable, Sendable {
             stallTimes[reason] = stallTimes[reason] + other.stallTimes[reason]
         }
         compactionsRunning += other.compactionsRunning
+        cachedReads += other.cachedReads
     }
 }
 

@@ -9,17 +9,22 @@ import KVBase
 import StorageAPI
 import Synchronization
 
-/// How much may be in memory alone.
+/// How much may be in memory.
 public struct OverlayBounds: Sendable {
-    /// Beyond it `apply` has the store take some, and waits.
+    /// Of writes that the store lacks. Beyond it `apply` has the store take some, and waits.
     public var bytesMax: Int
     /// Beyond it whoever can is to wait with further batches. The rest is for those who cannot.
     var heldUpBytes: Int { bytesMax - bytesMax / 6 }
+    /// For records that were read from the store, beside that.
+    public var cacheBytes: Int
 
-    public init(bytesMax: Int) { self.bytesMax = bytesMax }
+    public init(bytesMax: Int, cacheBytes: Int = 0) {
+        self.bytesMax = bytesMax
+        self.cacheBytes = cacheBytes
+    }
 }
 
-/// Threads: `apply`, `get`, `scan` and `snapshot` belong to the owner, who alone uses `emptySpans` and `view`; `checkpoint` may
+/// Threads: `apply`, `get`, `scan` and `snapshot` belong to the owner, who alone uses `emptySpans`, `cache` and `view`; `checkpoint` may
 /// run on another thread beside them.
 open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private typealias Closed = [(writes: RecentWrites, size: RecentSize)]
@@ -28,6 +33,15 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private struct View {
         let active: RecentWrites
         let closed: Closed
+
+        func find(_ key: UnsafeRawBufferPointer) -> RecentAnswer {
+            var answer = active.find(key)
+            for layer in closed {
+                guard case .unknown = answer else { break }
+                answer = layer.writes.find(key)
+            }
+            return answer
+        }
 
         /// Under the lock of the layers.
         func freeze() -> [FrozenWrites] {
@@ -62,13 +76,15 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     /// Held for a whole checkpoint: there is one at a time.
     private let checkpointing = Mutex(())
     private var emptySpans = EmptySpans()
+    private let cache: RecordCache?
     /// Of the owner's read that is under way.
-    private var view: View?
+    @exclusivity(unchecked) private var view: View?
     private let isClosed = Atomic<Bool>(false)
 
     public init(above base: any BaseStore, _ bounds: OverlayBounds) {
         self.base = base
         self.bounds = bounds
+        cache = RecordCache(bytes: bounds.cacheBytes)
     }
 
     deinit { close() }
@@ -90,7 +106,9 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
             return .success(layers.memoryBytes)
         }
         emptySpans.apply(batch)
-        if try outcome.get() > bounds.bytesMax { try makeRoom() }
+        let memoryBytes = try outcome.get()
+        cache?.follow(batch, isLent: view != nil)
+        if memoryBytes > bounds.bytesMax { try makeRoom() }
     }
 
     private func makeRoom() throws(DatabaseError) {
@@ -178,27 +196,35 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     // store may lend them its state of then.
 
     private func read<R>(_ body: (View) throws(DatabaseError) -> R) throws(DatabaseError) -> R {
-        let outer = view
-        let present = outer ?? layers.withLock { $0.view }
-        view = present
-        defer { view = outer }
-        return try body(present)
+        let isOuter = beginRead()
+        defer { if isOuter { view = nil } }
+        return try body(view!)
+    }
+
+    /// Sets `view`, which holds the memory of what is found. False when it is inside of another read.
+    private func beginRead() -> Bool {
+        guard case nil = view else { return false }
+        view = layers.withLock { $0.view }
+        return true
     }
 
     public final func get<R>(
         _ key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer?) -> R
     ) throws(DatabaseError) -> R {
-        try read { (view) throws(DatabaseError) in
-            var answer = view.active.find(key)
-            for layer in view.closed {
-                guard case .unknown = answer else { break }
-                answer = layer.writes.find(key)
-            }
-            switch answer {
-            case .value(let value): return body(value)
-            case .deleted: return body(nil)
-            case .unknown: return try base.get(key, body)
-            }
+        // Without a closure: callers do not know the type of the engine, so that none here is specialised.
+        let isOuter = beginRead()
+        defer { if isOuter { view = nil } }
+        switch view!.find(key) {
+        case .value(let value): return body(value)
+        case .deleted: return body(nil)
+        case .unknown: break
+        }
+        if let value = cache?.value(of: key) { return body(value) }
+        // A read inside of another keeps nothing: that one may be looking at the oldest record of the cache.
+        guard isOuter, let cache else { return try base.get(key, body) }
+        return try base.get(key) { value in
+            if let value { cache.keep(key, value) }
+            return body(value)
         }
     }
 
@@ -256,6 +282,10 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
 
     public final var statistics: EngineStatistics {
         var statistics = base.statistics
+        if let (hits, memoryBytes) = cache?.usage {
+            statistics.cachedReads = hits
+            statistics.memoryBytes += UInt64(memoryBytes)
+        }
         layers.withLock { layers in
             let bytes = layers.memoryBytes
             let liveBytes = layers.closed.reduce(layers.active.size.byteCount) {

@@ -1,5 +1,6 @@
 // What was written lately, in memory above a store that holds the rest.
 
+import CPrefetch
 import KVBase
 import StorageAPI
 
@@ -36,18 +37,21 @@ public final class RecentWrites: @unchecked Sendable {
     }
 
     private static let slotsMin = 1_024
+    private static let addedMax = 32
 
     /// A power of two; a third of them is free.
     private var slots: UnsafeMutableBufferPointer<Slot>
     private var keys = 0
     private var liveBytes = 0
     private var order: UInt32 = 0
-    private var memory = RecordMemory()
-    private var deleted = DeletedRanges()
+    @exclusivity(unchecked) private var memory = RecordMemory()
+    @exclusivity(unchecked) private var deleted = DeletedRanges()
     /// The oldest first.
     private var runs: [SortedRun] = []
     /// In the order that they came in.
-    private var unsorted: [RecentRecord] = []
+    @exclusivity(unchecked) private var unsorted: [RecentRecord] = []
+    /// In memory, and in no slot yet. Empty between batches.
+    @exclusivity(unchecked) private var added: [(record: RecentRecord, hash: Int)] = []
 
     public init() { slots = Self.makeSlots(Self.slotsMin) }
 
@@ -69,18 +73,36 @@ public final class RecentWrites: @unchecked Sendable {
         batch.forEachOperation { operation in
             order += 1
             switch operation {
-            case .put(let key, let value): note(key, value)
-            case .delete(let key): note(key, nil)
+            case .put(let key, let value): add(key, value)
+            case .delete(let key): add(key, nil)
             case .deleteRange(let from, let to):
                 deleted.insert(KeyRange(start: Bytes(from), end: Bytes(to)), order: order)
             }
         }
+        enterAdded()
     }
 
-    private func note(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer?) {
+    private func add(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer?) {
         let record = RecentRecord(order: order, key: key, value: value, in: &memory)
         let hash = Self.hash(key)
-        let place = place(of: key, hash)
+        rangekeeper_prefetch(slots.baseAddress! + (hash & (slots.count - 1)))
+        added.append((record, hash))
+        if added.count == Self.addedMax { enterAdded() }
+    }
+
+    /// A slot and the record that it names are seldom in the processor's cache. Asked for together, those of many
+    /// keys come in little more time than those of one.
+    private func enterAdded() {
+        for (_, hash) in added {
+            let slot = slots[hash & (slots.count - 1)]
+            if slot.hash == hash, let former = slot.record { rangekeeper_prefetch(former.address) }
+        }
+        for (record, hash) in added { enter(record, hash) }
+        added.removeAll(keepingCapacity: true)
+    }
+
+    private func enter(_ record: RecentRecord, _ hash: Int) {
+        let place = place(of: record.key, hash)
         if let former = slots[place].record {
             liveBytes -= former.byteCount
         } else {

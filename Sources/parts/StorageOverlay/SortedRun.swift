@@ -127,7 +127,7 @@ private struct RecordSorter {
             return
         }
         for place in entries.indices { entries[place].read(at: 8 * word) }
-        entries.sort(by: Entry.isBefore)
+        entries.sort { Entry.isBefore($0, $1) }
         var start = 0
         while start < entries.count {
             let first = entries[start]

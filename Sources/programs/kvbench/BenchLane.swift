@@ -4,6 +4,8 @@ import EventLoop
 import KVBase
 
 final class BenchLane: TCPConnectionDelegate {
+    private static let reusedBytesMax = 16 << 10
+
     private unowned let run: BenchRun
     private var connection: TCPConnection?
     private var isOpen = false
@@ -17,8 +19,9 @@ final class BenchLane: TCPConnectionDelegate {
     private(set) var inFlight = 0
     /// What the server said to the oldest request's write, while its answer to WAIT is not there.
     private var written: ReplyScanner.Reply?
-    /// Second halves of read-modify-writes. They are in flight already, and go out before anything else.
-    private var halves: Bytes = []
+    /// Between two writes the second halves of read-modify-writes. They are in flight already, and go out before
+    /// anything else.
+    private var unsent: Bytes = []
 
     init(_ run: BenchRun) {
         self.run = run
@@ -82,7 +85,7 @@ final class BenchLane: TCPConnectionDelegate {
         oldest = 0
         scanner = ReplyScanner()
         written = nil
-        halves = []
+        unsent = []
         isOpen = false
         self.connection = nil
         guard !run.isOver else { return }
@@ -96,8 +99,8 @@ final class BenchLane: TCPConnectionDelegate {
     @discardableResult
     func fill(most: Int = .max) -> Bool {
         guard isOpen else { return false }
-        var bytes = halves
-        halves = []
+        var bytes = unsent
+        unsent = []
         let now = run.loop.now
         var count = 0
         while count < most, inFlight < requests.count, let request = run.nextRequest(at: now) {
@@ -105,7 +108,8 @@ final class BenchLane: TCPConnectionDelegate {
             append(request)
             count += 1
         }
-        if bytes.isEmpty { run.endIfDone() } else { connection?.write(bytes) }
+        if bytes.isEmpty { run.endIfDone() }
+        unsent = connection?.write(consume bytes, reusingUpTo: Self.reusedBytesMax) ?? []
         return count > 0
     }
 
@@ -131,7 +135,7 @@ final class BenchLane: TCPConnectionDelegate {
         if case .value(let nulls) = reply, request.operation != .list { run.didMiss(nulls) }
         if request.operation == .modify, !request.isWriting, !reply.isError {
             request.isWriting = true
-            run.encode(request, to: &halves)
+            run.encode(request, to: &unsent)
             append(request)
         } else {
             run.didAnswer(reply, request, now: now)

@@ -22,8 +22,8 @@ public protocol TCPConnectionDelegate: AnyObject {
 
 /// One TCP connection, with `TCP_NODELAY` and keep-alive. The loop keeps it until it is closed.
 public final class TCPConnection: LoopHandle {
-    /// Not retained.
-    public weak var delegate: (any TCPConnectionDelegate)?
+    /// Kept until it has heard of the close. A weak reference would make each count of references to it slow.
+    @exclusivity(unchecked) public var delegate: (any TCPConnectionDelegate)?
     /// Above this many unwritten bytes the owner should stop producing; see `connectionDidDrain`.
     public var writeHighWaterBytes = 1 << 20
     public var writeLowWaterBytes = 256 << 10
@@ -53,11 +53,11 @@ public final class TCPConnection: LoopHandle {
     }
 
     private var phase: Phase
-    private var writes = WriteQueue()
+    @exclusivity(unchecked) private var writes = WriteQueue()
     /// Nil for plain text, as soon as that is known.
-    private var layer: SecureLayer?
+    @exclusivity(unchecked) private var layer: SecureLayer?
     /// Of the layer, once its handshake is done.
-    private var records: TLSRecords?
+    @exclusivity(unchecked) private var records: TLSRecords?
     /// All that was ever given to `write` and not dropped.
     private var acceptedBytes = 0
     private var isAboveHighWater = false
@@ -354,6 +354,16 @@ public final class TCPConnection: LoopHandle {
             transmit(
                 try bytes.withRawBytes { (plain) throws(DatabaseError) in try records.seal(plain) })
         } catch { layer?.fail(error) }
+    }
+
+    /// As `write`. Returns an empty array for the next bytes, in the same memory if that is free again and has
+    /// `bytesMax` at most. Else a new one: what waits is counted by its bytes, not by its memory.
+    public func write(_ bytes: consuming [UInt8], reusingUpTo bytesMax: Int) -> [UInt8] {
+        var bytes = bytes
+        write(bytes)
+        guard bytes.capacity <= bytesMax, pendingWriteBytes == 0 else { return [] }
+        bytes.removeAll(keepingCapacity: true)
+        return bytes
     }
 
     /// The socket stands, and may be written to.

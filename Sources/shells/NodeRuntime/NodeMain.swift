@@ -61,7 +61,7 @@ public enum NodeMain {
                 + " 24 MiB/s, or this setting if it is lower; never less than 8 MiB/s."),
         Setting(
             "cache", .bytes(1 << 20...1 << 40), default: "128MiB",
-            help: "Memory for blocks of LSM engines, all disks together."),
+            help: "Memory for what LSM engines have read, blocks and records, all disks together."),
         Setting(
             "slow.request", .duration(.zero...(.seconds(3_600))), default: "500ms", reloads: true,
             help: "A request that takes longer is logged, with the time of each stage; 0 logs none."

@@ -38,6 +38,8 @@ public final class RPCConnection {
 
     /// Frames of so many bytes go out as they are, without another copy.
     private static let sharedBytesMin = 256 << 10
+    /// The memory of a turn's frames serves the next turn, up to so many bytes.
+    private static let reusedBytesMax = 16 << 10
     /// By then others lead in the place of a node that was cut off, so nothing is lost with the connection.
     private static let silenceMax = Nanoseconds.seconds(5)
     /// Whoever has not said who it is fills no more of this side's memory.
@@ -76,8 +78,6 @@ public final class RPCConnection {
     /// TLS with this one came to nothing there a moment ago.
     private let avoided: TLSContext?
     private var closeReason: DatabaseError?
-    /// Keeps the connection alive while the loop knows only the TCP connection.
-    private var keepAlive: RPCConnection?
     /// Runs until the hello of an accepted connection comes.
     private var helloTimer: LoopTimer?
 
@@ -91,7 +91,6 @@ public final class RPCConnection {
         self.hello = hello
         avoided = nil
         isDialled = false
-        keepAlive = self
         tcp.delegate = self
         // Plain text always, to be answered by a goodbye that says why where it is not taken.
         if let security = transport.security { tcp.accept(security.accepting, plain: true) }
@@ -117,7 +116,6 @@ public final class RPCConnection {
         tcp = TCPConnection.connect(
             loop: transport.loop, to: address, timeout: timeout, security: context, delegate: nil)
         shown = transport.security?.own?.chain.first?.der
-        keepAlive = self
         tcp.delegate = self
         configure()
         sendHello()
@@ -129,7 +127,10 @@ public final class RPCConnection {
     /// Room left before the owner should stop producing on its own account.
     public var isCongested: Bool { pendingBytes > tcp.writeHighWaterBytes }
 
-    public var isOpen: Bool { peer != nil && !isClosed }
+    public var isOpen: Bool { isGreeted && !isClosed }
+
+    /// Asked for each frame: to compare `peer` with nil would copy it.
+    private var isGreeted: Bool { if case .some = peer { true } else { false } }
 
     /// Appends one frame; it leaves at the end of the turn. Dropped after `close`.
     public func send(_ kind: FrameKind, _ body: (inout ByteWriter) -> Void) {
@@ -152,6 +153,13 @@ public final class RPCConnection {
         } else {
             output.writeRaw(frames)
         }
+        markDirty()
+    }
+
+    /// The same for frames that go here alone. The writer is empty afterwards, and may have memory for the next ones.
+    public func takeFrames(from writer: inout ByteWriter) {
+        guard !isClosed, output.count == 0 else { return sendFrames(writer.take()) }
+        swap(&output, &writer)
         markDirty()
     }
 
@@ -178,7 +186,7 @@ public final class RPCConnection {
     func flush() {
         isDirty = false
         guard !isClosed, !isHoldingBack, output.count > 0 else { return }
-        tcp.write(output.take())
+        output = ByteWriter(continuing: tcp.write(output.take(), reusingUpTo: Self.reusedBytesMax))
     }
 
     private func configure() {
@@ -360,7 +368,7 @@ extension RPCConnection: TCPConnectionDelegate {
         helloTimer?.cancel()
         transport.forget(self)
         // No handshake, for another reason than that the other side went away.
-        if let reason, !isDialled, peer == nil, reason.code != .unavailable {
+        if let reason, !isDialled, !isGreeted, reason.code != .unavailable {
             transport.didRefuse(remoteAddress, reason)
         }
         let (owner, why) = (delegate, closeReason ?? reason)
@@ -369,7 +377,6 @@ extension RPCConnection: TCPConnectionDelegate {
             transport.wasRefused(remoteAddress, why)
         }
         owner?.connectionDidClose(self, reason: why)
-        keepAlive = nil
     }
 
     private func consumeInput() throws(DatabaseError) {
@@ -407,7 +414,7 @@ extension RPCConnection: TCPConnectionDelegate {
             }
         }
         guard !isClosed else { return bytes.count }
-        if peer == nil,
+        if !isGreeted,
             let expected = Frame.expectedByteCount(
                 UnsafeRawBufferPointer(rebasing: bytes[offset...])), expected > Self.helloBytesMax
         {
@@ -423,7 +430,7 @@ extension RPCConnection: TCPConnectionDelegate {
         case .hello:
             var reader = ByteReader(body)
             let greeting = try Hello(from: &reader, levels: levels)
-            guard peer == nil else { throw DatabaseError(.malformed, "second hello") }
+            guard !isGreeted else { throw DatabaseError(.malformed, "second hello") }
             try identify(greeting)
             if let refusal = refusal(of: greeting) { throw refusal }
             if !isDialled { sendHello() }
@@ -438,13 +445,13 @@ extension RPCConnection: TCPConnectionDelegate {
             closeReason = try reader.readError()
             isClosed = true
             tcp.close()
-        case .ping where peer != nil:
+        case .ping where isGreeted:
             var reader = ByteReader(body)
             let ping = try Ping(from: &reader)
             peerClockOffset = ping.clockOffset
             let pong = Pong(sentAt: ping.sentAt, wallClock: EventLoop.wallClockNanoseconds())
             send(.pong) { pong.encode(into: &$0) }
-        case .pong where peer != nil:
+        case .pong where isGreeted:
             var reader = ByteReader(body)
             let pong = try Pong(from: &reader)
             let now = transport.loop.now
@@ -452,14 +459,14 @@ extension RPCConnection: TCPConnectionDelegate {
                 throw DatabaseError(.malformed, "the answer to a ping that was never sent")
             }
             didMeasure(RoundTrip(duration: now - pong.sentAt, peerWallClock: pong.wallClock))
-        case .secure where peer != nil:
+        case .secure where isGreeted:
             var reader = ByteReader(body)
             try receive(wishForTLS: try reader.readBool())
-        case .renewed where peer != nil:
+        case .renewed where isGreeted:
             var reader = ByteReader(body)
             try receive(try CertificateNews(from: &reader))
         default:
-            guard peer != nil else { throw DatabaseError(.malformed, "\(kind) before hello") }
+            guard isGreeted else { throw DatabaseError(.malformed, "\(kind) before hello") }
             if let way, !FrameRights.allow(kind, from: way.from, to: way.to) {
                 throw DatabaseError(
                     .refused, "\(kind) from \(way.from) to \(way.to) is not allowed")

@@ -55,17 +55,17 @@ final class RouterLoop: LoopService {
     var growth = HashGrowth()
     /// What is sent of an update, while it is handed to the core.
     var updates = ByteWriter()
-    var statistics = RouterStatistics()
+    @exclusivity(unchecked) var statistics = RouterStatistics()
     var slowLog = SlowLog()
     var usage: UsageBooks
-    var meter = ClientMeter()
+    @exclusivity(unchecked) var meter = ClientMeter()
     /// The time of the event that is being handled.
-    private(set) var now: Instant
+    @exclusivity(unchecked) private(set) var now: Instant
     let startTime: Instant
     private let descriptorsMax: Int
 
     /// By the core's client number.
-    private(set) var sessions: [ClientSession?] = []
+    @exclusivity(unchecked) private(set) var sessions: [ClientSession?] = []
     private(set) var sessionCount = 0
     private var lastSessionSerial: UInt64 = 0
     private var listener: TCPListener?
@@ -80,7 +80,7 @@ final class RouterLoop: LoopService {
     private(set) var level = Level.first
     private var effects = RouterEffects()
     /// Sessions with replies to write, and those that may go on, this turn.
-    private var dirty: [ClientSession] = []
+    @exclusivity(unchecked) private var dirty: [ClientSession] = []
     private var resumable: [ClientSession] = []
     /// Who waits to hear whether a table is gone. For look-up only.
     private var askers: [TableID: [(DatabaseError?) -> Void]] = [:]
@@ -93,7 +93,7 @@ final class RouterLoop: LoopService {
     /// Clients leave more replies unread than the router wants to hold; seen when the status is published.
     var isFullOfReplies = false
     /// Who answered the operation at hand, and when it was taken over; nil when no node did.
-    private(set) var answering: (node: NodeID, submitted: Instant)?
+    @exclusivity(unchecked) private(set) var answering: (node: NodeID, submitted: Instant)?
     /// The same of a table without a leader: the routed key that is being answered.
     var answeredKey: Bytes = []
     /// When KV.READY was asked for last.
@@ -472,9 +472,9 @@ final class RouterLoop: LoopService {
     }
 
     private func armTimer() {
-        guard let wake = [core.nextWake, quorum.nextWake].compactMap(\.self).min() else { return }
+        let wake = min(core.nextWake ?? .distantFuture, quorum.nextWake ?? .distantFuture)
         // One that is late slept with the machine.
-        guard wake < timerAt || timerAt <= now else { return }
+        guard wake < .distantFuture, wake < timerAt || timerAt <= now else { return }
         timer?.cancel()
         timerAt = wake
         timer = loop.schedule(after: wake - loop.now) { [unowned self] in
@@ -561,7 +561,7 @@ final class RouterLoop: LoopService {
     func close() {
         passwords.close()
         keyring.close()
-        sessions = []
+        (sessions, dirty, resumable) = ([], [], [])
         nodes = [:]
     }
 }

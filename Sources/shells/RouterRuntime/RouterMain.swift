@@ -42,8 +42,8 @@ public enum RouterMain {
             help: "Most client connections; one more is answered with an error and closed."),
         Setting(
             "auth.password", .string, secret: true, reloads: true,
-            help: "Password of the user `default`; without it clients need none. Clients that are"
-                + " connected stay connected when it changes."),
+            help: "Password of the user `default`; without it clients of an open cluster need none."
+                + " Clients that are connected stay connected when it changes."),
         Setting(
             "clients.tls-only", .boolean, default: "false", reloads: true,
             help: "Take clients over TLS only, even while the cluster takes both forms."),

@@ -47,7 +47,7 @@ enum Rules {
         "CSystemd": "SystemdSupport", "CMicroHTTPD": "AdminHTTP", "CISAL": "Checksum",
         "COpenSSL": "Cryptography", "CGcrypt": "RecordCipher", "CZlib": "Deflate",
         "CRevision": "BuildInfo", "CConsole": "ControllerRuntime", "CZstd": "Compression",
-        "CCurl": "HTTPClient",
+        "CCurl": "HTTPClient", "CPrefetch": "StorageOverlay",
     ]
 
     /// Modules of the toolchain that programs above the cores may use.

@@ -34,6 +34,23 @@ import Testing
         #expect(ends == [false, true, false])
     }
 
+    @Test func countsTheBytesThatWait() {
+        var backlog = Backlog()
+        let growing = (1...5 as ClosedRange<UInt64>).map {
+            LogEntry(
+                term: Term(1), index: LogIndex($0), kind: .command,
+                payload: Bytes(repeating: 0, count: Int($0)))
+        }
+        backlog.append(growing, at: .origin)
+        var counts = [backlog.byteCount]
+        backlog.didApply(1)
+        counts.append(backlog.byteCount)
+        backlog.skip(through: LogIndex(3))
+        counts.append(backlog.byteCount)
+        backlog.removeAll()
+        #expect(counts + [backlog.byteCount] == [15, 14, 9, 0])
+    }
+
     @Test func aWaitForRoomIsNoReplay() {
         var backlog = Backlog()
         backlog.append(entries(1...1), at: .origin)

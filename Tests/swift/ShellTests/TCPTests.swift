@@ -41,6 +41,59 @@ import Testing
         #expect(connection.pendingWriteBytes == 0)
     }
 
+    /// The peer reads nothing until all is written: what waits must neither be overwritten nor hold spare memory.
+    @Test func memoryIsReusedOnlyWhileTheKernelTakesAll() throws {
+        let loop = try EventLoop()
+        loop.stopInTime()
+        let server = ConnectionRecorder()
+        let listener = try TCPListener(loop: loop, address: .loopback) { $0.delegate = server }
+        let client = ConnectionRecorder()
+        var sent: [UInt8] = []
+        var (reused, renewed) = (0, 0)
+        client.onConnect = { connection in
+            var buffer = connection.write([UInt8](repeating: 0, count: 9_000), reusingUpTo: 8_000)
+            #expect(buffer.capacity == 0)
+            sent = [UInt8](repeating: 0, count: 9_000)
+            for number in 0..<20_000 where renewed < 10 {
+                buffer += repeatElement(UInt8(truncatingIfNeeded: number), count: 4_000)
+                sent += buffer
+                buffer = connection.write(consume buffer, reusingUpTo: 8_000)
+                #expect(buffer.isEmpty)
+                #expect((buffer.capacity > 0) == (connection.pendingWriteBytes == 0))
+                if buffer.capacity > 0 { reused += 1 } else { renewed += 1 }
+            }
+            connection.closeAfterWrites()
+        }
+        server.onClose = { _ in loop.stop() }
+        _ = TCPConnection.connect(
+            loop: loop, to: listener.localAddress, timeout: loopTimeMax, delegate: client)
+        loop.run()
+        #expect(reused > 0 && renewed == 10)
+        #expect(server.received.elementsEqual(sent))
+    }
+
+    @Test func aDelegateIsKeptUntilItHasHeardOfTheClose() throws {
+        let loop = try EventLoop()
+        loop.stopInTime()
+        let listener = try TCPListener(loop: loop, address: .loopback) { $0.close() }
+        weak var kept: ConnectionRecorder?
+        var closes = 0
+        func dial() -> TCPConnection {
+            let client = ConnectionRecorder()
+            client.onClose = { _ in
+                closes += 1
+                loop.stop()
+            }
+            kept = client
+            return TCPConnection.connect(
+                loop: loop, to: listener.localAddress, timeout: loopTimeMax, delegate: client)
+        }
+        let connection = dial()
+        #expect(kept != nil)
+        loop.run()
+        #expect(closes == 1 && kept == nil && !connection.isOpen)
+    }
+
     @Test func backPressureDrains() throws {
         let loop = try EventLoop()
         loop.stopInTime()

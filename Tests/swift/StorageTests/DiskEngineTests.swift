@@ -112,7 +112,7 @@ import Testing
 
     @Test func readsTellWhereTheirBlocksWere() throws {
         let directory = TemporaryDirectory()
-        let engine = try EngineKind.lsm.open(directory.path + "/engine")
+        let engine = try LSMEngine(path: directory.path + "/engine")
         defer { engine.close() }
         var batch = EngineBatch()
         batch.put([1], [2])

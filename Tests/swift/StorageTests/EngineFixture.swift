@@ -22,6 +22,7 @@ enum EngineKind: String, CaseIterable, Sendable {
             options.tableBytesMax = 256 << 10
             options.overlayBytesMax = 1 << 20
             options.cacheBytes = 4 << 20
+            options.recordCacheBytes = 64 << 10
             options.expectExisting = expectExisting
             return try LSMEngine(path: path, options: options)
         case .btree:

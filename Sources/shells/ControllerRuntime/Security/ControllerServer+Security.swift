@@ -267,9 +267,6 @@ private final class TLSProbe: TCPConnectionDelegate {
     private static let timeout = Nanoseconds.seconds(2)
 
     private var completion: ((Identity?) -> Void)?
-    private var connection: TCPConnection?
-    /// The connection does not retain its delegate.
-    private var kept: TLSProbe?
 
     /// `completion` is called once, from the loop.
     static func dial(
@@ -278,8 +275,7 @@ private final class TLSProbe: TCPConnectionDelegate {
     ) {
         let probe = TLSProbe()
         probe.completion = completion
-        probe.kept = probe
-        probe.connection = TCPConnection.connect(
+        _ = TCPConnection.connect(
             loop: loop, to: address, timeout: timeout, security: context, delegate: probe)
     }
 
@@ -299,7 +295,5 @@ private final class TLSProbe: TCPConnectionDelegate {
 
     func connectionDidClose(_ connection: TCPConnection, reason: DatabaseError?) {
         end(nil)
-        self.connection = nil
-        kept = nil
     }
 }

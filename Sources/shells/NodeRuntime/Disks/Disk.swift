@@ -71,7 +71,7 @@ final class Disk {
     /// Opens log and engines; blocking, before the loop runs. `progress` hears how far the replay of
     /// the log is.
     init(
-        index: Int, path: String, expectExisting: Bool, cache: LSMCache,
+        index: Int, path: String, expectExisting: Bool, cache: LSMCache, recordCacheBytes: Int,
         scrubBytesPerSecond: UInt64, metrics: NodeMetrics,
         progress: (_ done: UInt64, _ total: UInt64) -> Void
     ) throws(DatabaseError) {
@@ -89,6 +89,7 @@ final class Disk {
         var lsmOptions = LSMOptions()
         lsmOptions.expectExisting = expectExisting
         lsmOptions.cache = cache
+        lsmOptions.recordCacheBytes = recordCacheBytes
         var btreeOptions = BTreeOptions()
         btreeOptions.expectExisting = expectExisting
         engines = [

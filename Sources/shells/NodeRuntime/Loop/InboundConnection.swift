@@ -14,11 +14,15 @@ import WireProtocol
 final class InboundConnection: RPCConnectionDelegate {
     private unowned let node: NodeServer
     private var session: RouterSession?
+    /// Of its hello, which is too large to be copied for each frame.
+    private var role: Hello.Role?
+    private var sender = NodeID.none
 
     init(node: NodeServer) { self.node = node }
 
     func connectionDidOpen(_ connection: RPCConnection) {
         guard let peer = connection.peer else { return }
+        (role, sender) = (peer.role, peer.node)
         switch peer.role {
         case .router, .operatorTool: session = node.openSession(connection)
         case .node, .controller, .joiner: break
@@ -29,12 +33,12 @@ final class InboundConnection: RPCConnectionDelegate {
         _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
         var reader = ByteReader(body)
-        switch (kind, connection.peer?.role) {
+        switch (kind, role) {
         case (.requests, .router), (.requests, .operatorTool), (.quorumRequests, .router):
             guard let session else { return }
             try node.receiveRequests(&reader, isLed: kind == .requests, session)
         case (.quorumRequests, .node):
-            guard let sender = connection.peer?.node, sender != .none else { return }
+            guard sender != .none else { return }
             while !reader.isAtEnd { node.ask(try QuorumRequest(from: &reader), for: .node(sender)) }
         case (.quorumAnswers, .node):
             while !reader.isAtEnd {
@@ -43,13 +47,13 @@ final class InboundConnection: RPCConnectionDelegate {
         case (.writeInquiry, .router):
             try node.answer(WriteInquiry(from: &reader), on: connection)
         case (.peerMessages, .node):
-            guard let sender = connection.peer?.node, sender != .none else { return }
+            guard sender != .none else { return }
             while !reader.isAtEnd {
                 let message = try PeerMessage(from: &reader)
                 node.receive(message, from: sender)
             }
         case (.snapshotChunk, .node):
-            guard let sender = connection.peer?.node, sender != .none else { return }
+            guard sender != .none else { return }
             let chunk = try SnapshotChunk(from: &reader)
             try node.replica(chunk.group)?.receive(chunk, from: sender)
         case (.snapshotAck, .node):

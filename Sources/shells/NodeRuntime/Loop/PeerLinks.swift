@@ -62,7 +62,11 @@ final class PeerLink {
         isQueued = false
         endFrame()
         guard output.count > 0 else { return }
-        client?.connection?.sendFrames(output.take())
+        guard let connection = client?.connection else {
+            output = ByteWriter()
+            return
+        }
+        connection.takeFrames(from: &output)
     }
 
     private func queue() {
@@ -164,9 +168,9 @@ final class PeerLinks {
 
     /// Hands the turn's messages to the connections.
     func flush() {
-        var batch: [PeerLink] = []
-        swap(&batch, &queued)
-        for link in batch { link.flush() }
+        guard !queued.isEmpty else { return }
+        for link in queued { link.flush() }
+        queued.removeAll(keepingCapacity: true)
     }
 
     func close() {

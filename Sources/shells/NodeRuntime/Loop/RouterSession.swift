@@ -18,7 +18,7 @@ final class RouterSession {
     var postponed = PostponedRequests()
     var unread = UnreadFrames()
     /// Noted for the flush at the end of the turn.
-    var isDirty = false
+    @exclusivity(unchecked) var isDirty = false
     private var output = ByteWriter()
     private var frameStart = -1
     private var frameKind = FrameKind.responses
@@ -50,7 +50,7 @@ final class RouterSession {
     func flush() {
         isDirty = false
         endFrame()
-        if output.count > 0 { connection.sendFrames(output.take()) }
+        if output.count > 0 { connection.takeFrames(from: &output) }
     }
 
     private func endFrame() {

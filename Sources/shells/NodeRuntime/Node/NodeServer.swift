@@ -36,8 +36,8 @@ final class NodeServer: LoopService {
     let incarnation = UInt64.random(in: 1 ... .max)
     var random = SeededRandom(seed: UInt64.random(in: 0 ... .max))
     /// What the groups led here are asked, and the newest report of it with its number.
-    var load: LoadMeter
-    var tableLoads: TableLoads
+    @exclusivity(unchecked) var load: LoadMeter
+    @exclusivity(unchecked) var tableLoads: TableLoads
     private(set) var loadReport = LoadReport(groups: [], shards: [])
     private(set) var loadNumber: UInt64 = 0
     /// Those that could be opened.
@@ -65,7 +65,7 @@ final class NodeServer: LoopService {
     var selfAnswers: [ShardRecords] = []
     /// Lent to the store of one replica at a time.
     let changes = EngineChanges()
-    var times: RequestTimes
+    @exclusivity(unchecked) var times: RequestTimes
     /// Nil without a place for backups of the data, and below level 4.
     var capture: ChangeCapture?
     /// Pages of the groups whose changes are sent from here; there once there was something to look at.
@@ -94,12 +94,12 @@ final class NodeServer: LoopService {
     /// Requests that were postponed are tried again soon.
     var isResuming = false
     /// Until when this turn reads requests; nil before the first one.
-    var requestsEnd: Instant?
+    @exclusivity(unchecked) var requestsEnd: Instant?
     /// With frames that are not read to their end, in the order of their turns.
     var unreadSessions: [RouterSession] = []
     var isStopping = false
     /// Leaders take no more requests in: this node is about to end.
-    var refusesRequests = false
+    @exclusivity(unchecked) var refusesRequests = false
 
     /// Opens disks and recovers replicas; blocking. `progress` gets sentences for the status line.
     init(
@@ -120,13 +120,15 @@ final class NodeServer: LoopService {
         self.metrics = metrics
         self.status = status
         cluster = ClusterView(directories.known, diskCount: settings.dataDirectories.count)
-        let cache = LSMCache(bytes: settings.cacheBytes)
+        let recordCacheBytes = settings.cacheBytes / 4
+        let cache = LSMCache(bytes: settings.cacheBytes - recordCacheBytes)
         var opening = directories
         disks = try opening.open {
             (index, path, expectExisting) throws(DatabaseError) in
             progress("opening the engines of \(path)")
             return try Disk(
                 index: index, path: path, expectExisting: expectExisting, cache: cache,
+                recordCacheBytes: recordCacheBytes / settings.dataDirectories.count,
                 scrubBytesPerSecond: settings.scrubBytesPerSecond, metrics: metrics
             ) { done, total in
                 status.recovered(
@@ -271,6 +273,7 @@ final class NodeServer: LoopService {
         let now = now
         for replica in replicas.elements {
             if replica.core.deadline <= now { replica.step(.tick) }
+            if replica.backlog.isDue { replica.markDirty() }
             if replica.orphansUntil <= now { replica.failOrphans() }
             if replica.isLeader { replica.continueCopies() }
         }

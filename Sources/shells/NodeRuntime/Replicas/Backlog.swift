@@ -8,6 +8,8 @@ struct Backlog {
     private enum Replay { case toCome, underWay, done }
 
     private(set) var entries: [LogEntry] = []
+    /// Of their payloads.
+    private(set) var byteCount = 0
     /// When the first and the last of `entries` came.
     private(set) var firstCame = Instant.origin
     private(set) var lastCame = Instant.origin
@@ -22,9 +24,11 @@ struct Backlog {
         lastCame = now
         if entries.isEmpty { firstCame = now }
         entries.append(contentsOf: committed)
+        byteCount += Self.byteCount(of: committed[...])
     }
 
     mutating func didApply(_ count: Int) {
+        byteCount -= Self.byteCount(of: entries[..<count])
         if count == entries.count {
             entries.removeAll(keepingCapacity: true)
         } else {
@@ -33,9 +37,13 @@ struct Backlog {
     }
 
     /// A snapshot has everything up to `index`.
-    mutating func skip(through index: LogIndex) { entries.removeAll { $0.index <= index } }
+    mutating func skip(through index: LogIndex) { didApply(entries.count { $0.index <= index }) }
 
-    mutating func removeAll() { entries.removeAll() }
+    mutating func removeAll() { (entries, byteCount) = ([], 0) }
+
+    private static func byteCount(of entries: ArraySlice<LogEntry>) -> Int {
+        entries.reduce(0) { $0 + $1.payload.count }
+    }
 
     // MARK: Turns
 

@@ -53,18 +53,18 @@ final class EngineChanges {
     var entersCatalog = false
 
     /// When the entry at hand was proposed here, if it was.
-    var proposed = Instant.origin
-    var outcomes: [Outcome] = []
+    @exclusivity(unchecked) var proposed = Instant.origin
+    @exclusivity(unchecked) var outcomes: [Outcome] = []
     /// Of the `previous` of `outcomes`.
     var previousBytes = 0
     /// Numbered writes that took effect, or whose condition did not hold.
-    var settled: [RequestNumber] = []
+    @exclusivity(unchecked) var settled: [RequestNumber] = []
     var commands: [Applied] = []
     /// A command wants a shard digested as the batch leaves it.
-    var asksForDigest = false
+    @exclusivity(unchecked) var asksForDigest = false
 
     /// There is a backup of the data: it gets to know what changes.
-    var notesChanges = false
+    @exclusivity(unchecked) var notesChanges = false
     /// In order. What is copied here from elsewhere is none.
     private(set) var noted: [NotedChange] = []
     /// Of shards without a leader, in order, where changes are noted.

@@ -51,7 +51,7 @@ extension GroupReplica {
         let before = store.state.applied
         var count = 0
         let began = node.now
-        node.metrics.applyWait.observe(began - backlog.firstCame)
+        if isAwaited { node.metrics.applyWait.observe(began - backlog.firstCame) }
         do throws(DatabaseError) {
             while count < backlog.entries.count, !changes.asksForDigest, room > 0 {
                 let entry = backlog.entries[count]

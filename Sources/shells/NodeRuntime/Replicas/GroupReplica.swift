@@ -27,6 +27,9 @@ final class GroupReplica {
     /// Most entry bytes applied in one turn, but for a single larger entry: some 5 ms of work, so that
     /// heartbeats and votes stay in time. More than a turn under full load brings.
     static let applyBytesMax = 256 << 10
+    /// A follower applies when it has so many bytes of entries, with a heartbeat, or with the node's next tick: one
+    /// batch costs much less than many.
+    static let followerBatchBytes = 16 << 10
     static let knownNodesMax = 256
     /// How long a replica that stopped to lead keeps the requests that it logged: the next leader
     /// commits them, or replaces them, within some round trips. Well below the routers' deadline.
@@ -47,12 +50,12 @@ final class GroupReplica {
     /// Until then what was logged may still be answered although another replica leads.
     var orphansUntil = Instant.distantFuture
 
-    var backlog = Backlog()
-    var isDirty = false
+    @exclusivity(unchecked) var backlog = Backlog()
+    @exclusivity(unchecked) var isDirty = false
     /// Why nothing happens here any more: the disk, an entry that nobody knows, or the end of the node
     /// or of the replica.
-    private(set) var failure: DatabaseError?
-    var isFailed: Bool { failure != nil }
+    @exclusivity(unchecked) private(set) var failure: DatabaseError?
+    var isFailed: Bool { if case .some = failure { true } else { false } }
     /// The highest sequencer that applied entries were logged with; `.zero` after a start and a snapshot, until there is one.
     var mark = Sequencer.zero
     var markPace = MarkPace()
@@ -69,8 +72,8 @@ final class GroupReplica {
     /// Shards that this leader is taking over from other groups.
     var copies: ShardCopies
     /// Requests of routers that were taken in here, ever since this object began.
-    private(set) var admittedReads: UInt64 = 0
-    private(set) var admittedWrites: UInt64 = 0
+    @exclusivity(unchecked) private(set) var admittedReads: UInt64 = 0
+    @exclusivity(unchecked) private(set) var admittedWrites: UInt64 = 0
     /// Who waits for a change of membership, by the token given to the core.
     var membershipWaiters: [UInt64: Waiter] = [:]
     /// Until then a leader is not answered that wants to add records to a disk without room.
@@ -100,6 +103,9 @@ final class GroupReplica {
 
     /// Somebody waits for an entry in the log.
     var hasLoggedRequests: Bool { requests.hasLogged }
+
+    /// Somebody may wait for what is committed to be applied here. Other replicas let it wait on purpose.
+    var isAwaited: Bool { isLeader || hasLoggedRequests }
 
     /// Counts a request for one record; `store.key` holds its key. What is carried out again
     /// after it waited for the former owner was counted before.
@@ -155,6 +161,8 @@ final class GroupReplica {
         }
         guard !isUnwanted(message) else { return }
         step(.message(from: from, message))
+        // It proves how old the state is, for stale reads, once that is applied.
+        if case .heartbeat = message, backlog.isDue { markDirty() }
     }
 
     /// Whether an append is as good as lost, because its records would take the room without which nothing can be
@@ -223,7 +231,9 @@ final class GroupReplica {
         }
         if !effects.committed.isEmpty {
             backlog.append(effects.committed, at: node.now)
-            markDirty()
+            if isAwaited || backlog.byteCount >= Self.followerBatchBytes {
+                markDirty()
+            }
         }
         if let proposed = effects.proposed {
             precondition(proposed.count == requests.unlogged.count)

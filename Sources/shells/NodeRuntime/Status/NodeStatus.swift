@@ -295,7 +295,7 @@ final class NodeStatus: Sendable {
         }
         registry.collector(
             "kvnode_cache_requests_total", .counter,
-            "Blocks of LSM engines that reads found in the cache, or read from disk."
+            "Blocks and records of LSM engines that reads found in the cache, or read from disk."
         ) { [self] in
             let counts = read().readCounts
             return [("hit", counts.hits), ("miss", counts.misses)].map { result, count in
@@ -485,6 +485,7 @@ extension NodeServer {
         (snapshot.node, snapshot.nodes) = (cluster.node, cluster.nodes)
         snapshot.routers = sessions.count
         snapshot.readCounts = LSMReadCounts.ofThisThread()
+        for disk in disks { snapshot.readCounts.hits += disk.engineFigures.cachedReads }
         let failures = transport.checksumFailures
         metrics.networkChecksumFailures.increment(
             by: failures - min(failures, metrics.networkChecksumFailures.value))

@@ -7,7 +7,7 @@ import ShardCore
 
 extension ClientSession {
     func execute(_ command: ParsedCommand) {
-        if transaction != nil, collecting == nil { return queue(command) }
+        if case .some = transaction, case nil = collecting { return queue(command) }
         // The commands of the data path first, without a look-up.
         if isFree || mayReadAndWrite(command) {
             if command.argument(0, is: "HSET") { return set(command, .hset) }

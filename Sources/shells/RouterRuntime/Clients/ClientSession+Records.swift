@@ -276,7 +276,7 @@ extension ClientSession {
                     .tooLarge,
                     "a name of \(key.count) bytes; it may have at most \(Limits.keyBytesMax)"))
         }
-        guard collecting == nil else {
+        guard case nil = collecting else {
             collecting!.add(
                 code, flags: flags, expected: expected, route: route, key: key, value: value,
                 for: destination)

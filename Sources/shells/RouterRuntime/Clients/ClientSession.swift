@@ -60,8 +60,11 @@ final class ClientSession {
     /// How long a client may take to see that the connection ended, before what it still sends resets
     /// it.
     private static let linger = Nanoseconds.milliseconds(200)
+    /// The memory of a turn's replies serves the next turn, up to so many bytes.
+    private static let reusedBytesMax = 2 << 10
 
-    unowned let router: RouterLoop
+    /// Which keeps this one until it is closed. Not `unowned`: that is counted at each use.
+    let router: RouterLoop
     let connection: TCPConnection
     /// Its number in the core.
     let client: UInt32
@@ -69,7 +72,7 @@ final class ClientSession {
     let serial: UInt64
     let openedAt: Instant
 
-    var mode = Mode.open
+    @exclusivity(unchecked) var mode = Mode.open
     /// What MULTI has begun.
     var transaction: QueuedTransaction?
     /// What EXEC carries out while its commands are planned; their operations go there.
@@ -82,7 +85,7 @@ final class ClientSession {
     /// On small hashes, which may become tables.
     var kept = KeptCommands()
     /// Of the command that is executed again at this moment, on a table.
-    var reopened: UInt32?
+    @exclusivity(unchecked) var reopened: UInt32?
     /// Of the last such command that runs alone.
     var lastAlone: UInt32?
     /// Until it is known what claims the name of the next one.
@@ -99,7 +102,7 @@ final class ClientSession {
             stash.version = version
         }
     }
-    var ring = ReplyRing()
+    @exclusivity(unchecked) var ring = ReplyRing()
     /// The walk of the barrier that runs, if it is one over records.
     var walk: RunningWalk?
     /// What the parts of commands with several operations have brought so far, by slot.
@@ -110,33 +113,33 @@ final class ClientSession {
         didSet { isFree = account?.isFree ?? false }
     }
     /// May do everything with every name.
-    private(set) var isFree = false
+    @exclusivity(unchecked) private(set) var isFree = false
     var proof = ClientProof.nothing
     /// Speaks plain text where only TLS is taken.
     var isBarred = false
     /// Its first bytes came, and with them what the connection tells of it.
-    var isIdentified = false
+    @exclusivity(unchecked) var isIdentified = false
     /// As the proxy in front of it says.
     private var proxied: SocketAddress?
     /// Its certificate has ended: so does the connection, with an answer if it is at work.
-    var hasExpired = false
+    @exclusivity(unchecked) var hasExpired = false
     /// Has asked for more than whoever shows nothing may know.
-    var hasAsked = false
+    @exclusivity(unchecked) var hasAsked = false
     var clientName: Bytes = [] { willSet { closeBooks() } }
     var libraryName: Bytes = []
     var libraryVersion: Bytes = []
-    private(set) var replies = Replies.on
+    @exclusivity(unchecked) private(set) var replies = Replies.on
     /// Of all that it has said and got. Commands that are executed again count once more.
-    private(set) var commandCount: UInt64 = 0
-    private(set) var receivedBytes: UInt64 = 0
-    private(set) var sentBytes: UInt64 = 0
+    @exclusivity(unchecked) private(set) var commandCount: UInt64 = 0
+    @exclusivity(unchecked) private(set) var receivedBytes: UInt64 = 0
+    @exclusivity(unchecked) private(set) var sentBytes: UInt64 = 0
     /// What is not in the router's books yet.
-    var usage = TableUsage()
-    var ticket = ClientMeter.Ticket()
+    @exclusivity(unchecked) var usage = TableUsage()
+    @exclusivity(unchecked) var ticket = ClientMeter.Ticket()
 
     private var reader = CommandReader()
     /// When the commands that are here had come, at the latest.
-    private(set) var arrivedAt: Instant
+    @exclusivity(unchecked) private(set) var arrivedAt: Instant
     /// A command of the last read got no answer of a controller. Others may have got theirs since.
     private var hasAskedInVain = false
     /// More had come than one reading holds.
@@ -147,7 +150,7 @@ final class ClientSession {
     /// that a thousand such are not on their way at once.
     private var valueBytes = 64 << 10
     /// Values of commands that are not answered whole.
-    var collectedBytes = 0
+    @exclusivity(unchecked) var collectedBytes = 0
     /// Replies for the connection.
     private var output = RESPWriter()
     /// Replies that wait for earlier ones.
@@ -173,7 +176,7 @@ final class ClientSession {
     /// What the client had taken when it was last awaited, and when that was seen first.
     private var takenBytes = -1
     private var takenAt = Instant.origin
-    private(set) var isClosed = false
+    @exclusivity(unchecked) private(set) var isClosed = false
     /// Reads nothing more, and ends when all that was read is answered.
     private var isDraining = false
     /// Among the replies to write is one to a command on data.
@@ -688,22 +691,23 @@ final class ClientSession {
         guard !isClosed else { return }
         if !kept.isEmpty, ring.isEmpty { kept.removeAll() }
         if replies != .on { _ = output.take() }
-        router.statistics.sentBytes += UInt64(output.count)
-        sentBytes += UInt64(output.count)
+        let byteCount = UInt64(output.count)
+        router.statistics.sentBytes += byteCount
+        sentBytes += byteCount
         // Not behind AUTH, PING and the like, which clients say ahead of what they want, and not within a
         // pipeline of which a part is still to come.
         let isParted =
             (router.isParting || hasExpired) && hasServed && reader.bufferedBytes == 0
-        if isAnswered, isDraining || isParted { mode = .closing }
+        if isDraining || isParted, isAnswered { mode = .closing }
         if hasServed { hasAsked = true }
         // Of a long reply only a part is there.
-        let isPart = walk?.reply != nil
+        let isPart = if case .some = walk?.reply { true } else { false }
         hasServed = isPart
         repliedAt = router.now
         if mode == .closing, ring.isEmpty {
             return connection.closeAfterWrites(output.take(), linger: Self.linger)
         }
-        connection.write(output.take())
+        output.handOut { connection.write($0, reusingUpTo: Self.reusedBytesMax) }
         if isPart { continueWholeReplySoon() }
         if connection.pendingWriteBytes > unreadBytesMax, !isRefusing, mode == .open {
             mode = .congested

@@ -1,0 +1,139 @@
+// Records that were read from a store lately, for stores in which a look-up is dear.
+
+import Glibc
+import KVBase
+import StorageAPI
+import Synchronization
+
+/// Records lie one behind the other in a ring, so that the oldest give way and nothing is ever freed. An index of small
+/// buckets leads to them; a full bucket forgets its oldest. So keys that meet cost look-ups in the store, and no more.
+///
+/// Invariant: what it has of a key is what the engine has, for it hears of every batch. The engine's owner alone uses
+/// it, but for `usage`.
+final class RecordCache {
+    private struct Slot {
+        var hash: UInt64
+        /// In all that was ever written to the ring.
+        var position: Int
+    }
+
+    /// Of key and value. To copy a larger one costs about as much as to look it up, and pushes many out.
+    static let recordBytesMax = 4 << 10
+    private static let bytesMin = 64 << 10
+    /// The lengths of key and value.
+    private static let headBytes = 4
+    /// One line of the processor's cache.
+    private static let bucketSlots = 4
+    /// The index has an eighth of the memory.
+    private static let bytesPerBucket = 8 * bucketSlots * MemoryLayout<Slot>.stride
+
+    private let memory: UnsafeMutableRawBufferPointer
+    private let slots: UnsafeMutableBufferPointer<Slot>
+    private let ring: UnsafeMutableRawBufferPointer
+    /// Where the next record is written. It begins at a full round, so that a slot of zeros names none.
+    private var head: Int
+    /// Records before it are overwritten, or forgotten.
+    private var tail: Int
+    private let hits = Atomic<UInt64>(0)
+    private let usedBytes = Atomic<Int>(0)
+
+    /// Memory is taken as it is used. Nil when it is too little to be of use, or the system has not that much.
+    init?(bytes: Int) {
+        guard bytes >= Self.bytesMin else { return nil }
+        let flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE
+        guard let start = mmap(nil, bytes, PROT_READ | PROT_WRITE, flags, -1, 0),
+            start != MAP_FAILED
+        else { return nil }
+        memory = UnsafeMutableRawBufferPointer(start: start, count: bytes)
+        let indexBytes = bytes / Self.bytesPerBucket * Self.bucketSlots * MemoryLayout<Slot>.stride
+        slots = UnsafeMutableRawBufferPointer(rebasing: memory[..<indexBytes])
+            .bindMemory(to: Slot.self)
+        ring = UnsafeMutableRawBufferPointer(rebasing: memory[indexBytes...])
+        (head, tail) = (ring.count, ring.count)
+    }
+
+    deinit { munmap(memory.baseAddress, memory.count) }
+
+    /// Reads that it has answered, and the most memory that it can have touched. For any thread.
+    var usage: (hits: UInt64, memoryBytes: Int) {
+        (hits.load(ordering: .relaxed), usedBytes.load(ordering: .relaxed))
+    }
+
+    // MARK: Reading
+
+    /// Valid until the next `keep` or `follow`.
+    func value(of key: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
+        guard let (_, value) = find(key) else { return nil }
+        hits.store(hits.load(ordering: .relaxed) + 1, ordering: .relaxed)
+        return UnsafeRawBufferPointer(value)
+    }
+
+    private func find(
+        _ key: UnsafeRawBufferPointer
+    ) -> (place: Int, value: UnsafeMutableRawBufferPointer)? {
+        guard head > tail, key.count <= Self.recordBytesMax else { return nil }
+        let hash = stableHash(key)
+        for place in bucket(of: hash)
+        where slots[place].hash == hash && slots[place].position >= tail {
+            let record = ring.baseAddress! + slots[place].position % ring.count
+            let (keyCount, valueCount) = record.loadUnaligned(as: (UInt16, UInt16).self)
+            let own = UnsafeRawBufferPointer(start: record + Self.headBytes, count: Int(keyCount))
+            guard compareBytes(own, key) == 0 else { continue }
+            let value = record + Self.headBytes + key.count
+            return (place, UnsafeMutableRawBufferPointer(start: value, count: Int(valueCount)))
+        }
+        return nil
+    }
+
+    private func bucket(of hash: UInt64) -> Range<Int> {
+        let number = hash.multipliedFullWidth(by: UInt64(slots.count / Self.bucketSlots)).high
+        let first = Int(number) * Self.bucketSlots
+        return first..<first + Self.bucketSlots
+    }
+
+    // MARK: Changing
+
+    /// Takes what the engine has for a key. Precondition: `value(of:)` is nil.
+    func keep(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
+        guard key.count + value.count <= Self.recordBytesMax else { return }
+        let byteCount = Self.headBytes + key.count + value.count
+        let left = ring.count - head % ring.count
+        let position = byteCount <= left ? head : head + left
+        head = position + byteCount
+        tail = max(tail, head - ring.count)
+        let record = UnsafeMutableRawBufferPointer(
+            start: ring.baseAddress! + position % ring.count, count: byteCount)
+        record.storeBytes(of: (UInt16(key.count), UInt16(value.count)), as: (UInt16, UInt16).self)
+        UnsafeMutableRawBufferPointer(rebasing: record[Self.headBytes...]).copyMemory(from: key)
+        UnsafeMutableRawBufferPointer(rebasing: record.suffix(value.count)).copyMemory(from: value)
+        let hash = stableHash(key)
+        let oldest = bucket(of: hash).min { slots[$0].position < slots[$1].position }!
+        slots[oldest] = Slot(hash: hash, position: position)
+        usedBytes.store(
+            memory.count - ring.count + min(ring.count, head - ring.count), ordering: .relaxed)
+    }
+
+    /// The engine has taken a batch. `isLent`: somebody still looks at a value, which must stay as it is.
+    func follow(_ batch: EngineBatch, isLent: Bool) {
+        guard head > tail else { return }
+        batch.forEachOperation { operation in
+            switch operation {
+            case .put(let key, let value): replace(key, by: isLent ? nil : value)
+            case .delete(let key): replace(key, by: nil)
+            // Seldom, and records are in no order here.
+            case .deleteRange: tail = head
+            }
+        }
+    }
+
+    /// A value of the same length takes the place of the old one: else a key that is read and written would have to
+    /// be looked up behind each checkpoint.
+    private func replace(_ key: UnsafeRawBufferPointer, by value: UnsafeRawBufferPointer?) {
+        guard let (place, former) = find(key) else { return }
+        if let value, value.count == former.count {
+            former.copyMemory(from: value)
+        } else {
+            slots[place].position = 0
+        }
+    }
+}
