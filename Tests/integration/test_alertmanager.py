@@ -140,6 +140,8 @@ def test_what_follows_from_an_alert_is_held_back(manager):
         alert("KVDiskLow", instance="node-3", disk="0", severity="critical"),
         alert("KVCertificateExpiring", instance="controller-1", use="etcd_ca", severity="warning"),
         alert("KVCertificateExpiring", instance="controller-1", use="etcd_ca", severity="critical"),
+        alert("KVCertificateNotRenewed", instance="node-4", severity="warning"),
+        alert("KVCertificateNotRenewed", instance="node-4", severity="critical"),
         # Of another cluster, of another disk, of another matter.
         alert("KVNodeDown", cluster="other", instance="node-3"),
         alert("KVDiskLow", instance="node-3", disk="1", severity="warning"),
@@ -152,7 +154,7 @@ def test_what_follows_from_an_alert_is_held_back(manager):
                 if one["status"]["state"] == "suppressed"}
 
     wanted = {("KVNodeDown", "node-1", ""), ("KVNodeDown", "node-2", ""), ("KVDiskLow", "node-3", "0"),
-              ("KVCertificateExpiring", "controller-1", "")}
+              ("KVCertificateExpiring", "controller-1", ""), ("KVCertificateNotRenewed", "node-4", "")}
     wait_for(lambda: held_back() == wanted, what=f"inhibitions: {held_back()}")
     active = amtool("alert", "query", f"--alertmanager.url={url}")
     assert "KVGroupsNoQuorum" in active and "KVVersionSkew" in active

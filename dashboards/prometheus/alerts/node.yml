@@ -87,7 +87,7 @@ groups:
           summary: "A disk of {{ $labels.instance }} is full soon"
           description: >-
             {{ $labels.disk }} of {{ $labels.instance }} has {{ $value | humanizePercentage }}
-            free. A full disk fails, and its replicas with it.
+            free. A full disk takes deletions only.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDiskLow.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVDiskFilling

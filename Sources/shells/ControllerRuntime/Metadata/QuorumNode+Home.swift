@@ -101,9 +101,9 @@ extension QuorumNode: MetadataHome {
                     ? " belongs to a newer metadata group of this cluster"
                     : " runs on a copy of the metadata that is not of this group, and may act beside it"),
             advice: stray.isNewer
-                ? "if the metadata was restored: stop \(settings.name) and empty its data directory"
-                : "it was removed, or the metadata was restored without it: stop it and empty its data "
-                    + "directory")
+                ? "if the metadata was restored: stop \(settings.name) and move its data directory away"
+                : "it was removed, or the metadata was restored without it: stop it and move its data "
+                    + "directory away")
     }
 
     private func role(of member: ReplicaID, _ replica: MetadataReplica) -> String {
