@@ -32,7 +32,8 @@ final class ConnectionRecorder: TCPConnectionDelegate {
     }
 }
 
-let loopTimeMax = Nanoseconds.seconds(20)
+/// Only ends what hangs: hundreds of handshakes take seconds, and many times that on a busy machine.
+let loopTimeMax = Nanoseconds.seconds(120)
 
 extension SocketAddress {
     static let loopback = SocketAddress(host: "127.0.0.1", port: 0)

@@ -63,7 +63,7 @@ private final class PeerByHand: TCPConnectionDelegate {
     }
 
     private func listen(
-        plain: Bool = false, timeout: Nanoseconds = .seconds(10),
+        plain: Bool = false, timeout: Nanoseconds = loopTimeMax,
         _ accept: @escaping (TCPConnection) -> Void = { _ in }
     ) throws -> TCPListener {
         let context = try authority.accepts(Identity(.node, "b"))
@@ -80,9 +80,11 @@ private final class PeerByHand: TCPConnectionDelegate {
         _ listener: TCPListener, as identity: Identity? = Identity(.node, "a"),
         trusting others: TestAuthority? = nil
     ) throws -> TCPConnection {
-        TCPConnection.connect(
+        let connection = TCPConnection.connect(
             loop: loop, to: listener.localAddress, timeout: loopTimeMax,
             security: try authority.context(.dials, identity, trusting: others), delegate: client)
+        connection.handshakeTimeout = loopTimeMax
+        return connection
     }
 
     private func dial(_ listener: TCPListener, _ peer: any TCPConnectionDelegate) -> TCPConnection {
