@@ -208,13 +208,17 @@ package.targets += programs([
     ],
 ])
 
-// What tests share. The simulator's world sees cores and what is below them, nothing else.
+// What tests share. The simulators' worlds see cores and what is below them, nothing else.
 package.targets += libraries(
     in: "Tests/support", settings: simulated,
     [
         "SimulationKit": [
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "BackupCore",
             "NodeCore", "RouterCore", "ControllerCore", "MetadataCore",
+        ],
+        "ControllerKit": [
+            "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",
+            "NodeCore", "ControllerCore",
         ],
         "TestKit": ["KVBase"],
     ])
@@ -241,7 +245,7 @@ package.targets += tests([
     "RouterCoreTests": ["KVBase", "ShardCore", "ValueCore", "NodeCore", "RouterCore"],
     "ControllerCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",
-        "NodeCore", "ControllerCore", "Cryptography", "TestKit",
+        "NodeCore", "ControllerCore", "Cryptography", "ControllerKit", "TestKit",
     ],
     "FleetCoreTests": ["KVBase", "ShardCore", "ControllerCore", "FleetCore"],
     "ReplicatedLogTests": ["KVBase", "Checksum", "ReplicationCore", "ReplicatedLog", "TestKit"],

@@ -8,8 +8,8 @@ struct Layers {
 
     let folders: [String: String]
 
-    /// Beside the layers: the simulator's world, which sees cores and below only.
-    static let simulationKit = "SimulationKit"
+    /// Beside the layers: the worlds of simulators, which see cores and below only.
+    static let worlds = ["SimulationKit", "ControllerKit"]
     /// What tests of several targets need: it sees the base and the toolchain's own modules.
     static let testKit = "TestKit"
 
@@ -17,7 +17,7 @@ struct Layers {
 
     /// Whether nothing but the toolchain's pure modules may be used there.
     func isPure(_ target: String) -> Bool {
-        folders[target] == "base" || isCore(target) || target == Self.simulationKit
+        folders[target] == "base" || isCore(target) || Self.worlds.contains(target)
     }
 
     private func height(of target: String) -> Int? {
@@ -28,10 +28,10 @@ struct Layers {
     /// no such module.
     func allow(_ target: String, toUse module: String) -> Bool? {
         let isTest = target.hasSuffix("Tests")
-        if module == Self.simulationKit { return target == "kvsim" || isTest }
+        if Self.worlds.contains(module) { return target == "kvsim" || isTest }
         if module == Self.testKit { return isTest }
         guard let moduleHeight = height(of: module) else { return nil }
-        if target == Self.simulationKit { return isPure(module) }
+        if Self.worlds.contains(target) { return isPure(module) }
         if target == Self.testKit { return folders[module] == Self.order[0] }
         guard let height = height(of: target) else { return isTest }
         return moduleHeight <= height

@@ -1,5 +1,7 @@
 // Swift source as the checks see it: code without comments and string literals, line by line.
 
+import Glibc
+
 struct SourceText {
     /// The code of each line; comments and the text of literals are blanked.
     let code: [String]
@@ -32,6 +34,8 @@ struct SourceText {
     }
 
     static func contains(_ line: String, _ word: String) -> Bool {
+        // Few lines have it at all, and splitting all of them takes long.
+        guard strstr(line, word) != nil else { return false }
         let words = line.split { !($0.isLetter || $0.isNumber || $0 == "_") }
         return words.contains { $0 == word }
     }
@@ -47,7 +51,8 @@ struct SourceText {
             var index = 0
             func has(_ text: StaticString) -> Bool {
                 let count = text.utf8CodeUnitCount
-                guard index + count <= bytes.count else { return false }
+                guard index + count <= bytes.count, bytes[index] == text.utf8Start.pointee
+                else { return false }
                 return (0..<count).allSatisfy { bytes[index + $0] == text.utf8Start[$0] }
             }
             while index < bytes.count {

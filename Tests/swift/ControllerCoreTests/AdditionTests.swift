@@ -5,6 +5,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct AdditionTests {
     /// Two nodes run, which is enough for groups of two of three replicas; the others come later.

@@ -5,6 +5,7 @@ import KVBase
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct AuditTests {
     /// A log of `count` requests, as a controller stores it.

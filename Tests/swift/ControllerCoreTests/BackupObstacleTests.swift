@@ -5,6 +5,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct BackupObstacleTests {
     private static func obstacle(raisesLevels: Bool, backsUpData: Bool) -> String? {

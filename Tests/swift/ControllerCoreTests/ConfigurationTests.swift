@@ -5,6 +5,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct ConfigurationTests {
     /// Whoever waits for the store is told when the controller stops to act.

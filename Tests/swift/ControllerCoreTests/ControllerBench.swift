@@ -4,6 +4,7 @@ import KVBase
 import ShardCore
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 final class ControllerBench {
     var now = Instant(nanoseconds: 1_000_000_000)

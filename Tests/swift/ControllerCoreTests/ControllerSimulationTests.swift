@@ -3,8 +3,10 @@
 import KVBase
 import ShardCore
 import Testing
+import ValueCore
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct ControllerSimulationTests {
     static func create(
@@ -244,5 +246,19 @@ import Testing
         }
         #expect(trace() == trace())
         #expect(!trace().isEmpty)
+    }
+}
+
+extension ClusterSimulation {
+    /// Where there is a table of names, every other table has its own, and no table that is gone.
+    fileprivate func expectClaims(of tables: [Table], _ comment: Comment) {
+        guard tables.contains(where: { $0.name == Table.ofNames }) else { return }
+        let claimed = names.filter { $0.value.kind == .table }
+        #expect(
+            claimed.keys.sorted() == tables.map(\.name).filter { $0 != Table.ofNames }.sorted(),
+            comment)
+        for table in tables where table.name != Table.ofNames {
+            #expect(claimed[table.name]?.content == Self.claim(table.id), comment)
+        }
     }
 }

@@ -5,6 +5,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 enum EveryMoment {
     /// Runs `workload` on a fresh cluster once per transaction that it stores and whether that one counts

@@ -5,6 +5,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct HotShardTests {
     /// Table `t` of one shard in group 1, and `traffic` on it.

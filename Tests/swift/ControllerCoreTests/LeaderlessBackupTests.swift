@@ -6,6 +6,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct LeaderlessBackupTests {
     private static let terms = QuorumTerms(copies: 3, writes: 2, reads: 2, conflicts: .keep)

@@ -9,6 +9,7 @@ import Testing
 import ValueCore
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 extension ClusterSimulation {
     /// What the nodes that run answer.

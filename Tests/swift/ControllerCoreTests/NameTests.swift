@@ -4,6 +4,7 @@ import Testing
 import ValueCore
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 /// Names that tables claim, and small hashes that become tables.
 @Suite struct NameTests {

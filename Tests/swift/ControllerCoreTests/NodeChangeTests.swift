@@ -5,6 +5,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct NodeChangeTests {
     private func options(nodes: Int = 3, spares: Int = 1) -> ClusterSimulation.Options {

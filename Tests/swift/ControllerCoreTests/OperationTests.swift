@@ -6,6 +6,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct OperationTests {
     private func options(nodes: Int = 3, spares: Int = 1) -> ClusterSimulation.Options {

@@ -5,6 +5,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct RebalanceOperationTests {
     /// Groups 1 to 4 on nodes 1 to 3; node 4 holds nothing. The rule is off.

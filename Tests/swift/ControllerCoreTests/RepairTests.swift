@@ -5,6 +5,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct RepairTests {
     private func cluster(

@@ -5,6 +5,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct RevivalTests {
     /// Group 1 lost two of its three replicas, or three of five; with `isCutOff` only the controller did.

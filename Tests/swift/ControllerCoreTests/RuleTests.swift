@@ -6,6 +6,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct RuleTests {
     private func configure(_ simulation: ClusterSimulation, _ settings: [(String, String)]) {

@@ -6,6 +6,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct SecurityFaultTests {
     private static let names = ["node-1", "node-2", "node-3"]

@@ -7,6 +7,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct SecurityRecoveryTests {
     private static let node = Identity(.node, "node-1")

@@ -6,6 +6,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 /// A controller at level 3 with an authority, which needs no real certificate here.
 final class SecurityBench {

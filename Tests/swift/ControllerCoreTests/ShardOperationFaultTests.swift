@@ -6,6 +6,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct ShardOperationFaultTests {
     private typealias Base = ShardOperationTests

@@ -6,6 +6,7 @@ import ShardCore
 import Testing
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct ShardOperationTests {
     static func options(nodes: Int = 3, spares: Int = 0) -> ClusterSimulation.Options {

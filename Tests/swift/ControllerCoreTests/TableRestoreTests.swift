@@ -6,6 +6,7 @@ import Testing
 import ValueCore
 
 @testable import ControllerCore
+@testable import ControllerKit
 
 @Suite struct TableRestoreTests {
     private typealias Base = ShardOperationTests

@@ -1,7 +1,6 @@
 import KVBase
 import NodeCore
 import ShardCore
-import Testing
 import ValueCore
 
 @testable import ControllerCore
@@ -51,18 +50,6 @@ extension ClusterSimulation {
         case .unchanged: break
         case .removed: names[name] = nil
         case .put(let value): names[name] = value
-        }
-    }
-
-    /// Where there is a table of names, every other table has its own, and no table that is gone.
-    func expectClaims(of tables: [Table], _ comment: Comment) {
-        guard tables.contains(where: { $0.name == Table.ofNames }) else { return }
-        let claimed = names.filter { $0.value.kind == .table }
-        #expect(
-            claimed.keys.sorted() == tables.map(\.name).filter { $0 != Table.ofNames }.sorted(),
-            comment)
-        for table in tables where table.name != Table.ofNames {
-            #expect(claimed[table.name]?.content == Self.claim(table.id), comment)
         }
     }
 
