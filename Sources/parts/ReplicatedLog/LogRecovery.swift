@@ -66,6 +66,14 @@ struct LogRecovery {
         summary.segments = segments.count
     }
 
+    /// Takes the first segment of a log that was made just now, without reading the zeros that are reserved in it.
+    mutating func begin(with header: SegmentHeader) {
+        logID = header.logID
+        nextBatch = header.firstBatch
+        segments = [Segment(number: header.segment, endOffset: LogFormat.alignment, highest: [:])]
+        summary.segments = 1
+    }
+
     /// Reads one segment and returns the length of its file.
     private mutating func read(
         _ number: UInt64, isLast: Bool, progress: (_ bytesDone: Int) -> Void

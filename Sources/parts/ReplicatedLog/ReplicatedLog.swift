@@ -94,7 +94,7 @@ public final class ReplicatedLog {
             let header = SegmentHeader(
                 logID: UInt64.random(in: 1 ... .max), segment: 1, firstBatch: 1)
             Glibc.close(try directory.create(header, bytes: options.segmentBytes))
-            try recovery.run(progress: progress)
+            recovery.begin(with: header)
         }
         let log = try ReplicatedLog(directory, recovery, options)
         let recovered = recovery.groups.sorted { $0.key < $1.key }.map { group, replay in
