@@ -17,6 +17,10 @@ struct LevelState {
     var routers: [String: (hello: Hello, seenAt: Instant)] = [:]
     /// By the name of a controller: the closing for which its copy of the metadata is marked.
     var marked: [String: UInt64] = [:]
+    /// Controllers whose answer about that is still to come.
+    var asked: Set<String> = []
+    /// How far a new cluster has come in this controller's copy, and since when.
+    var founding = (rise: LevelRise(), since: Instant.origin)
 
     /// `connected` routers are there now; the others are remembered for `wait`, or until one of their name is
     /// there: it took the place of one that was at another address.
@@ -39,7 +43,7 @@ extension ControllerServer {
         return (try? LevelRise { state.get($0)?.value }) ?? LevelRise(level: .highest)
     }
 
-    /// Twice a second.
+    /// Twice a second, at least.
     func lookAtLevels() {
         let rise = self.rise
         metrics.level.set(Int64(rise.level.rawValue))
@@ -49,8 +53,20 @@ extension ControllerServer {
         levels.note(
             routers, keeping: controller?.upgradeWait ?? settings.core.upgradeAfter, now: now)
         guard isActing else { return }
+        // Before any step: once the founding is over, it would be too late to close the cluster.
+        if rise.isFounding { offerSecurity() }
         if rise.closing != nil { askForMarks() }
         step(.daemons(controllerDaemons() + routerDaemons(now)))
+    }
+
+    /// With each tick. Clients of a new cluster wait for its levels, two steps each: so one step follows the other
+    /// as soon as it can. One that is held up is left to the usual looks.
+    func hurryFounding() {
+        let rise = self.rise
+        // The first step is not hurried: older daemons that start with this one are to be heard before it.
+        guard !isStopping, rise.isFounding, rise.admitted > .first else { return }
+        if rise != levels.founding.rise { levels.founding = (rise, loop.now) }
+        if loop.now - levels.founding.since < Self.housekeepingInterval { lookAtLevels() }
     }
 
     /// Who said hello before it mattered.
@@ -85,9 +101,11 @@ extension ControllerServer {
     private func askForMarks() {
         guard quorum != nil else { return }
         for view in controllerViews() where view.name != settings.core.name {
+            guard levels.asked.insert(view.name).inserted else { continue }
             ask(
                 view.rpc, "metadata.home", AdminRequest.Arguments(), timeout: Self.markTimeout
             ) { [weak self] (result: Result<PeerHome, DatabaseError>) in
+                self?.levels.asked.remove(view.name)
                 guard case .success(let home) = result else { return }
                 self?.levels.marked[view.name] = home.marked
             }

@@ -431,6 +431,7 @@ final class ControllerServer: LoopService {
     private func tick() {
         let started = loop.now
         lookForMove()
+        hurryFounding()
         step(.tick)
         metrics.tickDuration.observe(loop.now - started)
         metrics.lastTick.set(Int64(EventLoop.wallClockNanoseconds() / 1_000_000_000))

@@ -89,7 +89,7 @@ extension ControllerServer {
             return
         }
         let state = controller.security.state
-        if state.number == 0, keyring.state.number > 0 { step(.foundSecurity(keyring.state)) }
+        offerSecurity()
         noteStrangers()
         securityMetrics.update(
             controller.security, clock: EventLoop.wallClockNanoseconds() / 1_000_000)
@@ -99,6 +99,12 @@ extension ControllerServer {
         for member in members where member.isUp && !member.takesTLS {
             dial(member.identity, state, controller)
         }
+    }
+
+    /// Gives the core what this controller goes by, while the metadata have nothing.
+    func offerSecurity() {
+        guard controller?.security.state.number == 0, keyring.state.number > 0 else { return }
+        step(.foundSecurity(keyring.state))
     }
 
     /// Controllers that stand by go by their copy.
