@@ -4,6 +4,7 @@ way it loses a leader, splits a table, replaces a node and backs its metadata up
 import json
 import shutil
 import subprocess
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -86,11 +87,14 @@ def back_up(cluster):
 
 def ask_everything(cluster):
     """The document of each question by its exit code, and the pages of each program."""
-    # A part of the load's documents is there only once enough requests were sampled.
-    wait_for(lambda: "median" in cluster.kvctl("top", "--once", "-o", "json").stdout, what="a sampled load")
+    def ask(question):
+        result = cluster.kvctl(*question, "-o", "json")
+        # A part of the load's document is there only while enough requests were sampled.
+        return result if question[0] != "top" or "median" in result.stdout else None
+
     answers = {}
     for question in QUESTIONS:
-        result = cluster.kvctl(*question, "-o", "json")
+        result = wait_for(partial(ask, question), what="a sampled load")
         answers[" ".join(question)] = {f"exit {result.returncode}": json.loads(result.stdout or "null")}
     for program, daemon in programs(cluster).items():
         pages = fetch(daemon, "/")[2].decode().splitlines()[1:]
