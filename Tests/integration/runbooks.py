@@ -12,6 +12,7 @@ has. Settings of new nodes (```ini) are written as the page shows them, with add
 here. `systemctl` is a stand-in that acts on the processes of the playground.
 """
 
+import functools
 import os
 import re
 import subprocess
@@ -147,6 +148,12 @@ def column_titles(lines):
     return first.split() if re.fullmatch(r"[A-Z][A-Z/ ]+", first) else []
 
 
+@functools.cache
+def help_of(program, *words):
+    """Asked once: pages name the same commands hundreds of times."""
+    return run(program, *words, "--help")
+
+
 def check_existence(text):
     """Of a built program, that it has the verb and the flags; of a unit, that there is one."""
     words = text.split()
@@ -162,7 +169,7 @@ def check_existence(text):
     plain = words[1:] if program == "kvctl" else []
     verb = [word for word in plain if re.fullmatch("[a-z-]+", word) and not word.startswith("-")]
     for count in range(len(verb), -1, -1):
-        help_text = run(program, *verb[:count], "--help")
+        help_text = help_of(program, *verb[:count])
         if help_text.returncode == 0 and (count or program != "kvctl"):
             missing = [flag for flag in flags if flag not in help_text.stdout]
             assert not missing, f"{text}: no {missing}"

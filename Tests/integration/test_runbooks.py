@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from conftest import REPOSITORY, Cluster, preloadable, run, wait_for
+from conftest import REPOSITORY, Cluster, preloadable, wait_for
 from console_blocks import Command
-from runbooks import FOLDER, HEADINGS, Shell, blocks, check_existence
+from runbooks import FOLDER, HEADINGS, Shell, blocks, check_existence, help_of
 from test_clocks import restart
 from test_disk_faults import flip_byte
 
@@ -52,7 +52,7 @@ def test_commands_exist(page):
     for command in commands:
         words = command.split()
         # The longest beginning that is a command; what follows are arguments.
-        assert any(run("kvctl", *words[:count], "--help").returncode == 0
+        assert any(help_of("kvctl", *words[:count]).returncode == 0
                    for count in range(len(words), 0, -1)), f"kvctl {command}"
     for kind, listed in blocks(page):
         assert kind in ("", "changes", "elsewhere"), kind
