@@ -594,6 +594,22 @@ private let node2 = Identity(.node, "node-2")
         #expect(bench.controller.security.state.mode == .require)
     }
 
+    /// Held below the level of certificates, it would pass for a cluster that was founded open.
+    @Test func aHoldWaitsUntilAClosedClusterIsStoredAsOne() throws {
+        let bench = try ControllerBench()
+        bench.step(.clock(SecurityBench.clock))
+        bench.step(.foundSecurity(Self.founded))
+        bench.step(.operationRequest(RequestID(1), .configure(name: "upgrade.hold", value: "on")))
+        for _ in 0..<2 * Level.allCases.count {
+            let own = LevelRise.Daemon(
+                kind: .controller, name: "controller-1", version: "", levels: .own(), isUp: true,
+                marked: bench.controller.rise.closing?.number ?? 0)
+            bench.step(.daemons([own]))
+        }
+        #expect(bench.controller.level == .third)
+        #expect(bench.store.durable.security.state.mode == .require)
+    }
+
     /// An operator who is quicker than a new cluster, which rises to the level of certificates by itself.
     @Test(arguments: [true, false])
     func whoAsksANewClusterIsAnsweredWhenItCan(rises: Bool) throws {

@@ -53,8 +53,10 @@ extension Controller {
         let expected = levelsSeen.map { $0.clock + (now - $0.at).count / 1_000_000 } ?? clock
         levelsSeen = (now, clock)
         let isSet = max(clock, expected) - min(clock, expected) > Self.clockStepMax
+        // Held before its security is stored, a new cluster would pass for one that was founded open.
+        let mustGoOn = rise.isFounding && level < .third && desk.founded != nil
         let next = (isSet ? rise.interrupted() : rise).next(
-            daemons, after: upgradeWait, isHeld: isRiseHeld, clock: clock,
+            daemons, after: upgradeWait, isHeld: isRiseHeld && !mustGoOn, clock: clock,
             revision: revision, term: term)
         if next != rise { store(next, nil, now: now, into: &effects) }
     }
