@@ -6,6 +6,7 @@ their behaviour by `FakeNode.behave`, which sees each operation before it is don
 
 import asyncio
 import bisect
+import ctypes
 import struct
 import threading
 import time
@@ -26,25 +27,13 @@ NAMES, HAS_DEADLINE, HASH, CLAIM = "_keys", 2, 4, 8
 SMALL_HASH_BYTES = 32 << 10
 CLUSTER = 0x1234
 
-
-def _crc_table():
-    table = []
-    for byte in range(256):
-        value = byte
-        for _ in range(8):
-            value = value >> 1 ^ (0x82F63B78 if value & 1 else 0)
-        table.append(value)
-    return table
-
-
-_CRC = _crc_table()
+# In Python the checksum of a megabyte takes much of a request's deadline.
+_iscsi = ctypes.CDLL("libisal.so.2").crc32_iscsi
+_iscsi.argtypes, _iscsi.restype = [ctypes.c_char_p, ctypes.c_int, ctypes.c_uint32], ctypes.c_uint32
 
 
 def crc32c(data):
-    value = 0xFFFFFFFF
-    for byte in data:
-        value = _CRC[(value ^ byte) & 0xFF] ^ value >> 8
-    return value ^ 0xFFFFFFFF
+    return _iscsi(bytes(data), len(data), 0xFFFFFFFF) ^ 0xFFFFFFFF
 
 
 #: The level that today's programs know. A cluster admits nobody who does not know its own.
@@ -61,8 +50,7 @@ async def read_frame(reader):
     header = await reader.readexactly(12)
     count, crc, kind, version, _ = struct.unpack("<IIBBH", header)
     body = await reader.readexactly(count)
-    # Of megabytes it would take Python seconds.
-    assert version == 1 and (count > 64 << 10 or crc32c(header[8:] + body) == crc), "bad frame"
+    assert version == 1 and crc32c(header[8:] + body) == crc, "bad frame"
     return kind, body
 
 

@@ -7,7 +7,6 @@ other commands are left undone. Nodes and routers answer `/debug/who` and `/debu
 import asyncio
 import collections
 import contextlib
-import ctypes
 import json
 import random
 import struct
@@ -26,19 +25,6 @@ BEAT_SECONDS = 0.15
 LOAD_BEATS, HEAT_BEATS = 7, 70
 #: That a report of load names at most, and that a router's pages have.
 BUSY_SHARDS, LINES, SLOW_REQUESTS = 64, 50, 128
-
-# Python would take a processor for the checksums of so many heartbeats.
-_iscsi = ctypes.CDLL("libisal.so.2").crc32_iscsi
-_iscsi.argtypes, _iscsi.restype = [ctypes.c_char_p, ctypes.c_int, ctypes.c_uint32], ctypes.c_uint32
-
-
-def checksum(data):
-    return _iscsi(data, len(data), 0xFFFFFFFF) ^ 0xFFFFFFFF
-
-
-def quick_frame(kind, body):
-    rest = struct.pack("<BBH", kind, 1, 0) + body
-    return struct.pack("<II", len(body), checksum(rest)) + rest
 
 
 def rate(shard):
@@ -94,7 +80,7 @@ class Node:
     async def beat(self, writer):
         await asyncio.sleep(random.random() * BEAT_SECONDS)
         for number in range(1, 1 << 60):
-            writer.write(quick_frame(HEARTBEAT, self.heartbeat(number)))
+            writer.write(frame(HEARTBEAT, self.heartbeat(number)))
             await asyncio.sleep(BEAT_SECONDS)
 
     def carry_out(self, reader):
@@ -117,13 +103,13 @@ class Node:
         view = self.view
         admin = await self.fleet.serve({"/debug/who": self.fleet.node_usage})
         reader, writer = await self.fleet.connect(NODE, view["id"], self.name, ["", ""])
-        writer.write(quick_frame(REGISTER, struct.pack("<IQQ", view["id"], self.fleet.cluster, 1) + b"".join(
+        writer.write(frame(REGISTER, struct.pack("<IQQ", view["id"], self.fleet.cluster, 1) + b"".join(
             map(blob, (self.name, view["rpc"], admin, view["zone"]))) + b"\0" + sequence([blob("/var/lib/rangekeeper/disk-0")])))
         async for kind, body in frames(reader):
             if kind == REGISTERED:
                 self.fleet.tasks.append(asyncio.create_task(self.beat(writer)))
             elif kind == COMMANDS:
-                writer.write(quick_frame(OUTCOMES, sequence(self.carry_out(Reader(body)))))
+                writer.write(frame(OUTCOMES, sequence(self.carry_out(Reader(body)))))
             elif kind == STANDING and body[0]:
                 self.closing = struct.unpack("<Q", body[-9:-1])[0]
 

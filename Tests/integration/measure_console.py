@@ -22,8 +22,8 @@ import time
 
 from admin_client import AdminClient
 from conftest import BINARIES, free_port, run, wait_for
-from fake_cluster import blob
-from fake_fleet import FakeFleet, checksum
+from fake_cluster import blob, crc32c
+from fake_fleet import FakeFleet
 from playwright.sync_api import TimeoutError as BrowserTimeout
 from playwright.sync_api import sync_playwright
 
@@ -80,7 +80,7 @@ def write_heat(file, cluster, tables):
     records += [column(tables, start, 15) for start in range(day - 30 * 1_440, day, 15)]
     records += [column(tables, start, 1) for start in range(day, now)]
     content = b"RKHEAT01" + struct.pack("<Q", int(cluster, 16)) + b"".join(records)
-    file.write_bytes(content + struct.pack("<I", checksum(content)))
+    file.write_bytes(content + struct.pack("<I", crc32c(content)))
 
 
 # The cluster
