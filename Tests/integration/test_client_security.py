@@ -268,13 +268,14 @@ def test_guesses_wait_and_nobody_else_does(start):
         said(router.redis(**credentials).ping)
         return time.monotonic() - begun
 
-    times = [took(username="anna", password=f"guess {number}") for number in range(5)]
-    assert times[4] > 0.8 > times[0], times
+    # Until the wait is far longer than a busy machine takes to check a password.
+    times = [took(username="anna", password=f"guess {number}") for number in range(6)]
+    assert times[4] > 0.8 and times[5] > 1.6 > times[0], times
     # As long as for a user that does not exist.
     assert sum(took(username="nobody", password=f"guess {number}") for number in range(5)) > 1.5
-    assert took(username="anna", password="right") < 0.5 and took(username="bert", password="right") < 0.8
+    assert took(username="anna", password="right") < 0.5 and took(username="bert", password="right") < 1.6
     assert known.get("app:1") is None
-    wait_for(lambda: refusals(router, "password") == 10, what="the refusals in the metrics")
+    wait_for(lambda: refusals(router, "password") == 11, what="the refusals in the metrics")
 
 
 # Connections
