@@ -11,12 +11,14 @@ PACKAGES := librocksdb-dev liblmdb-dev libuv1-dev libsystemd-dev libmicrohttpd-d
     curl python3 python3-venv systemd-container debhelper chrpath lintian man-db \
     bash-completion zsh fish prometheus prometheus-alertmanager etcd-server etcd-client \
     nftables haproxy libinih1 php-cli php-redis ruby-redis node-redis golang-go \
-    golang-github-gomodule-redigo-dev chromium
+    golang-github-gomodule-redigo-dev chromium libjemalloc2
 
 SWIFT ?= swift
 # Every import must be a declared dependency. The same flags everywhere, so that nothing is built
 # twice.
 SWIFT_FLAGS := --explicit-target-dependency-import-check error
+# Where it is installed, the compiler takes about a tenth less time with it.
+ALLOCATOR = LD_PRELOAD=$(wildcard /usr/lib/$(shell uname -m)-linux-gnu/libjemalloc.so.2) MALLOC_CONF=thp:always
 LINTED := Sources Tests Package.swift
 # What `--version` says of a build: the commit, and whether files differ from it.
 REVISION = $(shell git describe --always --dirty --exclude='*' 2>/dev/null || echo unknown)
@@ -80,17 +82,19 @@ debug: ## build programs and tests, unoptimised, into .build/debug
 	$(SWIFT) build --build-tests $(SWIFT_FLAGS)
 
 .PHONY: test
-test: lint test-swift test-integration ## lint, build, and run every test
+test: lint test-swift test-integration ## lint, build, and run the tests that every change must pass
 
 # The pieces of `make test`, for those who know what they want; `test` runs them in this order.
 .PHONY: test-swift
 test-swift:
-	$(SWIFT) build -c release --build-tests $(SWIFT_FLAGS)
+	$(ALLOCATOR) $(SWIFT) build -c release --build-tests $(SWIFT_FLAGS)
 	$(SWIFT) test -c release --skip-build $(SWIFT_FLAGS) $(ARGS)
 
-# Against the programs that users run. Tests wait most of the time, hence more workers than processors.
+# Against the programs that users run.
 PYTEST = RANGEKEEPER_BIN="$$($(SWIFT) build -c release --show-bin-path $(SWIFT_FLAGS))" \
     RELEASED="$(abspath $(RELEASED))" .build/venv/bin/python -m pytest
+# Tests wait much of the time, hence more workers than processors.
+WORKERS := -n 4 --dist loadfile --no-loadscope-reorder
 
 .build/venv: Tests/integration/requirements.txt Tests/integration/requirements-apart.txt
 	[[ -x $@/bin/python ]] || python3 -m venv $@
@@ -100,7 +104,11 @@ PYTEST = RANGEKEEPER_BIN="$$($(SWIFT) build -c release --show-bin-path $(SWIFT_F
 
 .PHONY: test-integration
 test-integration: build .build/venv
-	$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder Tests/integration
+	$(PYTEST) $(WORKERS) -m "not long and not further" Tests/integration
+
+.PHONY: test-further
+test-further: build .build/venv ## more moments, engines and scenarios of the tests with real processes; before a release
+	$(PYTEST) $(WORKERS) -m "further and not long" Tests/integration
 
 # Tests that draw what users do, and what happens to them.
 DRAWN := $(wildcard $(addprefix Tests/integration/test_,*_sessions.py disasters.py damaged_files.py \

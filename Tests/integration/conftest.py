@@ -60,7 +60,12 @@ LONGEST = ("test_systemd", "test_runbooks", "test_migrate", "test_operations", "
            "test_upgrade", "test_upgrade_etcd")
 
 
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
+    further = set(Path(__file__).with_name("further.txt").read_text().splitlines())
+    for item in items:
+        if further & {item.nodeid, item.nodeid.partition("[")[0]}:
+            item.add_marker("further")
     items.sort(key=lambda item: item.module.__name__ not in LONGEST)
 
 
