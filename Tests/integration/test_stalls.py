@@ -1,12 +1,13 @@
 """Disks and event loops that stall: the node is ill and not dead, its leaders go elsewhere, and
 nothing is lost or read stale meanwhile."""
 
+import os
 import threading
 import time
 
 import pytest
 
-from conftest import wait_for
+from conftest import _running, wait_for
 from test_faults import wait_for_progress
 from workload import Inserts, Workload
 
@@ -153,16 +154,26 @@ def test_a_node_that_stays_ill_is_replaced(stallable_cluster):
     cluster.wait_until_equal(60)
 
 
-def test_large_answers_hold_up_nobody(fresh_cluster):
+@pytest.fixture
+def steady_cluster(tmp_path, small_disk):
+    """In memory, for root: a disk that other tests keep busy stalls now and then, which rightly moves leaders."""
+    directory = tmp_path / "cluster"
+    directory.mkdir()
+    if os.geteuid() == 0:
+        small_disk(directory, "8g")
+    yield from _running(directory)
+
+
+def test_large_answers_hold_up_nobody(steady_cluster):
     """One client asks for 400 MB at once; the others share its router and its node."""
-    client = fresh_cluster.redis(timeout=60)
+    client = steady_cluster.redis(timeout=60)
     client.hset("t", "large", b"x" * 1_000_000)
     client.hset("t", "small", "0")
-    before = fresh_cluster.group_of("t")
+    before = steady_cluster.group_of("t")
     answers, slowest, stop = [], [0.0], threading.Event()
 
     def ask():
-        other = fresh_cluster.redis(timeout=60)
+        other = steady_cluster.redis(timeout=60)
         while not stop.is_set():
             began = time.monotonic()
             other.hset("t", "small", len(answers))
@@ -183,5 +194,5 @@ def test_large_answers_hold_up_nobody(fresh_cluster):
         thread.join()
     assert answers and all(answers)
     assert slowest[0] < 2
-    after = fresh_cluster.group_of("t")
+    after = steady_cluster.group_of("t")
     assert (after["leader"], after["term"]) == (before["leader"], before["term"])
