@@ -453,6 +453,22 @@ private let node2 = Identity(.node, "node-2")
         #expect(bench.security.nextAuthority == 3)
     }
 
+    @Test func anExchangeWaitsForAJoinedControllerOnlyWhileItIsAway() throws {
+        let bench = try SecurityBench()
+        let joined = Identity(.controller, "controller-2")
+        bench.know(controllers: ["controller-1", "controller-2"])
+        try bench.certify(joined, "c", bench.token(1, kind: .controller))
+        try bench.certify(node1, "a", .membership, isPresent: true)
+        bench.settle([node1, joined])
+        try bench.ask(.exchange(SecurityBench.authority(2)))
+        bench.settle([node1])
+        try bench.certify(node1, "a", .renewal(issuedAt: nil))
+        let away = SecurityBench.member(joined, taken: 0, isUp: false)
+        #expect(bench.security.missing([away], at: SecurityBench.clock).map(\.identity) == [joined])
+        bench.settle([node1, joined])
+        #expect(bench.state.authorities.map(\.number) == [2])
+    }
+
     /// Where nobody can sign any more, nobody learns of the next authority first.
     @Test func anAuthorityWhoseSealIsLostIsReplaced() throws {
         let bench = try SecurityBench()

@@ -175,7 +175,7 @@ extension ClusterViews {
 
     func certificates() -> CertificatesView {
         let security = controller.security
-        let known = security.certificates
+        let known = security.certificates(inUseBy: controller.securityMembers)
         let others = controller.securityMembers.filter { member in
             !known.contains { $0.identity == member.identity }
         }.map { member in
@@ -232,7 +232,7 @@ extension ClusterViews {
                 "if \(address) is the right one: kvctl join-token --role \(identity.kind.rawValue) --name "
                     + "\(identity.name); else find out what runs there")
         }
-        for holder in security.certificates
+        for holder in security.certificates(inUseBy: controller.securityMembers)
         where holder.identity.kind != .user && !holder.isRevoked
             && holder.end < wallClock + Self.renewalPatience && isUp(holder.identity)
         {

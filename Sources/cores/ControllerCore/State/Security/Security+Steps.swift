@@ -28,6 +28,13 @@ extension Security {
         return state.dialsSecurely && member.isPlain ? "does not dial by TLS yet" : nil
     }
 
+    /// A controller that runs with the seal signs for itself, and never renews the certificate that it joined with.
+    public func certificates(inUseBy members: [SecurityMember]) -> [CertificateHolder] {
+        let signers = members.filter { $0.identity.kind == .controller && $0.isUp && $0.hasSeal }
+            .map(\.identity)
+        return certificates.filter { $0.isRevoked || !signers.contains($0.identity) }
+    }
+
     /// Whom an exchange of the authority waits for: daemons that are not ready, and then whoever has a certificate of the
     /// authority that leaves. One that is away for the first part learns of the next authority by the word of the one before.
     public func missing(
@@ -36,7 +43,7 @@ extension Security {
         guard state.authorities.contains(where: { $0.phase != .signing }) else { return [] }
         let leaving = Set(state.authorities.filter { $0.phase == .leaving }.map(\.number))
         let present = Set(members.filter(\.isUp).map(\.identity))
-        let behind = certificates.filter {
+        let behind = certificates(inUseBy: members).filter {
             $0.isValid(at: clock) && leaving.contains($0.authority)
         }
         return cutOff(members, at: clock)
