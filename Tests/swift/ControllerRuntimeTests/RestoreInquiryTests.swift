@@ -74,6 +74,19 @@ import Testing
         #expect(request.records.keys == keys && request.bytes == 100)
     }
 
+    /// The backup leads into the eighth millisecond, but not to its end.
+    @Test(arguments: [7_000_000, 7_400_000, 7_999_999] as [UInt64])
+    func theTimeThatARefusalNamesCanBeHad(end: UInt64) throws {
+        var archive = Self.archive
+        archive.sets = [Self.run(1, through: end), Self.run(2, through: end)]
+        let refusal = #expect(throws: DatabaseError.self) {
+            try Self.inquiry(Sequencer(endOf: 7_999_999)).plan(in: archive)
+        }
+        let named = Sequencer(endOf: 6_999_999)
+        #expect(refusal?.message.hasSuffix("it can be had at \(named.utc)") == true)
+        #expect(try Self.inquiry(named).plan(in: archive).records.moment == named)
+    }
+
     @Test func refusalsSayWhatIsMissing() {
         let late = #expect(throws: DatabaseError.self) {
             try Self.inquiry(Self.at(80)).plan(in: Self.archive)

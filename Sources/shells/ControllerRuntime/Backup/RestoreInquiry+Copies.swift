@@ -78,7 +78,9 @@ extension RestoreInquiry {
         return DatabaseError(
             mayCome && !isOld ? .unavailable : .refused,
             "table \(table) cannot be had\(time): of some keys the backup has fewer owners than a read asks"
-                + (span.map { "; it can be had from \($0.lowerBound.utc) to \($0.upperBound.utc)" }
+                + (span.map {
+                    "; it can be had from \($0.lowerBound.utc) to \($0.upperBound.lastWholeMillisecond.utc)"
+                }
                     ?? ""))
     }
 }

@@ -40,7 +40,7 @@ struct RestoreInquiry: Sendable {
         {
             throw DatabaseError(
                 .refused,
-                "table \(table) cannot be had\(time): what was written since \(ahead.since.utc) is dated up to "
+                "table \(table) cannot be had\(time): what was written since \(ahead.since.lastWholeMillisecond.utc) is dated up to "
                     + "\(ahead.last.utc), ahead of the clock, and would be missing; ask for a time up to the first, or "
                     + "for the second once it has come")
         }
@@ -222,7 +222,7 @@ struct RestoreInquiry: Sendable {
     private func refusal(
         _ gap: CoverageGap, _ nearest: (before: Sequencer?, after: Sequencer?), _ source: Table
     ) -> DatabaseError {
-        let moments = [nearest.before, nearest.after].compactMap { $0 }.map(\.utc)
+        let moments = [nearest.before?.lastWholeMillisecond, nearest.after].compactMap { $0?.utc }
         // The next objects may bring it.
         let mayCome =
             switch gap.reason {
@@ -235,5 +235,14 @@ struct RestoreInquiry: Sendable {
                 + gap.message + keys(of: gap, source.partitioning)
                 + (moments.isEmpty
                     ? "" : "; it can be had at " + moments.joined(separator: " and at ")))
+    }
+}
+
+extension Sequencer {
+    /// The latest time to ask for where a backup leads up to here: a time means all of its millisecond.
+    var lastWholeMillisecond: Sequencer {
+        let start = time - time % 1_000_000
+        let isEnd = time - start == 999_999 && self == Sequencer(endOf: time)
+        return isEnd || start == 0 ? self : Sequencer(endOf: start - 1)
     }
 }

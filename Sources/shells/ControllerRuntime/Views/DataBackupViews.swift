@@ -108,13 +108,14 @@ extension DataBackupListView {
             bytes: size.bytes,
             tables: archive.tables.map { entry in
                 let span = coverage.span(of: entry.table)
+                let newest = span.map { max($0.lowerBound, $0.upperBound.lastWholeMillisecond) }
                 return TableLine(
                     name: entry.table.name, id: entry.table.id.rawValue,
                     partitioning: "\(entry.table.partitioning)", engine: "\(entry.table.engine)",
                     since: entry.since.time / 1_000_000,
                     until: (entry.until?.time ?? 0) / 1_000_000,
                     oldest: (span?.lowerBound.time ?? 0) / 1_000_000,
-                    newest: (span?.upperBound.time ?? 0) / 1_000_000)
+                    newest: (newest?.time ?? 0) / 1_000_000)
             },
             kept: archive.kept.map {
                 KeptLine(
