@@ -11,11 +11,13 @@ final class EtcdGateway: Sendable {
     private struct State {
         var endpoint = 0
         var token = ""
+        /// By endpoint: the longest that a login took to fail since the last one that succeeded.
+        var failedLogins: [Int: Duration] = [:]
     }
 
     private static let answerBytesMax = 256 << 20
-    /// Of one page of a range, which may be work for an etcd that has much to do.
-    private static let pageTimeout = Duration.seconds(10)
+    /// Of what may be work for an etcd that has much to do: a page of a range, or a login.
+    private static let workTimeout = Duration.seconds(10)
 
     private let settings: EtcdSettings
     private let client: HTTPClient
@@ -74,7 +76,7 @@ final class EtcdGateway: Sendable {
         let endpoint = state.withLock { $0.endpoint }
         let lines = LineSplitter(endpoint: settings.endpoints[endpoint])
         do throws(EtcdError) {
-            try haveToken(endpoint, nanoseconds(settings.attemptTimeout))
+            try haveToken(endpoint, nanoseconds(timeout(of: EtcdPath.authenticate, at: endpoint)))
         } catch {
             return heed(error, at: endpoint)
         }
@@ -153,11 +155,9 @@ final class EtcdGateway: Sendable {
         _ endpoint: Int, _ path: String, _ body: Bytes, _ left: Nanoseconds
     ) throws(EtcdError) -> JSONTree {
         var request = request(endpoint, path, body)
-        let timeout =
-            path == EtcdPath.range
-            ? max(settings.attemptTimeout, Self.pageTimeout) : settings.attemptTimeout
         request.timeout = min(
-            timeout, .nanoseconds(Int64(clamping: max(left.count, 1_000_000))))
+            timeout(of: path, at: endpoint),
+            .nanoseconds(Int64(clamping: max(left.count, 1_000_000))))
         let name = settings.endpoints[endpoint]
         let answer: HTTPResponse
         do throws(DatabaseError) {
@@ -176,6 +176,18 @@ final class EtcdGateway: Sendable {
         return json
     }
 
+    private func timeout(of path: String, at endpoint: Int) -> Duration {
+        let needed: Duration =
+            switch path {
+            case EtcdPath.range: Self.workTimeout
+            // etcd hashes the password also for who has given up: logins that are repeated at one pace keep each other late.
+            case EtcdPath.authenticate:
+                min(state.withLock { $0.failedLogins[endpoint] ?? .zero } * 2, Self.workTimeout)
+            default: .zero
+            }
+        return max(settings.attemptTimeout, needed)
+    }
+
     private func haveToken(_ endpoint: Int, _ left: Nanoseconds) throws(EtcdError) {
         if settings.user != nil, state.withLock({ $0.token.isEmpty }) {
             try authenticate(endpoint, left)
@@ -187,15 +199,25 @@ final class EtcdGateway: Sendable {
     ) throws(EtcdError) {
         guard let user = settings.user else { return }
         state.withLock { $0.token = "" }
-        let answer = try send(
-            endpoint, EtcdPath.authenticate,
-            EtcdRequest.authenticate(user: user, password: settings.password ?? ""), left)
+        let began = monotonicNow()
+        let answer: JSONTree
+        do throws(EtcdError) {
+            answer = try send(
+                endpoint, EtcdPath.authenticate,
+                EtcdRequest.authenticate(user: user, password: settings.password ?? ""), left)
+        } catch {
+            let took = Duration.nanoseconds((monotonicNow() - began).count)
+            state.withLock {
+                $0.failedLogins[endpoint] = max($0.failedLogins[endpoint] ?? .zero, took)
+            }
+            throw error
+        }
         guard let token = answer["token"]?.string, !token.isEmpty else {
             throw EtcdError(
                 DatabaseError(
                     .malformed, "\(settings.endpoints[endpoint]): no token for user \(user)"))
         }
-        state.withLock { $0.token = token }
+        state.withLock { ($0.token, $0.failedLogins) = (token, [:]) }
     }
 
     private func nanoseconds(_ duration: Duration) -> Nanoseconds {

@@ -2,6 +2,7 @@
 // where, and what an operator is told. The servers are stand-ins that answer as etcd's
 // documentation and sources say.
 
+import Glibc
 import HTTPClient
 import KVBase
 import Synchronization
@@ -67,10 +68,12 @@ private final class Book: Sendable {
 /// Answers keep-alives of leases. `refusal` is the answer to those without the newest token;
 /// without `hasUsers`, to all.
 private func etcd(
-    _ book: Book = Book(), refusal: EtcdRefusal? = nil, hasUsers: Bool = false
+    _ book: Book = Book(), refusal: EtcdRefusal? = nil, hasUsers: Bool = false,
+    loginMicros: useconds_t = 0
 ) -> LoopbackServer {
     LoopbackServer { request, responder in
         if request.line.contains("/auth/authenticate") {
+            usleep(loginMicros)
             return responder.answer("200 OK", #"{"header":{},"token":"\#(book.newToken())"}"#)
         }
         let isKnown = book.take(request.header("Authorization"))
@@ -117,6 +120,15 @@ private func etcd(
         #expect(try gateway.keepAlive(7) == 3)
         #expect(try gateway.keepAlive(7) == 3)
         #expect((first.asked, second.asked) == (1, 2), "and stays in use")
+    }
+
+    @Test func aLoginThatTakesLongerThanAnAttemptGetsMoreTime() throws {
+        let server = etcd(loginMicros: 600_000)
+        defer { server.close() }
+        var settings = EtcdSettings(endpoints: [server.url], prefix: "r/")
+        (settings.user, settings.password) = ("root", "root")
+        (settings.attemptTimeout, settings.patience) = (.milliseconds(400), .seconds(30))
+        #expect(try EtcdGateway(settings).keepAlive(7) == 3)
     }
 
     static let unproven =
