@@ -618,5 +618,13 @@ def removal_stops_and_purge_keeps_the_data():
     assert (DATA / "node-1" / "log").is_dir()
     run("dpkg", "--install", *glob.glob("/out/packages/*.deb"))
     (DATA / "remove-on-purge").touch()
+    (DATA / "disk").mkdir()
+    run("mount", "-t", "tmpfs", "disk", str(DATA / "disk"))
+    (DATA / "disk/file").touch()
     run("dpkg", "--purge", *PACKAGES)
+    assert list(DATA.rglob("*")) == [DATA / "disk"]
+    run("umount", str(DATA / "disk"))
+    run("dpkg", "--install", *glob.glob("/out/packages/rangekeeper-common_*.deb"))
+    (DATA / "remove-on-purge").touch()
+    run("dpkg", "--purge", "rangekeeper-common")
     assert not DATA.exists()
