@@ -181,6 +181,12 @@ class Cluster:
         for pid in pids:
             wait_for(lambda: not is_alive(pid), what=f"the end of process {pid}")
 
+    def keep_away(self, *names):
+        """Kills nodes that are to come back to their replicas, however long a slow machine takes until then."""
+        result = self.kvctl("config", "set", "repair.after", "10m")
+        assert result.returncode == 0, result.stderr
+        self.kill(*names)
+
     def pause(self, name):
         os.kill(self.pid(name), signal.SIGSTOP)
 

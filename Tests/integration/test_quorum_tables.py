@@ -139,7 +139,7 @@ def test_what_was_deleted_while_a_node_was_away_stays_deleted(fresh_cluster):
     client.execute_command("KV.CREATE", "t", "CONSISTENCY", "QUORUM", "VRANGES", "4")
     client.hset("t", mapping={f"key {number}": "v" for number in range(200)})
     for away in NODES:
-        cluster.kill(away)
+        cluster.keep_away(away)
         client.hdel("t", *[f"key {number}" for number in range(100)])
         client.hset("t", mapping={f"key {number}": away for number in range(100, 200)})
         cluster.start(away)

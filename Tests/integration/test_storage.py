@@ -46,7 +46,7 @@ def test_follower_that_lags_far_gets_a_snapshot(small_log_cluster, engine):
     client.execute_command("KV.CREATE", "t", "ENGINE", engine)
     records = fill(client, "t", 1000)
     lagging = follower_of(cluster, "t")
-    cluster.kill(lagging)
+    cluster.keep_away(lagging)
     records |= fill(client, "t", 8000, prefix="later")
     # More in a row than one chunk passes over.
     gone = [b"k000007", *(b"later%06d" % number for number in range(1000, 6000))]
@@ -77,7 +77,7 @@ def test_snapshot_is_repeated_when_the_receiver_dies(small_log_cluster):
     client.execute_command("KV.CREATE", "t")
     records = fill(client, "t", 12000, size=600)
     lagging = follower_of(cluster, "t")
-    cluster.kill(lagging)
+    cluster.keep_away(lagging)
     records |= fill(client, "t", 4000, prefix="later")
     cluster.start(lagging)
     log = cluster.directory / "logs" / f"{lagging}.log"
@@ -100,7 +100,7 @@ def test_nothing_of_an_interrupted_snapshot_stays(small_log_cluster, engine):
     client.execute_command("KV.CREATE", "t", "ENGINE", engine)
     early = fill(client, "t", 40000, size=1200, prefix="a")
     lagging = follower_of(cluster, "t")
-    cluster.kill(lagging)
+    cluster.keep_away(lagging)
     fill(client, "t", 4000, prefix="b")
     log = cluster.directory / "logs" / f"{lagging}.log"
     cluster.start(lagging)
@@ -175,7 +175,7 @@ def test_data_directories_may_not_be_swapped(small_log_cluster):
     cluster = small_log_cluster
     name = "node-1"
     first, second = (Path(path) for path in cluster.daemons[name]["data"])
-    cluster.kill(name)
+    cluster.keep_away(name)
     aside = first.with_name("aside")
 
     def swap():
