@@ -6,48 +6,18 @@ Each line has a new playground of 3 nodes, on which no rule splits or moves anyt
 """
 
 import argparse
-import contextlib
-import dataclasses
-import json
-import pathlib
 import resource
 import statistics
-import subprocess
-import tempfile
 import time
-from collections.abc import Iterator
 
-from conftest import BINARIES, Cluster, wait_for
+from conftest import Cluster, wait_for
+from measuring import Work, bench, playground
 from test_node_commands import do
-
-
-@dataclasses.dataclass
-class Work:
-    records: int = 100_000
-    tables: int = 1
-    groups: int = 1
-    connections: int = 64
-    bytes: int = 100
-
 
 STEPS = {"records": (10_000, 100_000, 1_000_000, 10_000_000), "tables": (10, 100, 1_000), "groups": (1, 10, 100),
          "connections": (10, 100, 1_000), "bytes": (100, 1_000, 10_000, 100_000)}
 #: Of all values: larger ones are fewer.
 BYTES_MAX = 100_000_000
-
-
-@contextlib.contextmanager
-def playground() -> Iterator[Cluster]:
-    with tempfile.TemporaryDirectory() as directory:
-        cluster = Cluster(pathlib.Path(directory, "cluster"), "--open", "--nodes", "3", "--spares", "0")
-        try:
-            cluster.up()
-            cluster.wait_until_risen()
-            for rule in ("split.hot", "split.large", "rebalance"):
-                do(cluster, "config", "set", rule, "off")
-            yield cluster
-        finally:
-            cluster.kvctl("playground", "down")
 
 
 def prepare(cluster: Cluster, work: Work) -> None:
@@ -64,14 +34,6 @@ def prepare(cluster: Cluster, work: Work) -> None:
         for number in range(1, work.tables):
             client.hset(f"other{number}", "key", "value")
     bench(cluster, work, "load", "--pipeline", 4)
-
-
-def bench(cluster: Cluster, work: Work, workload: str, *flags: object) -> dict:
-    command = [BINARIES / "kvbench", "--port", cluster.resp_port, "--workload", workload, "--records", work.records,
-               "--connections", work.connections, "--value-bytes", work.bytes, "--json", *flags]
-    result = subprocess.run(list(map(str, command)), capture_output=True, text=True, check=False)
-    assert result.returncode == 0, result.stdout + result.stderr
-    return json.loads(result.stdout)
 
 
 def processor_seconds(cluster: Cluster) -> dict[str, float]:
@@ -127,7 +89,7 @@ def main() -> None:
         work = Work(**{name: step})
         if name == "bytes":
             work.records = min(work.records, BYTES_MAX // step)
-        with playground() as cluster:
+        with playground("--spares", "0") as cluster:
             prepare(cluster, work)
             costs = [cost(cluster, work, workload, options.seconds) for workload in ("put", "get")]
             print(f"| {name} | {step:,} | {' | '.join(costs)} |", flush=True)
@@ -137,7 +99,7 @@ def main() -> None:
         print("\n| groups at rest | a node, % of a processor | the controller |\n|---|---|---|", *resting, sep="\n")
     if "deletes" in options.names:
         print("\n| engine | deleted in front | first list ms | later ones ms |\n|---|---|---|---|")
-        with playground() as cluster:
+        with playground("--spares", "0") as cluster:
             for engine in ("lsm", "btree"):
                 for deletes in (10_000, 100_000, 1_000_000):
                     print(f"| {engine} | {deletes:,} | {first_record(cluster, engine, deletes)} |", flush=True)
