@@ -16,9 +16,11 @@ PACKAGES := librocksdb-dev liblmdb-dev libuv1-dev libsystemd-dev libmicrohttpd-d
 SWIFT ?= swift
 # Every import must be a declared dependency. The same flags everywhere, so that nothing is built
 # twice.
-SWIFT_FLAGS := --explicit-target-dependency-import-check error
+SWIFT_FLAGS += --explicit-target-dependency-import-check error
 # Where it is installed, the compiler takes about a tenth less time with it.
 ALLOCATOR = LD_PRELOAD=$(wildcard /usr/lib/$(shell uname -m)-linux-gnu/libjemalloc.so.2) MALLOC_CONF=thp:always
+# The system's own where there is one: those that version managers build are slower.
+PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 LINTED := Sources Tests Package.swift
 # What `--version` says of a build: the commit, and whether files differ from it.
 REVISION = $(shell git describe --always --dirty --exclude='*' 2>/dev/null || echo unknown)
@@ -97,9 +99,9 @@ PYTEST = RANGEKEEPER_BIN="$$($(SWIFT) build -c release --show-bin-path $(SWIFT_F
 WORKERS := -n 4 --dist loadfile --no-loadscope-reorder
 
 .build/venv: Tests/integration/requirements.txt Tests/integration/requirements-apart.txt
-	[[ -x $@/bin/python ]] || python3 -m venv $@
+	[[ -x $@/bin/python ]] || $(PYTHON) -m venv $@
 	$@/bin/pip install --quiet --disable-pip-version-check -r $<
-	$@/bin/pip install --quiet --disable-pip-version-check --upgrade --target $@/apart -r $(word 2,$^)
+	$@/bin/pip install --quiet --no-compile --disable-pip-version-check --upgrade --target $@/apart -r $(word 2,$^)
 	touch $@
 
 .PHONY: test-integration
@@ -134,9 +136,7 @@ sessions: build .build/venv ## drawn sessions, troubles and disasters, the long 
 lint: .build/venv ## check the format of all Swift sources, and newer Python
 	$(SWIFT) format lint --strict --parallel --recursive $(LINTED)
 	.build/venv/bin/ruff check .
-	.build/venv/bin/mypy --cache-dir .build/mypy --strict scripts/machines.py
-	.build/venv/bin/mypy --cache-dir .build/mypy --strict scripts/bench.py
-	.build/venv/bin/mypy --cache-dir .build/mypy --strict scripts/mutations.py
+	.build/venv/bin/mypy --cache-dir .build/mypy --strict scripts/machines.py scripts/bench.py scripts/mutations.py
 
 .PHONY: format
 format: ## format all Swift sources in place

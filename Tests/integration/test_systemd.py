@@ -1,6 +1,5 @@
-"""The packages under real systemd, booted in a container by systemd/boot.sh. All checks run there one
-after the other, those of systemd/checks.py and then those of systemd/runbook_checks.py; here is one test
-for each."""
+"""The packages under real systemd, booted in a container by systemd/boot.sh. The checks of systemd/checks.py
+run there one after the other, and those of systemd/runbook_checks.py in another; here is one test for each."""
 
 import json
 import os
@@ -14,14 +13,15 @@ import pytest
 from conftest import NEWEST_RELEASED, REPOSITORY, need_released_versions
 
 HERE = Path(__file__).parent
-CHECKS = [name for file in ("checks", "runbook_checks") for name in re.findall(
-    r"^@check\ndef (\w+)", (HERE / f"systemd/{file}.py").read_text(), re.M)]
 SECONDS = 1_200
 
 
-@pytest.fixture(scope="session")
-def results(packages, tmp_path_factory):
-    directory = tmp_path_factory.mktemp("systemd")
+def checks(module):
+    return re.findall(r"^@check\ndef (\w+)", (HERE / f"systemd/{module}.py").read_text(), re.M)
+
+
+def run_checks(module, packages, directory):
+    (directory / "module").write_text(module)
     (directory / "packages").mkdir()
     for package in packages.glob("*.deb"):
         shutil.copy(package, directory / "packages")
@@ -55,8 +55,27 @@ def results(packages, tmp_path_factory):
     return json.loads(file.read_text())
 
 
-@pytest.mark.parametrize("name", CHECKS)
+@pytest.fixture(scope="session")
+def results(packages, tmp_path_factory):
+    return run_checks("checks", packages, tmp_path_factory.mktemp("systemd"))
+
+
+@pytest.fixture(scope="session")
+def runbook_results(packages, tmp_path_factory):
+    return run_checks("runbook_checks", packages, tmp_path_factory.mktemp("systemd"))
+
+
+@pytest.mark.parametrize("name", checks("checks"))
 def test_under_systemd(name, results):
+    assert_passed(name, results)
+
+
+@pytest.mark.parametrize("name", checks("runbook_checks"))
+def test_runbooks_under_systemd(name, runbook_results):
+    assert_passed(name, runbook_results)
+
+
+def assert_passed(name, results):
     if name.startswith("released"):
         need_released_versions()
     assert name in results, "the container ended before this check"

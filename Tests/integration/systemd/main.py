@@ -1,6 +1,7 @@
-"""Runs as a service of the container that boot.sh boots: all checks, one after the other, and writes to
-/out/results.json how each ended. Standard library alone."""
+"""Runs as a service of the container that boot.sh boots: the checks of the module that /out/module names,
+one after the other, and writes to /out/results.json how each ended. Standard library alone."""
 
+import importlib
 import json
 import os
 import shutil
@@ -9,7 +10,6 @@ import traceback
 from pathlib import Path
 
 import checks
-import runbook_checks
 
 
 def main():
@@ -17,7 +17,7 @@ def main():
     Path("/var/lib/man-db/auto-update").unlink(missing_ok=True)
     shutil.copy("/out/stalled_calls.so", "/usr/lib/stalled_calls.so")
     results = {}
-    for function in checks.CHECKS + runbook_checks.CHECKS:
+    for function in importlib.import_module(Path("/out/module").read_text()).CHECKS:
         begun = time.monotonic()
         print(f"--- {function.__name__}", flush=True)
         try:
