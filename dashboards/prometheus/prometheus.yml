@@ -27,6 +27,7 @@ scrape_configs:
     file_sd_configs:
       - files: [targets/kvnode.yml]
     # Or, in each job, instead of the file: every controller names what there is. Ask all of them.
+    # With https each entry needs a tls_config of its own.
     # http_sd_configs:
     #   - url: http://10.0.1.1:7301/targets/kvnode
     #   - url: http://10.0.1.2:7301/targets/kvnode
