@@ -11,7 +11,7 @@ PACKAGES := librocksdb-dev liblmdb-dev libuv1-dev libsystemd-dev libmicrohttpd-d
     curl python3 python3-venv systemd-container debhelper chrpath lintian man-db \
     bash-completion zsh fish prometheus prometheus-alertmanager etcd-server etcd-client \
     nftables haproxy libinih1 php-cli php-redis ruby-redis node-redis golang-go \
-    golang-github-gomodule-redigo-dev chromium libjemalloc2
+    golang-github-gomodule-redigo-dev chromium-headless-shell libjemalloc2
 
 SWIFT ?= swift
 # Every import must be a declared dependency. The same flags everywhere, so that nothing is built

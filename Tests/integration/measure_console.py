@@ -193,7 +193,7 @@ def main():
         used = controller.seconds()
         time.sleep(10)
         print(f"while nobody looks the controller takes {(controller.seconds() - used) * 10:.0f} % of a processor; load average {os.getloadavg()[0]:.1f}")
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium-headless-shell"), args=["--no-sandbox"])
         print("| page | first view | all of it | fetched |\n|---|---|---|---|")
         large = [place for place in options.pages if measure(browser, controller, place, options.times) > BYTES_MAX]
         for place in options.pages if options.pictures else []:

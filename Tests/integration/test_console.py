@@ -53,7 +53,7 @@ def cluster(tmp_path_factory):
 def chromium(tmp_path_factory):
     calm = {"LD_PRELOAD": str(preloadable("calm_network", tmp_path_factory.mktemp("chromium")))}
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"],
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium-headless-shell"), args=["--no-sandbox"],
                                              env=os.environ | calm)
         yield browser
         browser.close()
@@ -261,11 +261,14 @@ def test_the_keyboard_is_enough(page):
         page.keyboard.press(str(number))
         expect(page.locator(f"main > .{place}")).to_be_visible()
     page.keyboard.press("6")
+    expect(page.locator("main > .work")).to_be_visible()
     wait_until_known(page)
     page.keyboard.press("Tab")
     expect(page.locator(":focus")).to_have_text("To the page")
     page.keyboard.press("Enter")
     expect(page.locator("main")).to_be_focused()
+    # The browser moves the focus first, and the console once more when it puts the address back.
+    wait_for(lambda: page.evaluate("location.hash") != "#main", what="the address of the page")
     page.keyboard.press("Tab")
     page.keyboard.press("Enter")
     expect(page.locator("dialog h2")).to_contain_text("Even out")
