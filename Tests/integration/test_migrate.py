@@ -517,7 +517,9 @@ def test_a_controller_that_was_away_follows(tmp_path, etcd):
 
 def test_a_mark_that_comes_during_a_look_around_is_not_missed(tmp_path):
     """A controller has read a head that was valid, and has no answer yet to the rest of what it looks for."""
-    with running(tmp_path, Migrating, 3, flags=["--metadata", "etcd"]) as cluster:
+    # Until then it begins no session, and is among the controllers only by that of its killed process.
+    with running(tmp_path, Migrating, 3, flags=["--metadata", "etcd"],
+                 environment={"KVCONTROLLERD_ETCD_SESSION": "60s"}) as cluster:
         create(cluster, "t")
         slow = next(name for name in NAMES if name != cluster.wait_for_acting())
         command = [word.decode() for word in Path(
