@@ -89,7 +89,7 @@ def main() -> None:
         work = Work(**{name: step})
         if name == "bytes":
             work.records = min(work.records, BYTES_MAX // step)
-        with playground("--spares", "0") as cluster:
+        with playground("--nodes", "3", "--spares", "0") as cluster:
             prepare(cluster, work)
             costs = [cost(cluster, work, workload, options.seconds) for workload in ("put", "get")]
             print(f"| {name} | {step:,} | {' | '.join(costs)} |", flush=True)
@@ -99,7 +99,7 @@ def main() -> None:
         print("\n| groups at rest | a node, % of a processor | the controller |\n|---|---|---|", *resting, sep="\n")
     if "deletes" in options.names:
         print("\n| engine | deleted in front | first list ms | later ones ms |\n|---|---|---|---|")
-        with playground("--spares", "0") as cluster:
+        with playground("--nodes", "3", "--spares", "0") as cluster:
             for engine in ("lsm", "btree"):
                 for deletes in (10_000, 100_000, 1_000_000):
                     print(f"| {engine} | {deletes:,} | {first_record(cluster, engine, deletes)} |", flush=True)

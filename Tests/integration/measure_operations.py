@@ -155,9 +155,9 @@ def takeover() -> None:
 def churn() -> None:
     head("tables so far", "resident MiB: the nodes", "the controller")
     with playground() as cluster, cluster.redis(timeout=60) as client:
-        for number in range(601):
-            if number % 150 == 0:
-                row(number, resident(cluster, "node-1", "node-2", "node-3"), resident(cluster, "controller-1"))
+        for number in range(6_001):
+            if number % 1_500 == 0:
+                row(f"{number:,}", resident(cluster, "node-1", "node-2", "node-3"), resident(cluster, "controller-1"))
             client.execute_command("KV.CREATE", f"table{number}", "PARTITION", "HASH", "VRANGES", 64)
             client.hset(f"table{number}", mapping=dict.fromkeys(range(20), "value"))
             client.execute_command("KV.DROP", f"table{number}")

@@ -26,9 +26,9 @@ class Work:
 
 @contextlib.contextmanager
 def playground(*flags: str) -> Iterator[Cluster]:
-    """A new one of 3 nodes, with the rules off."""
+    """A new one, with the rules off."""
     with tempfile.TemporaryDirectory() as directory:
-        cluster = Cluster(pathlib.Path(directory, "cluster"), "--open", "--nodes", "3", *flags)
+        cluster = Cluster(pathlib.Path(directory, "cluster"), "--open", *flags)
         try:
             cluster.up()
             cluster.wait_until_risen()
