@@ -419,7 +419,7 @@ def test_commands_behind_the_drop_of_a_table_take_effect_in_their_order(client, 
 def test_random_fields(client, prefix, ending):
     fields, name = {f"k{number}": f"v{number}" for number in range(10)}, prefix + ending
     client.hset(name, mapping=fields)
-    assert {client.hrandfield(name) for _ in range(100)} == set(fields)
+    assert {client.hrandfield(name) for _ in range(300)} == set(fields)
     assert sorted(client.hrandfield(name, 100)) == sorted(fields)
     assert len(set(client.hrandfield(name, 4))) == 4 and len(client.hrandfield(name, -50)) == 50
     found = client.hrandfield(name, 3, withvalues=True)
