@@ -32,8 +32,14 @@ PORT_SPAN = 60
 #: Which of how many processes of pytest-xdist this is.
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 WORKERS = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
-#: From here on ports are given one by one; below, clusters have theirs.
+#: From here on clusters have their ports. What released versions stored opens with those that it had: 14,000 and up.
+CLUSTER_PORTS = 15_000
+#: From here on ports are given one by one.
 LONE_PORTS = 30_000
+#: Each worker has ports of its own, or two might find the same one free. They are given in turn, so that a cluster
+#: which is stopped keeps its ports; the order differs from that of another run on this machine.
+OWN_BASES = range(CLUSTER_PORTS, LONE_PORTS - PORT_SPAN + 1, PORT_SPAN)[WORKER::WORKERS]
+BASES = itertools.cycle(random.sample(OWN_BASES, len(OWN_BASES)))
 LONE = itertools.cycle(range(LONE_PORTS + WORKER, 32_000, WORKERS))
 
 
@@ -83,10 +89,7 @@ def run(program, *arguments, timeout=120, binaries=BINARIES, **options):
 def free_port_base():
     """A base from which on all ports of a playground are free. Below the range that the kernel
     hands out by itself, so that they stay free."""
-    # Each worker has bases of its own, or two might find the same one free.
-    bases = list(range(10_000, LONE_PORTS - PORT_SPAN + 1, PORT_SPAN))[WORKER::WORKERS]
-    random.shuffle(bases)
-    for base in bases:
+    for base in itertools.islice(BASES, len(OWN_BASES)):
         if all(is_free(port) for port in range(base, base + PORT_SPAN)):
             return base
     raise RuntimeError("no free ports")

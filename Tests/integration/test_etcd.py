@@ -5,7 +5,6 @@ import json
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import threading
 import urllib.request
@@ -16,7 +15,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from conftest import is_alive, run, wait_for
+from conftest import free_port, is_alive, run, wait_for
 from etcd_gateway import EtcdGateway
 from test_controllers import Controllers, Creator
 from test_metrics import documented, scrape, value
@@ -26,23 +25,13 @@ pytestmark = [pytest.mark.fault,
               pytest.mark.skipif(ETCD is None, reason="etcd is not installed (see: make deps)")]
 
 
-def free_ports(count):
-    sockets = [socket.socket() for _ in range(count)]
-    for probe in sockets:
-        probe.bind(("127.0.0.1", 0))
-    ports = [probe.getsockname()[1] for probe in sockets]
-    for probe in sockets:
-        probe.close()
-    return ports
-
-
 class Etcd:
     """An etcd of a few members, each a process with its data below `directory`."""
 
     def __init__(self, directory, members=3, scheme="http", flags=()):
         self.directory, self.scheme, self.flags = Path(directory), scheme, list(flags)
         self.directory.mkdir(parents=True)
-        ports = free_ports(2 * members)
+        ports = [free_port() for _ in range(2 * members)]
         self.clients, self.peers = ports[:members], ports[members:]
         self.processes = [None] * members
         for index in range(members):

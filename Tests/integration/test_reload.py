@@ -71,7 +71,8 @@ def reloadable(tmp_path):
     yield make
     for cluster in made:
         for daemon in cluster.daemons.values():
-            os.kill(daemon["pid"], signal.SIGCONT)
+            if daemon["pid"]:
+                os.kill(daemon["pid"], signal.SIGCONT)
         cluster.down("--wipe", "--yes")
 
 
