@@ -345,6 +345,19 @@ struct ReplicaTests {
         #expect(expiry == start + (tuning.leaseDuration - drift))
     }
 
+    /// Those of all groups of a node then share a frame.
+    @Test(arguments: [0, 1, 23, 49] as [UInt64])
+    func heartbeatsAreDueAtTheSameMomentsWheneverATermBegan(millisecond: UInt64) {
+        var leader = Driven()
+        leader.now = start + .milliseconds(millisecond)
+        leader.lead()
+        #expect(leader.replica.deadline == start + .milliseconds(50))
+        leader.now = start + .milliseconds(57)
+        leader.step(.tick)
+        #expect(leader.returnedStamps.count == 2)
+        #expect(leader.replica.deadline == start + .milliseconds(100))
+    }
+
     @Test func leasesAreBriefWhileHeartbeatsComeBackInGoodTime() {
         var leader = Driven()
         leader.lead()
