@@ -180,9 +180,9 @@ struct ListMerge: Sendable {
         guard !cursors[position].isAtEnd else { return }
         var chunk: [ListedRecord] = []
         var bytes = 0
-        var last: Bytes?
+        /// The first key that the chunk has no room for.
+        var beyond: Bytes?
         let prefixCount = cursors[position].prefixCount
-        var isFull = false
         var overlay = cursors[position].overlay
         let (request, withoutValue, time) = (request, withoutValue, time)
         let owned = cursors[position].owned
@@ -214,10 +214,9 @@ struct ListMerge: Sendable {
         let (chunkRecords, chunkBytes) = (chunkRecords, chunkBytes)
         let passed = try scan(position, isFirst: isFirst, passing: deletedMax) { key, value in
             if chunk.count >= chunkRecords || bytes >= chunkBytes {
-                isFull = true
+                beyond = Bytes(key)
                 return false
             }
-            last = Bytes(key)
             guard let record = StoredRecord(value) else {
                 obstacle = .damaged
                 return false
@@ -239,7 +238,7 @@ struct ListMerge: Sendable {
         }
         stop = stop ?? passed
         if let stop { cursors[position].barrier = Bytes(stop[prefixCount...]) }
-        if !isFull {
+        if beyond == nil {
             let known = stop.map { Bytes($0[StorageLayout.keyPrefixByteCount...]) }
             for former in overlay
             where known.map({ compareBytes(former.routedKey, $0) <= 0 }) ?? true {
@@ -252,8 +251,8 @@ struct ListMerge: Sendable {
         cursors[position].overlay = overlay
         cursors[position].chunk = chunk
         cursors[position].position = 0
-        if isFull, let last {
-            cursors[position].range.start = last + [0]
+        if let beyond {
+            cursors[position].range.start = beyond
         } else {
             cursors[position].isAtEnd = true
         }
