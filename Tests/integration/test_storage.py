@@ -1,6 +1,7 @@
 """What nodes do with their disks: snapshots for those that lag, freed space, several directories."""
 
 import contextlib
+import random
 import shutil
 import signal
 from pathlib import Path
@@ -18,6 +19,11 @@ def table_bytes(*directories):
             with contextlib.suppress(FileNotFoundError):
                 total += path.stat().st_size
     return total
+
+
+def newest_table_file(directory):
+    """Its number: each file that is written has the next one."""
+    return max(int(path.stem) for path in directory.glob("lsm/*.sst"))
 
 
 def fill(client, table, count, size=200, prefix="k"):
@@ -153,6 +159,30 @@ def test_dropped_table_gives_its_space_back(fresh_cluster, engine):
     # The name is free again, and nothing of the old table shows.
     client.hset("dropped", "new", "1")
     assert client.hgetall("dropped") == {b"new": b"1"}
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_a_table_of_many_shards_is_compacted_away_at_once(tmp_path, is_stopped):
+    """Also by a node that is stopped right behind the drop. Its shards lie between those of the other group."""
+    for cluster in _running(tmp_path / "cluster", "--nodes", "1", "--spares", "0", "--replicas", "1"):
+        directory = Path(cluster.daemons["node-1"]["data"][0])
+        client = cluster.redis(timeout=60)
+        client.execute_command("KV.CREATE", "dropped", "PARTITION", "HASH", "VRANGES", 512)
+        client.hset("dropped", mapping={number: random.randbytes(1_000) for number in range(5_000)})
+        kept = fill(client, "kept", 500)
+        # Its records are in files from here on.
+        cluster.down()
+        cluster.up()
+        assert table_bytes(directory) > 5_000_000
+        before = newest_table_file(directory)
+        client = cluster.redis(timeout=60)
+        client.execute_command("KV.DROP", "dropped")
+        if is_stopped:
+            cluster.down()
+            cluster.up()
+        wait_for(lambda: table_bytes(directory) < 500_000, what="the end of the dropped table's files")
+        assert newest_table_file(directory) - before < 50
+        assert cluster.redis().hgetall("kept") == kept
 
 
 def test_groups_use_every_data_directory(small_log_cluster):

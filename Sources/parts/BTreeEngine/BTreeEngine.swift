@@ -96,7 +96,7 @@ final class TreeStore: BaseStore, @unchecked Sendable {
     func endWaiting() {}
 
     /// The pages of deleted keys are free for others once the deletion is written; the file itself never shrinks.
-    func reclaim(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {}
+    func reclaim(_ ranges: [KeyRange]) {}
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {}
 
     var statistics: EngineStatistics {

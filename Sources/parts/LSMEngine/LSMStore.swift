@@ -139,11 +139,9 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         try Self.checked("write to", path) { error in
             rocksdb_sstfilewriter_open(table, file, &error)
             for range in writes.deleted.ranges where error == nil {
-                range.start.withUnsafeBytes { from in
-                    range.end!.withUnsafeBytes { to in
-                        rocksdb_sstfilewriter_delete_range(
-                            table, from.characters, from.count, to.characters, to.count, &error)
-                    }
+                range.withBounds { from, to in
+                    rocksdb_sstfilewriter_delete_range(
+                        table, from.characters, from.count, to.characters, to.count, &error)
                 }
             }
             let records = RecentCursor([writes], from: UnsafeRawBufferPointer(start: nil, count: 0))
@@ -192,23 +190,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         rangekeeper_patience_end(patience)
     }
 
-    // MARK: Space
-
-    /// Drops files that hold nothing else. Those of level 0 stay, and those that are being compacted.
-    func discard(
-        from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer
-    ) throws(DatabaseError) {
-        try Self.checked("drop files of", path) {
-            rocksdb_delete_file_in_range(
-                database, from.characters, from.count, to.characters, to.count, &$0)
-        }
-    }
-
-    /// Compacts the range, which drops what was deleted.
-    func reclaim(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {
-        rocksdb_compact_range(
-            database, from.characters, from.count, to.characters, to.count)
-    }
+    // MARK: Sizes
 
     var statistics: EngineStatistics {
         var statistics = EngineStatistics()
@@ -261,6 +243,15 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     /// RocksDB tells what was wrong in words alone.
     static func fault(in message: String) -> StorageFault {
         message.contains("Corruption") ? .damaged : StorageFault(words: message)
+    }
+}
+
+extension KeyRange {
+    /// Precondition: it has an end.
+    func withBounds<R>(
+        _ body: (_ from: UnsafeRawBufferPointer, _ to: UnsafeRawBufferPointer) -> R
+    ) -> R {
+        start.withUnsafeBytes { from in end!.withUnsafeBytes { to in body(from, to) } }
     }
 }
 

@@ -75,7 +75,7 @@ public final class MemoryEngine: StorageEngine {
         MemorySnapshot(view())
     }
 
-    public func reclaim(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {}
+    public func reclaim(_ ranges: [KeyRange]) {}
 
     public var statistics: EngineStatistics {
         state.withLock { state in

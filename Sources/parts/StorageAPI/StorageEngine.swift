@@ -48,9 +48,10 @@ public protocol StorageEngine: EngineReader {
     /// A consistent view of now, readable by any thread until released.
     func snapshot() throws(DatabaseError) -> any EngineSnapshot
 
-    /// Gives back the disk space of deleted keys `from <= key < to` as far as the engine can. Blocks
-    /// for as long as the disk takes; on a thread of its own.
-    func reclaim(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError)
+    /// Gives back the disk space of deleted keys as far as the engine can. The ranges have ends, and may come in any
+    /// order: many in one call cost far less than each in its own. Blocks for as long as the disk takes; on a thread
+    /// of its own.
+    func reclaim(_ ranges: [KeyRange]) throws(DatabaseError)
 
     /// As much of that as takes no room, at once, of keys that are deleted and never written or read again. As
     /// `reclaim` on a thread of its own, which an engine may tell by its name: it ends in `-reclaim`.

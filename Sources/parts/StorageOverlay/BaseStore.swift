@@ -57,7 +57,7 @@ public protocol BaseStore: BaseReader {
     var obstacle: WriteStallReason? { get }
 
     /// As those of `StorageEngine`.
-    func reclaim(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError)
+    func reclaim(_ ranges: [KeyRange]) throws(DatabaseError)
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError)
     func scrub(_ pace: any ScrubPace) throws(DatabaseError) -> Bool
     var statistics: EngineStatistics { get }

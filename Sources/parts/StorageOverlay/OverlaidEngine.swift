@@ -262,12 +262,10 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
 
     // MARK: Space and sizes
 
-    public final func reclaim(
-        from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer
-    ) throws(DatabaseError) {
-        // The store is to know of the deletion.
+    public final func reclaim(_ ranges: [KeyRange]) throws(DatabaseError) {
+        // The store is to know of the deletions.
         try checkpoint()
-        try base.reclaim(from: from, to: to)
+        try base.reclaim(ranges)
     }
 
     public final func discard(

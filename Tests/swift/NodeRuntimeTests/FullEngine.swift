@@ -42,7 +42,7 @@ final class FullEngine: StorageEngine {
 
     func snapshot() throws(DatabaseError) -> any EngineSnapshot { try engine.snapshot() }
     func checkpoint() throws(DatabaseError) { try engine.checkpoint() }
-    func reclaim(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {}
+    func reclaim(_ ranges: [KeyRange]) {}
     func scrub(_ pace: any ScrubPace) throws(DatabaseError) -> Bool { true }
     var isHeldUp: Bool { isFull }
     var statistics: EngineStatistics { engine.statistics }

@@ -63,12 +63,7 @@ import Testing
         try engine.checkpoint()
         let before = engine.statistics.diskBytes
         try fixture.apply { $0.deleteRange([1], [2]) }
-        let bounds: (Bytes, Bytes) = ([1], [2])
-        try bounds.0.withRawBytes { (from) throws(DatabaseError) in
-            try bounds.1.withRawBytes { (to) throws(DatabaseError) in
-                try engine.reclaim(from: from, to: to)
-            }
-        }
+        try engine.reclaim([KeyRange(start: [1], end: [2])])
         #expect(try engine.records().count == 200)
         #expect(try engine.records().allSatisfy { $0.key[0] == 2 })
         if kind == .lsm { #expect(engine.statistics.diskBytes < before * 3 / 4) }

@@ -49,25 +49,54 @@ import Testing
             try engine.apply(batch)
             try engine.checkpoint()
             // Each part goes down to the last level as a file of its own.
-            try Self.range(part) { try engine.reclaim(from: $0, to: $1) }
+            try engine.reclaim([KeyRange(start: [part], end: [part + 1])])
         }
         let before = Set(engine.store.liveFiles())
         try #require(before.count == 3)
         var batch = EngineBatch()
         batch.deleteRange([1], [2])
         try engine.apply(batch)
-        try Self.range(1) { try engine.discard(from: $0, to: $1) }
+        try ([1] as Bytes).withUnsafeBytes { from in
+            try ([2] as Bytes).withUnsafeBytes { to in try engine.discard(from: from, to: to) }
+        }
         let left = Set(engine.store.liveFiles())
         #expect(left.count == 2 && left.isSubset(of: before))
         #expect(try engine.records().count == 200)
     }
 
-    private static func range(
-        _ part: UInt8, _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws -> Void
-    ) rethrows {
-        try [part].withUnsafeBytes { from in
-            try [part + 1].withUnsafeBytes { to in try body(from, to) }
+    @Test func rangesThatShareAFileAreCompactedTogether() throws {
+        let directory = TemporaryDirectory()
+        let engine = try LSMEngine(path: directory.path + "/engine")
+        defer { engine.close() }
+        var batch = EngineBatch()
+        for part in 0..<200 as Range<UInt8> {
+            batch.put([part], Bytes(repeating: part, count: 200))
         }
+        try engine.apply(batch)
+        try engine.checkpoint()
+        let gone = stride(from: 198 as UInt8, through: 0, by: -2).map {
+            KeyRange(start: [$0], end: [$0 + 1])
+        }
+        batch = EngineBatch()
+        for range in gone { batch.deleteRange(range.start, range.end!) }
+        try engine.apply(batch)
+        func newestFile() -> Int {
+            engine.store.liveFiles().compactMap { Int($0.filter(\.isNumber)) }.max() ?? 0
+        }
+        let before = newestFile()
+        try engine.reclaim(gone)
+        #expect((1..<10).contains(newestFile() - before) && engine.store.liveFiles().count == 1)
+        #expect(try engine.records().map(\.key) == gone.reversed().map(\.end))
+    }
+
+    @Test func rangesAreJoinedAcrossNarrowGapsOnly() {
+        func ranges(_ bounds: (UInt8, UInt8)...) -> [KeyRange] {
+            bounds.map { KeyRange(start: [$0.0], end: [$0.1]) }
+        }
+        let joined = LSMStore.join(
+            ranges((50, 60), (1, 9), (2, 3), (9, 12), (14, 20), (30, 30), (55, 70))
+        ) { $0.end![0] - $0.start[0] < 15 }
+        #expect(joined == ranges((1, 20), (50, 70)))
     }
 
     /// A scan comes to the damaged block from the file in front of it.
@@ -84,7 +113,7 @@ import Testing
             try engine.apply(batch)
             try engine.checkpoint()
             // Each part goes down to the last level as a file of its own.
-            try Self.range(part) { try engine.reclaim(from: $0, to: $1) }
+            try engine.reclaim([KeyRange(start: [part], end: [part + 1])])
         }
         if behindDeletedRange {
             var batch = EngineBatch()
@@ -141,7 +170,7 @@ import Testing
         try engine.apply(batch)
         try engine.checkpoint()
         // Those of level 0 stay in memory whatever their size.
-        try Self.range(1) { try engine.reclaim(from: $0, to: $1) }
+        try engine.reclaim([KeyRange(start: [1], end: [2])])
         LSMReadCounts.countOnThisThread()
         let key = [1] + Bytes("200000".utf8)
         #expect(try engine.value(of: key) == [2])

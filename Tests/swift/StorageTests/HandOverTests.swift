@@ -224,7 +224,7 @@ private final class GatedStore: BaseStore {
         throw DatabaseError(.unavailable, "nobody asks")
     }
 
-    func reclaim(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {}
+    func reclaim(_ ranges: [KeyRange]) {}
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {}
     func scrub(_ pace: any ScrubPace) -> Bool { true }
     var statistics: EngineStatistics { EngineStatistics() }

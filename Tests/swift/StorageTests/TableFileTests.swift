@@ -9,11 +9,7 @@ import Testing
 
 @Suite struct TableFileTests {
     private static func reclaimAll(_ engine: LSMEngine) throws {
-        try ([] as Bytes).withRawBytes { (from) throws(DatabaseError) in
-            try ([255] as Bytes).withRawBytes { (to) throws(DatabaseError) in
-                try engine.reclaim(from: from, to: to)
-            }
-        }
+        try engine.reclaim([KeyRange(start: [], end: [255])])
     }
 
     /// RocksDB 7.8 takes a snapshot at place 0 of its order for none, and drops records of that place.

@@ -48,6 +48,7 @@ final class Disk {
     var bytesSinceCheckpoint = 0
     var isCheckpointing = false
     private var isRelieving = false
+    private var reclaims = Reclaims()
 
     private let metrics: NodeMetrics
     private let lock: DirectoryLock
@@ -235,21 +236,6 @@ final class Disk {
         }
     }
 
-    /// Gives the space of a deleted range back, off the loop. `isAbandoned`: nothing is written there again.
-    func reclaim(_ range: KeyRange, of engine: any StorageEngine, isAbandoned: Bool = false) {
-        guard failure == nil, let end = range.end else { return }
-        run(
-            on: reclaimer,
-            { () throws(DatabaseError) in
-                try range.start.withRawBytes { (from) throws(DatabaseError) in
-                    try end.withRawBytes { (to) throws(DatabaseError) in
-                        if isAbandoned { try engine.discard(from: from, to: to) }
-                        try engine.reclaim(from: from, to: to)
-                    }
-                }
-            }, completion: {})
-    }
-
     private func checkpoint(
         _ engines: [any StorageEngine], completion: @escaping () -> Void
     ) {
@@ -262,6 +248,43 @@ final class Disk {
                 duration.observe(Self.monotonicNow() - began)
             }, completion: completion)
     }
+
+    // MARK: Space
+
+    /// The space of a deleted range is to be given back. `isAbandoned`: nothing is written there again.
+    func reclaim(_ range: KeyRange, of kind: EngineKind, isAbandoned: Bool = false) {
+        guard failure == nil, let end = range.end else { return }
+        reclaims.add(range, of: kind)
+        guard isAbandoned else { return }
+        let engine = engine(kind)
+        run(
+            on: reclaimer,
+            { () throws(DatabaseError) in
+                try range.start.withRawBytes { (from) throws(DatabaseError) in
+                    try end.withRawBytes { (to) throws(DatabaseError) in
+                        try engine.discard(from: from, to: to)
+                    }
+                }
+            }, completion: {})
+    }
+
+    /// Begins to give back what was deleted, off the loop, if it is time for that.
+    func reclaimIfDue() {
+        let lacksRoom = lackOfSpareRoom != nil || lackOfRoom != nil
+        guard reclaims.isDue(at: EventLoop.runningNow(), lacksRoom: lacksRoom) else { return }
+        beginReclaiming()
+    }
+
+    private func beginReclaiming() {
+        let work = reclaims.begin(at: EventLoop.runningNow()).map { (engine($0.key), $0.value) }
+        run(
+            on: reclaimer,
+            { () throws(DatabaseError) in
+                for (engine, ranges) in work { try engine.reclaim(ranges) }
+            }, completion: { [unowned self] in reclaims.end(at: EventLoop.runningNow()) })
+    }
+
+    // MARK: Jobs
 
     /// Has a thread do a job, then calls back on the loop unless that failed. What lacks room or
     /// descriptors is tried again until it gets them.
@@ -365,6 +388,8 @@ final class Disk {
 
     /// Ends threads and closes files; what was submitted is written first.
     func close() {
+        // The next process would not know of it.
+        beginReclaiming()
         isClosing.set()
         for engine in allEngines { engine.endWaiting() }
         scrub.close()

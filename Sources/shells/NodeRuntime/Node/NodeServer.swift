@@ -290,6 +290,7 @@ final class NodeServer: LoopService {
     private func everySecond() {
         for disk in disks where disk.failure == nil {
             disk.measure()
+            disk.reclaimIfDue()
             var unflushed: UInt64 = 0
             for engine in disk.allEngines {
                 let figures = engine.statistics

@@ -82,7 +82,7 @@ final class RemovedReplica {
     let disk: Disk
     let group: GroupID
     let replica: ReplicaID
-    private let engineKind: EngineKind
+    let engineKind: EngineKind
     private(set) var garbage: [KeyRange]
 
     var engine: any StorageEngine { disk.engine(engineKind) }

@@ -37,7 +37,7 @@ extension NodeServer {
         if let rest = garbage.nextRemoved() {
             do throws(DatabaseError) {
                 if let range = try rest.collectGarbage() {
-                    rest.disk.reclaim(range, of: rest.engine, isAbandoned: true)
+                    rest.disk.reclaim(range, of: rest.engineKind, isAbandoned: true)
                 }
             } catch {
                 rest.disk.report(error)
@@ -46,7 +46,7 @@ extension NodeServer {
         if let replica = garbage.nextReplica() {
             do throws(DatabaseError) {
                 for range in try replica.store.collectGarbage() {
-                    replica.disk.reclaim(range, of: replica.store.engine)
+                    replica.disk.reclaim(range, of: replica.store.engineKind)
                 }
             } catch {
                 replica.disk.report(error)
