@@ -99,8 +99,8 @@ final class SimulatedController: QuorumOutlet {
     func persist(_ persist: Persist) {
         guard !isFull else { return waiting.append(persist) }
         let life = life
-        world.later(world.writeDelay(), after: &writtenAt) { [unowned self] in
-            guard self.life == life, isUp else { return }
+        world.later(world.writeDelay(), after: &writtenAt) { [weak self] in
+            guard let self, self.life == life, isUp else { return }
             write(persist)
             store?.handle(.replication(.persisted(persist.ticket)))
         }
@@ -109,7 +109,7 @@ final class SimulatedController: QuorumOutlet {
     private var writtenAt = Instant.origin
 
     func send(_ message: Message, to replica: ReplicaID) {
-        world.send(from: id, to: replica) { [unowned self] target in
+        world.send(from: id, to: replica) { [id] target in
             target.store?.handle(.replication(.message(from: id, message)))
         }
     }
@@ -125,8 +125,8 @@ final class SimulatedController: QuorumOutlet {
             }
             receiver.store?.handle(.installed(image, from: origin))
         }
-        world.later(.milliseconds(50)) { [unowned self] in
-            guard self.life == life else { return }
+        world.later(.milliseconds(50)) { [weak self] in
+            guard let self, self.life == life else { return }
             store?.handle(
                 .replication(
                     .snapshotSent(to: target, position: image.position, succeeded: true)))
