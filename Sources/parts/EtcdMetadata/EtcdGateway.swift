@@ -46,11 +46,10 @@ final class EtcdGateway: Sendable {
         var round = 0
         while true {
             let endpoint = state.withLock { $0.endpoint }
-            let left = end - monotonicNow()
             let failure: EtcdFailure
             let isHere: Bool
             do throws(EtcdError) {
-                return try attempt(endpoint, path, body, left: left)
+                return try attempt(endpoint, path, body, until: end)
             } catch {
                 failure = heed(error, at: endpoint)
                 isHere = error.remedy == .again
@@ -76,7 +75,8 @@ final class EtcdGateway: Sendable {
         let endpoint = state.withLock { $0.endpoint }
         let lines = LineSplitter(endpoint: settings.endpoints[endpoint])
         do throws(EtcdError) {
-            try haveToken(endpoint, nanoseconds(timeout(of: EtcdPath.authenticate, at: endpoint)))
+            let time = nanoseconds(timeout(of: EtcdPath.authenticate, at: endpoint))
+            try haveToken(endpoint, monotonicNow() + time)
         } catch {
             return heed(error, at: endpoint)
         }
@@ -139,22 +139,23 @@ final class EtcdGateway: Sendable {
     }
 
     private func attempt(
-        _ endpoint: Int, _ path: String, _ body: Bytes, left: Nanoseconds
+        _ endpoint: Int, _ path: String, _ body: Bytes, until end: Instant
     ) throws(EtcdError) -> JSONTree {
-        try haveToken(endpoint, left)
+        try haveToken(endpoint, end)
         do throws(EtcdError) {
-            return try send(endpoint, path, body, left)
+            return try send(endpoint, path, body, end)
         } catch {
             guard settings.user != nil, error.remedy == .newToken else { throw error }
         }
-        try authenticate(endpoint, left)
-        return try send(endpoint, path, body, left)
+        try authenticate(endpoint, end)
+        return try send(endpoint, path, body, end)
     }
 
     private func send(
-        _ endpoint: Int, _ path: String, _ body: Bytes, _ left: Nanoseconds
+        _ endpoint: Int, _ path: String, _ body: Bytes, _ end: Instant
     ) throws(EtcdError) -> JSONTree {
         var request = request(endpoint, path, body)
+        let left = end - monotonicNow()
         request.timeout = min(
             timeout(of: path, at: endpoint),
             .nanoseconds(Int64(clamping: max(left.count, 1_000_000))))
@@ -188,14 +189,14 @@ final class EtcdGateway: Sendable {
         return max(settings.attemptTimeout, needed)
     }
 
-    private func haveToken(_ endpoint: Int, _ left: Nanoseconds) throws(EtcdError) {
+    private func haveToken(_ endpoint: Int, _ end: Instant) throws(EtcdError) {
         if settings.user != nil, state.withLock({ $0.token.isEmpty }) {
-            try authenticate(endpoint, left)
+            try authenticate(endpoint, end)
         }
     }
 
     private func authenticate(
-        _ endpoint: Int, _ left: Nanoseconds
+        _ endpoint: Int, _ end: Instant
     ) throws(EtcdError) {
         guard let user = settings.user else { return }
         state.withLock { $0.token = "" }
@@ -204,7 +205,7 @@ final class EtcdGateway: Sendable {
         do throws(EtcdError) {
             answer = try send(
                 endpoint, EtcdPath.authenticate,
-                EtcdRequest.authenticate(user: user, password: settings.password ?? ""), left)
+                EtcdRequest.authenticate(user: user, password: settings.password ?? ""), end)
         } catch {
             let took = Duration.nanoseconds((monotonicNow() - began).count)
             state.withLock {
