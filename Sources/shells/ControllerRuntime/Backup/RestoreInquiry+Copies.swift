@@ -79,7 +79,7 @@ extension RestoreInquiry {
             mayCome && !isOld ? .unavailable : .refused,
             "table \(table) cannot be had\(time): of some keys the backup has fewer owners than a read asks"
                 + (span.map {
-                    "; it can be had from \($0.lowerBound.utc) to \($0.upperBound.lastWholeMillisecond.utc)"
+                    "; it can be had from \($0.lowerBound.utc) to \($0.newestToAskFor.utc)"
                 }
                     ?? ""))
     }

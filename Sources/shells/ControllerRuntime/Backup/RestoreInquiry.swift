@@ -246,3 +246,8 @@ extension Sequencer {
         return isEnd || start == 0 ? self : Sequencer(endOf: start - 1)
     }
 }
+
+extension ClosedRange<Sequencer> {
+    /// Of a span that a backup covers, also one that lies within a millisecond.
+    var newestToAskFor: Sequencer { Swift.max(lowerBound, upperBound.lastWholeMillisecond) }
+}

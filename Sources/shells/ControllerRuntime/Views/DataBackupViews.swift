@@ -108,7 +108,7 @@ extension DataBackupListView {
             bytes: size.bytes,
             tables: archive.tables.map { entry in
                 let span = coverage.span(of: entry.table)
-                let newest = span.map { max($0.lowerBound, $0.upperBound.lastWholeMillisecond) }
+                let newest = span?.newestToAskFor
                 return TableLine(
                     name: entry.table.name, id: entry.table.id.rawValue,
                     partitioning: "\(entry.table.partitioning)", engine: "\(entry.table.engine)",
