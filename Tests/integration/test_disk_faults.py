@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from conftest import fill_up, run, wait_for
+from conftest import _running, fill_up, run, wait_for
 from test_storage import fill, follower_of, table_bytes
 from workload import Inserts, Workload
 
@@ -191,3 +191,25 @@ def test_rot_in_a_table_file_is_never_served(small_log_cluster, count):
             cluster.start(other)
             wait_for(read_all_or_error, 60, "all records")
     wait_for(read_all_or_error, 60, "all records")
+
+
+def test_a_compaction_that_found_no_room_is_made_again(tmp_path, small_disk):
+    """The dropped table shares its file with more than the disk has room for."""
+    for cluster in _running(tmp_path / "cluster", "--nodes", "1", "--spares", "0", "--replicas", "1"):
+        directory = Path(cluster.daemons["node-1"]["data"][0])
+        client = cluster.redis(timeout=60)
+        for table in "kept", "dropped":
+            client.execute_command("KV.CREATE", table)
+            for number in range(12):
+                client.hset(table, number, os.urandom(1 << 20))
+        cluster.down()
+        small_disk(directory, "256m")
+        cluster.up()
+        fill_up(directory)
+        wait_for(lambda: not (directory / "reserve").exists(), what="the end of the reserve")
+        cluster.redis(timeout=60).execute_command("KV.DROP", "dropped")
+        wait_for(lambda: "compact into" in (directory / "lsm/LOG").read_text(), what="a compaction without room")
+        assert table_bytes(directory) > 24 << 20
+        (directory / "ballast").unlink()
+        wait_for(lambda: table_bytes(directory) < 13 << 20, 90, "the end of the dropped table's records")
+        assert cluster.redis(timeout=60).hlen("kept") == 12

@@ -163,13 +163,14 @@ def test_dropped_table_gives_its_space_back(fresh_cluster, engine):
 
 @pytest.mark.parametrize("is_stopped", [False, True])
 def test_a_table_of_many_shards_is_compacted_away_at_once(tmp_path, is_stopped):
-    """Also by a node that is stopped right behind the drop. Its shards lie between those of the other group."""
+    """Also by a node that is stopped right behind the drop. It lies between two tables, in one file."""
     for cluster in _running(tmp_path / "cluster", "--nodes", "1", "--spares", "0", "--replicas", "1"):
         directory = Path(cluster.daemons["node-1"]["data"][0])
         client = cluster.redis(timeout=60)
-        client.execute_command("KV.CREATE", "dropped", "PARTITION", "HASH", "VRANGES", 512)
+        kept = fill(client, "older", 500)
+        client.execute_command("KV.CREATE", "dropped", "PARTITION", "HASH", "VRANGES", 4096)
         client.hset("dropped", mapping={number: random.randbytes(1_000) for number in range(5_000)})
-        kept = fill(client, "kept", 500)
+        fill(client, "newer", 500)
         # Its records are in files from here on.
         cluster.down()
         cluster.up()
@@ -181,8 +182,8 @@ def test_a_table_of_many_shards_is_compacted_away_at_once(tmp_path, is_stopped):
             cluster.down()
             cluster.up()
         wait_for(lambda: table_bytes(directory) < 500_000, what="the end of the dropped table's files")
-        assert newest_table_file(directory) - before < 50
-        assert cluster.redis().hgetall("kept") == kept
+        assert newest_table_file(directory) - before < 25
+        assert cluster.redis().hgetall("older") == cluster.redis().hgetall("newer") == kept
 
 
 def test_groups_use_every_data_directory(small_log_cluster):

@@ -20,7 +20,7 @@ thread_local uint64_t rangekeeper_files_opened = 0;
 
 namespace {
 
-thread_local bool writes_tables = false;
+thread_local bool is_patient = false;
 
 using rocksdb::IODebugContext;
 using rocksdb::IOOptions;
@@ -45,7 +45,7 @@ class Patience {
         bool passes = false;
         for (int passing : kPassing) passes = passes || code == passing;
         if (!passes || ended_) return false;
-        if (!writes_tables && !runs_on("rocksdb:") && !gives_space_back()) return false;
+        if (!is_patient && !runs_on("rocksdb:")) return false;
         lack_ = code;
         usleep(kPauseMicroseconds);
         lack_ = 0;
@@ -58,7 +58,12 @@ class Patience {
         return is_table && (runs_on("rocksdb:low") || runs_on("rocksdb:bottom"));
     }
 
-    void compaction_failed() { compacts_again_at_ = Clock::now() + kCompactionRest; }
+    void compaction_failed() {
+        compacts_again_at_ = Clock::now() + kCompactionRest;
+        failed_compactions_++;
+    }
+
+    unsigned failed_compactions() const { return failed_compactions_; }
 
     void await_compaction() const {
         while (!ended_ && Clock::now() < compacts_again_at_.load()) usleep(kPauseMicroseconds);
@@ -77,11 +82,9 @@ class Patience {
 
     static bool runs_on(const char *prefix) { return thread().rfind(prefix, 0) == 0; }
 
-    /// The thread of a node's disk that drops files.
-    static bool gives_space_back() { return thread().find("-reclaim") != std::string::npos; }
-
     std::atomic<bool> ended_{false};
     std::atomic<int> lack_{0};
+    std::atomic<unsigned> failed_compactions_{0};
     std::atomic<Clock::time_point> compacts_again_at_{Clock::time_point()};
 };
 
@@ -281,10 +284,14 @@ void rangekeeper_patience_use(rangekeeper_patience *patience, void *options) {
     static_cast<rocksdb::Options *>(options)->env = patience->environment.get();
 }
 
-void rangekeeper_patience_has_thread(int waits) { writes_tables = waits != 0; }
+void rangekeeper_patience_has_thread(int waits) { is_patient = waits != 0; }
 
 int rangekeeper_patience_lack(const rangekeeper_patience *patience) {
     return patience->patience.lack();
+}
+
+unsigned rangekeeper_patience_failed_compactions(const rangekeeper_patience *patience) {
+    return patience->patience.failed_compactions();
 }
 
 void rangekeeper_patience_end(rangekeeper_patience *patience) { patience->patience.end(); }

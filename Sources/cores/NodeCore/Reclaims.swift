@@ -6,37 +6,48 @@ import ShardCore
 /// Ranges are gathered and given back in rounds, one round at a time: a round costs about the same for one shard of a
 /// table as for thousands, since it writes anew whatever shares files with them.
 public struct Reclaims: Sendable {
+    public typealias Work = [EngineKind: [KeyRange]]
+
     /// A pause is so many times as long as the round before it, so that tables which come and go do not keep the disk
     /// busy.
     private static let pauseFactor: UInt64 = 9
     private static let pauseMax = Nanoseconds.seconds(60)
 
-    private var waiting: [EngineKind: [KeyRange]] = [:]
-    /// Of the round that is under way.
-    private var began: Instant?
+    private var waiting: Work = [:]
+    /// Some of them have been in no round yet.
+    private var hasUntried = false
+    private var round: (work: Work, began: Instant, lacksRoom: Bool)?
     private var pauseEnd = Instant.origin
 
     public init() {}
 
     public mutating func add(_ range: KeyRange, of engine: EngineKind) {
         waiting[engine, default: []].append(range)
+        hasUntried = true
     }
 
-    /// A disk that lacks room makes no pause.
-    public func isDue(at now: Instant, lacksRoom: Bool) -> Bool {
-        !waiting.isEmpty && began == nil && (lacksRoom || now >= pauseEnd)
+    /// Begins a round with all that waits, if it is time for one. A disk that lacks room makes no pause, except before
+    /// it tries the same again.
+    public mutating func begin(at now: Instant, lacksRoom: Bool) -> Work? {
+        guard round == nil, !waiting.isEmpty, now >= pauseEnd || (lacksRoom && hasUntried) else {
+            return nil
+        }
+        round = (waiting, now, lacksRoom)
+        (waiting, hasUntried) = ([:], false)
+        return round?.work
     }
 
-    /// Takes out all that waits.
-    public mutating func begin(at now: Instant) -> [EngineKind: [KeyRange]] {
-        defer { waiting = [:] }
-        began = now
-        return waiting
+    /// The ranges of engines that `failed` wait again.
+    public mutating func end(at now: Instant, failed: Set<EngineKind>) {
+        guard let round else { return }
+        self.round = nil
+        waiting.merge(round.work.filter { failed.contains($0.key) }, uniquingKeysWith: +)
+        // The time of a round that waited for room says nothing of its work.
+        let worked = round.lacksRoom ? .zero : now - round.began
+        pauseEnd =
+            now + (failed.isEmpty ? min(worked * Self.pauseFactor, Self.pauseMax) : Self.pauseMax)
     }
 
-    public mutating func end(at now: Instant) {
-        guard let began else { return }
-        pauseEnd = now + min((now - began) * Self.pauseFactor, Self.pauseMax)
-        self.began = nil
-    }
+    /// What waits, and the round that has not ended.
+    public var unfinished: Work { waiting.merging(round?.work ?? [:], uniquingKeysWith: +) }
 }

@@ -1,6 +1,7 @@
 // Giving back the space of deleted ranges.
 
 import CRocksDB
+import CRocksDBExtras
 import KVBase
 
 extension LSMStore {
@@ -11,6 +12,9 @@ extension LSMStore {
     func discard(
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
+        // RocksDB would take a lack of room for its manifest for final.
+        rangekeeper_patience_has_thread(1)
+        defer { rangekeeper_patience_has_thread(0) }
         try Self.checked("drop files of", path) {
             rocksdb_delete_file_in_range(
                 database, from.characters, from.count, to.characters, to.count, &$0)
@@ -19,12 +23,18 @@ extension LSMStore {
 
     /// Compacts the ranges, which drops what was deleted. That writes each file anew that reaches into one, so ranges
     /// that may share a file are compacted together.
-    func reclaim(_ ranges: [KeyRange]) {
+    func reclaim(_ ranges: [KeyRange]) throws(DatabaseError) {
+        rangekeeper_patience_has_thread(1)
+        defer { rangekeeper_patience_has_thread(0) }
+        let failed = rangekeeper_patience_failed_compactions(patience)
         for span in Self.join(ranges, across: { diskBytes(of: $0) < Self.compactedFileBytes }) {
             span.withBounds { from, to in
                 rocksdb_compact_range(
                     database, from.characters, from.count, to.characters, to.count)
             }
+        }
+        guard rangekeeper_patience_failed_compactions(patience) == failed else {
+            throw DatabaseError(StorageFault.full, "compact \(path): no room")
         }
     }
 

@@ -23,7 +23,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     /// RocksDB's settings, which table files are written with.
     private let settings: OpaquePointer
     /// What writers of table files wait for when the disk is full.
-    private let patience: OpaquePointer
+    let patience: OpaquePointer
     private let readOptions: OpaquePointer
     private let isEnding = Atomic<Bool>(false)
 

@@ -48,13 +48,13 @@ public protocol StorageEngine: EngineReader {
     /// A consistent view of now, readable by any thread until released.
     func snapshot() throws(DatabaseError) -> any EngineSnapshot
 
-    /// Gives back the disk space of deleted keys as far as the engine can. The ranges have ends, and may come in any
-    /// order: many in one call cost far less than each in its own. Blocks for as long as the disk takes; on a thread
-    /// of its own.
+    /// Gives back the disk space of keys whose deletion a checkpoint has written, as far as the engine can. The ranges
+    /// have ends, and may come in any order: many in one call cost far less than each in its own. Blocks for as long as
+    /// the disk takes; on a thread of its own. After an error that passes, some of it may be left to do.
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError)
 
-    /// As much of that as takes no room, at once, of keys that are deleted and never written or read again. As
-    /// `reclaim` on a thread of its own, which an engine may tell by its name: it ends in `-reclaim`.
+    /// As much of that as takes no room, at once, of keys that are deleted and never written or read again. On the
+    /// thread of `reclaim`.
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError)
 
     /// Reads what is on disk and checks it against its checksums, as far as the engine has any. False

@@ -25,7 +25,7 @@ public struct OverlayBounds: Sendable {
 }
 
 /// Threads: `apply`, `get`, `scan` and `snapshot` belong to the owner, who alone uses `emptySpans`, `cache` and `view`; `checkpoint` may
-/// run on another thread beside them.
+/// run on another thread beside them, `reclaim` and `discard` on a third.
 open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private typealias Closed = [(writes: RecentWrites, size: RecentSize)]
 
@@ -263,8 +263,6 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     // MARK: Space and sizes
 
     public final func reclaim(_ ranges: [KeyRange]) throws(DatabaseError) {
-        // The store is to know of the deletions.
-        try checkpoint()
         try base.reclaim(ranges)
     }
 

@@ -8,29 +8,57 @@ import Testing
 
     private func second(_ number: UInt64) -> Instant { Instant.origin + .seconds(number) }
 
+    /// After a round from second 0 on, with a further range waiting.
+    private func afterRound(of seconds: UInt64, lackedRoom: Bool) -> Reclaims {
+        var reclaims = Reclaims()
+        reclaims.add(ranges[0], of: .lsm)
+        _ = reclaims.begin(at: second(0), lacksRoom: lackedRoom)
+        reclaims.end(at: second(seconds), failed: [])
+        reclaims.add(ranges[1], of: .lsm)
+        return reclaims
+    }
+
+    private func isDue(_ reclaims: Reclaims, at number: UInt64, lacksRoom: Bool) -> Bool {
+        var copy = reclaims
+        return copy.begin(at: second(number), lacksRoom: lacksRoom) != nil
+    }
+
     @Test func whatComesDuringARoundWaitsForTheNext() {
         var reclaims = Reclaims()
-        #expect(!reclaims.isDue(at: second(1), lacksRoom: true))
+        #expect(!isDue(reclaims, at: 1, lacksRoom: true))
         reclaims.add(ranges[0], of: .lsm)
-        #expect(reclaims.isDue(at: second(1), lacksRoom: false))
-        #expect(reclaims.begin(at: second(1)) == [.lsm: [ranges[0]]])
+        #expect(reclaims.begin(at: second(1), lacksRoom: false) == [.lsm: [ranges[0]]])
         reclaims.add(ranges[1], of: .lsm)
         reclaims.add(ranges[2], of: .lsm)
         reclaims.add(ranges[0], of: .btree)
-        #expect(!reclaims.isDue(at: second(1_000), lacksRoom: true))
-        reclaims.end(at: second(1_000))
-        #expect(
-            reclaims.begin(at: second(2_000)) == [.lsm: Array(ranges[1...]), .btree: [ranges[0]]])
+        #expect(reclaims.unfinished.mapValues(\.count) == [.lsm: 3, .btree: 1])
+        #expect(!isDue(reclaims, at: 1_000, lacksRoom: true))
+        reclaims.end(at: second(1_000), failed: [])
+        let next = reclaims.begin(at: second(2_000), lacksRoom: false)
+        #expect(next == [.lsm: Array(ranges[1...]), .btree: [ranges[0]]])
     }
 
     @Test(arguments: [(2, 18), (600, 60)] as [(UInt64, UInt64)])
     func aRoundIsFollowedByAPauseUnlessRoomIsLacking(round: UInt64, pause: UInt64) {
+        let reclaims = afterRound(of: round, lackedRoom: false)
+        #expect(isDue(reclaims, at: round, lacksRoom: true))
+        #expect(!isDue(reclaims, at: round + pause - 1, lacksRoom: false))
+        #expect(isDue(reclaims, at: round + pause, lacksRoom: false))
+    }
+
+    @Test func waitingForRoomEarnsNoPause() {
+        #expect(isDue(afterRound(of: 30, lackedRoom: true), at: 30, lacksRoom: false))
+    }
+
+    @Test func whatFoundNoRoomIsTriedAgainAfterAMinuteOrWithSomethingNew() {
         var reclaims = Reclaims()
-        _ = reclaims.begin(at: second(0))
-        reclaims.end(at: second(round))
         reclaims.add(ranges[0], of: .lsm)
-        #expect(reclaims.isDue(at: second(round), lacksRoom: true))
-        #expect(!reclaims.isDue(at: second(round + pause - 1), lacksRoom: false))
-        #expect(reclaims.isDue(at: second(round + pause), lacksRoom: false))
+        reclaims.add(ranges[2], of: .btree)
+        _ = reclaims.begin(at: second(0), lacksRoom: true)
+        reclaims.end(at: second(1), failed: [.lsm])
+        #expect(!isDue(reclaims, at: 60, lacksRoom: true))
+        #expect(isDue(reclaims, at: 61, lacksRoom: true))
+        reclaims.add(ranges[1], of: .lsm)
+        #expect(reclaims.begin(at: second(2), lacksRoom: true) == [.lsm: Array(ranges[..<2])])
     }
 }

@@ -63,6 +63,7 @@ import Testing
         try engine.checkpoint()
         let before = engine.statistics.diskBytes
         try fixture.apply { $0.deleteRange([1], [2]) }
+        try engine.checkpoint()
         try engine.reclaim([KeyRange(start: [1], end: [2])])
         #expect(try engine.records().count == 200)
         #expect(try engine.records().allSatisfy { $0.key[0] == 2 })

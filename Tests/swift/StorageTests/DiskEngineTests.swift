@@ -80,6 +80,7 @@ import Testing
         batch = EngineBatch()
         for range in gone { batch.deleteRange(range.start, range.end!) }
         try engine.apply(batch)
+        try engine.checkpoint()
         func newestFile() -> Int {
             engine.store.liveFiles().compactMap { Int($0.filter(\.isNumber)) }.max() ?? 0
         }

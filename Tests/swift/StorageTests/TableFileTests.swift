@@ -9,6 +9,7 @@ import Testing
 
 @Suite struct TableFileTests {
     private static func reclaimAll(_ engine: LSMEngine) throws {
+        try engine.checkpoint()
         try engine.reclaim([KeyRange(start: [], end: [255])])
     }
 

@@ -26,6 +26,9 @@ void rangekeeper_patience_has_thread(int waits);
 /// The errno of what a thread waits for now; 0 when none does.
 int rangekeeper_patience_lack(const rangekeeper_patience *patience);
 
+/// How many compactions have found no room. RocksDB makes only its own again, and its C interface does not tell.
+unsigned rangekeeper_patience_failed_compactions(const rangekeeper_patience *patience);
+
 /// Nobody waits any more: what was not written fails. To be called before the database is closed.
 void rangekeeper_patience_end(rangekeeper_patience *patience);
 

@@ -271,17 +271,29 @@ final class Disk {
     /// Begins to give back what was deleted, off the loop, if it is time for that.
     func reclaimIfDue() {
         let lacksRoom = lackOfSpareRoom != nil || lackOfRoom != nil
-        guard reclaims.isDue(at: EventLoop.runningNow(), lacksRoom: lacksRoom) else { return }
-        beginReclaiming()
+        guard let work = reclaims.begin(at: EventLoop.runningNow(), lacksRoom: lacksRoom) else {
+            return
+        }
+        // Not by the reclaimer: a checkpoint may wait for room, which that thread makes.
+        checkpoint(work.keys.map(engine)) { [unowned self] in compact(work) }
     }
 
-    private func beginReclaiming() {
-        let work = reclaims.begin(at: EventLoop.runningNow()).map { (engine($0.key), $0.value) }
-        run(
-            on: reclaimer,
-            { () throws(DatabaseError) in
-                for (engine, ranges) in work { try engine.reclaim(ranges) }
-            }, completion: { [unowned self] in reclaims.end(at: EventLoop.runningNow()) })
+    private func compact(_ work: Reclaims.Work) {
+        let parts = work.map { (kind: $0.key, engine: engine($0.key), ranges: $0.value) }
+        checkpoints?.fetch(on: reclaimer) {
+            var errors: [EngineKind: DatabaseError] = [:]
+            for part in parts {
+                do throws(DatabaseError) {
+                    try part.engine.reclaim(part.ranges)
+                } catch {
+                    errors[part.kind] = error
+                }
+            }
+            return errors
+        } then: { [unowned self] (errors: [EngineKind: DatabaseError]) in
+            for error in errors.values { report(error) }
+            reclaims.end(at: EventLoop.runningNow(), failed: Set(errors.keys))
+        }
     }
 
     // MARK: Jobs
@@ -388,8 +400,6 @@ final class Disk {
 
     /// Ends threads and closes files; what was submitted is written first.
     func close() {
-        // The next process would not know of it.
-        beginReclaiming()
         isClosing.set()
         for engine in allEngines { engine.endWaiting() }
         scrub.close()
@@ -402,6 +412,8 @@ final class Disk {
         if failure == nil {
             // Only to shorten the next start: the log has everything.
             for engine in allEngines { try? engine.checkpoint() }
+            // The next process would not know of these ranges.
+            for (kind, ranges) in reclaims.unfinished { try? engine(kind).reclaim(ranges) }
         }
         for engine in allEngines { engine.close() }
     }
