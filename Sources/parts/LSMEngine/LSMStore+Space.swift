@@ -2,11 +2,15 @@
 
 import CRocksDB
 import CRocksDBExtras
+import Glibc
 import KVBase
+import Synchronization
 
 extension LSMStore {
     /// The size of the files that compactions write: RocksDB's default.
     private static let compactedFileBytes: UInt64 = 64 << 20
+    /// RocksDB's `kForceOptimized`: files of the last level are written anew too, but not twice.
+    private static let lastLevelOnce: UInt8 = 3
 
     /// Drops files that hold nothing else. Those of level 0 stay, and those that are being compacted.
     func discard(
@@ -21,21 +25,61 @@ extension LSMStore {
         }
     }
 
-    /// Compacts the ranges, which drops what was deleted. That writes each file anew that reaches into one, so ranges
-    /// that may share a file are compacted together.
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError) {
-        rangekeeper_patience_has_thread(1)
-        defer { rangekeeper_patience_has_thread(0) }
-        let failed = rangekeeper_patience_failed_compactions(patience)
-        for span in Self.join(ranges, across: { diskBytes(of: $0) < Self.compactedFileBytes }) {
-            span.withBounds { from, to in
-                rocksdb_compact_range(
-                    database, from.characters, from.count, to.characters, to.count)
-            }
+        // A compaction would keep the records.
+        let deletion = lastRangeDeletion.load(ordering: .relaxed)
+        guard waitBriefly(until: { !hasSnapshot(before: deletion) }) else {
+            throw DatabaseError(.exhausted, "compact \(path): a snapshot holds what was deleted")
         }
+        let failed = rangekeeper_patience_failed_compactions(patience)
+        compact(ranges)
+        try removeReplacedFiles()
         guard rangekeeper_patience_failed_compactions(patience) == failed else {
             throw DatabaseError(StorageFault.full, "compact \(path): no room")
         }
+    }
+
+    /// Drops what was deleted. That writes each file anew that reaches into a range, so ranges that may share a file
+    /// are compacted together.
+    func compact(_ ranges: [KeyRange]) {
+        rangekeeper_patience_has_thread(1)
+        defer { rangekeeper_patience_has_thread(0) }
+        let options: OpaquePointer = rocksdb_compactoptions_create()
+        defer { rocksdb_compactoptions_destroy(options) }
+        // One of RocksDB's own may have brought records there with their deletion, beside a snapshot.
+        rocksdb_compactoptions_set_bottommost_level_compaction(options, Self.lastLevelOnce)
+        for span in Self.join(ranges, across: { diskBytes(of: $0) < Self.compactedFileBytes }) {
+            span.withBounds { from, to in
+                rocksdb_compact_range_opt(
+                    database, options, from.characters, from.count, to.characters, to.count)
+            }
+        }
+    }
+
+    /// RocksDB removes the files that a compaction has replaced when that ends, or the last iterator over them. Where a
+    /// look-up is the last to hold them, they stay until the next compaction, which a node at rest does not make.
+    private func removeReplacedFiles() throws(DatabaseError) {
+        _ = waitBriefly { property("rocksdb.num-live-versions") <= 1 }
+        // The one way to have it look for them.
+        try Self.checked("remove files of", path) { error in
+            rocksdb_disable_file_deletions(database, &error)
+            rocksdb_enable_file_deletions(database, 1, &error)
+        }
+    }
+
+    private func hasSnapshot(before sequence: UInt64) -> Bool {
+        property("rocksdb.num-snapshots") > 0
+            && property("rocksdb.oldest-snapshot-sequence") < sequence
+    }
+
+    /// Long enough for look-ups and small surveys, not for the copy of a shard.
+    private func waitBriefly(until isMet: () -> Bool) -> Bool {
+        let end = ContinuousClock.now + .seconds(1)
+        while !isMet() {
+            guard ContinuousClock.now < end else { return false }
+            usleep(Self.pauseMicroseconds)
+        }
+        return true
     }
 
     /// Ranges that cover all of these, in order. Those that meet become one, and so do those whose gap `isNarrow`.

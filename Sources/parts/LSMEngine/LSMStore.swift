@@ -26,6 +26,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     let patience: OpaquePointer
     private let readOptions: OpaquePointer
     private let isEnding = Atomic<Bool>(false)
+    /// The place in RocksDB's order of the last table file that deleted a range.
+    let lastRangeDeletion = Atomic<UInt64>(0)
 
     init(path: String, options: LSMOptions) throws(DatabaseError) {
         try EngineDirectory.prepare(
@@ -109,6 +111,10 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         // RocksDB would take a lack of room for its manifest for final.
         rangekeeper_patience_has_thread(1)
         try take(file)
+        if !writes.deleted.isEmpty {
+            lastRangeDeletion.store(
+                rocksdb_get_latest_sequence_number(database), ordering: .relaxed)
+        }
     }
 
     private func take(_ file: String) throws(DatabaseError) {
@@ -161,7 +167,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     // MARK: Waiting
 
-    private static let pauseMicroseconds: useconds_t = 10_000
+    static let pauseMicroseconds: useconds_t = 10_000
     /// 16 MiB a second.
     private static let bytesPerPause = 160 << 10
 
@@ -208,7 +214,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         return statistics
     }
 
-    private func property(_ name: String) -> UInt64 {
+    func property(_ name: String) -> UInt64 {
         var value: UInt64 = 0
         return rocksdb_property_int(database, name, &value) == 0 ? value : 0
     }

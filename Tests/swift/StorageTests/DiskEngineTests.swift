@@ -90,6 +90,34 @@ import Testing
         #expect(try engine.records().map(\.key) == gone.reversed().map(\.end))
     }
 
+    @Test func whatAnOlderSnapshotHoldsIsGivenBackBehindIt() throws {
+        let directory = TemporaryDirectory()
+        let engine = try LSMEngine(path: directory.path + "/engine")
+        defer { engine.close() }
+        var random = SeededRandom(seed: 1)
+        var batch = EngineBatch()
+        batch.put([1], (0..<100_000).map { _ in UInt8(truncatingIfNeeded: random.next()) })
+        batch.put([2], [2])
+        try engine.apply(batch)
+        try engine.checkpoint()
+        let older = try engine.snapshot()
+        batch = EngineBatch()
+        batch.deleteRange([1], [2])
+        try engine.apply(batch)
+        try engine.checkpoint()
+        let newer = try engine.snapshot()
+        defer { newer.release() }
+        let gone = [KeyRange(start: [1], end: [2])]
+        let error = #expect(throws: DatabaseError.self) { try engine.reclaim(gone) }
+        #expect(error?.fault?.isPassing == true)
+        // As one of RocksDB's own may.
+        engine.store.compact(gone)
+        #expect(engine.statistics.diskBytes > 100_000)
+        older.release()
+        try engine.reclaim(gone)
+        #expect(engine.statistics.diskBytes < 10_000)
+    }
+
     @Test func rangesAreJoinedAcrossNarrowGapsOnly() {
         func ranges(_ bounds: (UInt8, UInt8)...) -> [KeyRange] {
             bounds.map { KeyRange(start: [$0.0], end: [$0.1]) }

@@ -1,16 +1,17 @@
 // What RocksDB makes of the table files that it takes, beside snapshots, compactions and restarts.
 
 import KVBase
-import LSMEngine
 import StorageAPI
 import StorageOverlay
 import TestKit
 import Testing
 
+@testable import LSMEngine
+
 @Suite struct TableFileTests {
-    private static func reclaimAll(_ engine: LSMEngine) throws {
+    private static func compactAll(_ engine: LSMEngine) throws {
         try engine.checkpoint()
-        try engine.reclaim([KeyRange(start: [], end: [255])])
+        engine.store.compact([KeyRange(start: [], end: [255])])
     }
 
     /// RocksDB 7.8 takes a snapshot at place 0 of its order for none, and drops records of that place.
@@ -27,7 +28,7 @@ import Testing
         batch.removeAll()
         batch.put([5], [2])
         try engine.apply(batch)
-        try Self.reclaimAll(engine)
+        try Self.compactAll(engine)
         #expect(try engine.records().map(\.value) == (1...9).map { [$0 == 5 ? 2 : 1] })
         #expect(try snapshot.records().map(\.value) == (1...9).map { _ in [1] })
     }
@@ -67,7 +68,7 @@ import Testing
             switch random.below(12) {
             case 0...2: views.append((try engine.snapshot(), model))
             case 3 where !views.isEmpty: views.removeFirst().snapshot.release()
-            case 4: try Self.reclaimAll(engine)
+            case 4: try Self.compactAll(engine)
             case 5:
                 while let view = views.popLast() { view.snapshot.release() }
                 engine.close()
