@@ -16,7 +16,7 @@ public struct Reclaims: Sendable {
     private var waiting: Work = [:]
     /// Some of them have been in no round yet.
     private var hasUntried = false
-    private var round: (work: Work, began: Instant, lacksRoom: Bool)?
+    private var round: (work: Work, began: Instant, lacksRoom: Bool, isHandedOver: Bool)?
     private var pauseEnd = Instant.origin
 
     public init() {}
@@ -32,10 +32,13 @@ public struct Reclaims: Sendable {
         guard round == nil, !waiting.isEmpty, now >= pauseEnd || (lacksRoom && hasUntried) else {
             return nil
         }
-        round = (waiting, now, lacksRoom)
+        round = (waiting, now, lacksRoom, false)
         (waiting, hasUntried) = ([:], false)
         return round?.work
     }
+
+    /// The round is a thread's now, which finishes it also when the node stops.
+    public mutating func handOver() { round?.isHandedOver = true }
 
     /// The ranges of engines that `failed` wait again.
     public mutating func end(at now: Instant, failed: Set<EngineKind>) {
@@ -48,6 +51,9 @@ public struct Reclaims: Sendable {
             now + (failed.isEmpty ? min(worked * Self.pauseFactor, Self.pauseMax) : Self.pauseMax)
     }
 
-    /// What waits, and the round that has not ended.
-    public var unfinished: Work { waiting.merging(round?.work ?? [:], uniquingKeysWith: +) }
+    /// What no thread has been given.
+    public var left: Work {
+        guard let round, !round.isHandedOver else { return waiting }
+        return waiting.merging(round.work, uniquingKeysWith: +)
+    }
 }

@@ -26,11 +26,9 @@ extension LSMStore {
     }
 
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError) {
-        // A compaction would keep the records.
+        // Long enough for a survey. What the copy of a shard holds is left to RocksDB's own compactions.
         let deletion = lastRangeDeletion.load(ordering: .relaxed)
-        guard waitBriefly(until: { !hasSnapshot(before: deletion) }) else {
-            throw DatabaseError(.exhausted, "compact \(path): a snapshot holds what was deleted")
-        }
+        wait(.seconds(5)) { !hasSnapshot(before: deletion) }
         let failed = rangekeeper_patience_failed_compactions(patience)
         compact(ranges)
         try removeReplacedFiles()
@@ -59,11 +57,11 @@ extension LSMStore {
     /// RocksDB removes the files that a compaction has replaced when that ends, or the last iterator over them. Where a
     /// look-up is the last to hold them, they stay until the next compaction, which a node at rest does not make.
     private func removeReplacedFiles() throws(DatabaseError) {
-        _ = waitBriefly { property("rocksdb.num-live-versions") <= 1 }
-        // The one way to have it look for them.
+        wait(.seconds(1)) { property("rocksdb.num-live-versions") <= 1 }
+        // The one way to have it look for them. Never by force: after an error of its manifest it must keep all files.
         try Self.checked("remove files of", path) { error in
             rocksdb_disable_file_deletions(database, &error)
-            rocksdb_enable_file_deletions(database, 1, &error)
+            rocksdb_enable_file_deletions(database, 0, &error)
         }
     }
 
@@ -72,14 +70,9 @@ extension LSMStore {
             && property("rocksdb.oldest-snapshot-sequence") < sequence
     }
 
-    /// Long enough for look-ups and small surveys, not for the copy of a shard.
-    private func waitBriefly(until isMet: () -> Bool) -> Bool {
-        let end = ContinuousClock.now + .seconds(1)
-        while !isMet() {
-            guard ContinuousClock.now < end else { return false }
-            usleep(Self.pauseMicroseconds)
-        }
-        return true
+    private func wait(_ longest: Duration, until isMet: () -> Bool) {
+        let end = ContinuousClock.now + longest
+        while !isMet(), ContinuousClock.now < end { usleep(Self.pauseMicroseconds) }
     }
 
     /// Ranges that cover all of these, in order. Those that meet become one, and so do those whose gap `isNarrow`.

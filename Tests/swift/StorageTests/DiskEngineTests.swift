@@ -108,12 +108,13 @@ import Testing
         let newer = try engine.snapshot()
         defer { newer.release() }
         let gone = [KeyRange(start: [1], end: [2])]
-        let error = #expect(throws: DatabaseError.self) { try engine.reclaim(gone) }
-        #expect(error?.fault?.isPassing == true)
         // As one of RocksDB's own may.
         engine.store.compact(gone)
         #expect(engine.statistics.diskBytes > 100_000)
-        older.release()
+        Thread.detachNewThread {
+            usleep(100_000)
+            older.release()
+        }
         try engine.reclaim(gone)
         #expect(engine.statistics.diskBytes < 10_000)
     }

@@ -274,11 +274,12 @@ final class Disk {
         guard let work = reclaims.begin(at: EventLoop.runningNow(), lacksRoom: lacksRoom) else {
             return
         }
-        // Not by the reclaimer: a checkpoint may wait for room, which that thread makes.
+        // Not by the reclaimer: a checkpoint may wait for the room of files that it is to drop.
         checkpoint(work.keys.map(engine)) { [unowned self] in compact(work) }
     }
 
     private func compact(_ work: Reclaims.Work) {
+        reclaims.handOver()
         let parts = work.map { (kind: $0.key, engine: engine($0.key), ranges: $0.value) }
         checkpoints?.fetch(on: reclaimer) {
             var errors: [EngineKind: DatabaseError] = [:]
@@ -413,7 +414,7 @@ final class Disk {
             // Only to shorten the next start: the log has everything.
             for engine in allEngines { try? engine.checkpoint() }
             // The next process would not know of these ranges.
-            for (kind, ranges) in reclaims.unfinished { try? engine(kind).reclaim(ranges) }
+            for (kind, ranges) in reclaims.left { try? engine(kind).reclaim(ranges) }
         }
         for engine in allEngines { engine.close() }
     }
