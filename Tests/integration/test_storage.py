@@ -181,7 +181,7 @@ def test_a_table_of_many_shards_is_compacted_away_at_once(tmp_path, is_stopped):
         if is_stopped:
             cluster.down()
             cluster.up()
-        wait_for(lambda: table_bytes(directory) < 500_000, 90, "the end of the dropped table's files")
+        wait_for(lambda: table_bytes(directory) < 500_000, what="the end of the dropped table's files")
         assert newest_table_file(directory) - before < 25
         assert cluster.redis().hgetall("older") == cluster.redis().hgetall("newer") == kept
 
