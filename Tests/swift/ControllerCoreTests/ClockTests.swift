@@ -99,11 +99,18 @@ import Testing
         #expect(try !spread(ahead: all).moved.isEmpty)
     }
 
+    @Test(arguments: [nil, 1_000] as [UInt64?])
+    func leadersThatSendSnapshotsAreNotSpread(sent: UInt64?) throws {
+        let member = MemberReport(
+            replica: ReplicaID(3), role: .voter, match: .none, snapshotBytes: sent)
+        #expect(try spread(ahead: [], members: [member]).moved.isEmpty == (sent != nil))
+    }
+
     private let all = (1...3 as ClosedRange<UInt64>).map { ConnectionID($0) }
 
     /// To whom leaders are moved when node 1 leads all groups, and the replicas on node 2.
     private func spread(
-        ahead: [ConnectionID], isNode2Silent: Bool = false
+        ahead: [ConnectionID], isNode2Silent: Bool = false, members: [MemberReport] = []
     ) throws -> (moved: [ReplicaID], onNode2: [ReplicaID]) {
         var settings = ControllerSettings(name: "controller-1")
         settings.groupsInitial = 3
@@ -124,11 +131,13 @@ import Testing
                         guard let index = group.placementIndex(node: NodeID(node)) else {
                             return nil
                         }
-                        return Bench.report(
+                        var report = Bench.report(
                             group: group.record.id.rawValue,
                             replica: group.record.placements[index].replica.rawValue,
                             leads: node == leader, term: leader == nil ? 0 : 1,
                             last: leader == nil ? (0, 0) : (1, 10))
+                        if node == leader { report.members = members }
+                        return report
                     },
                     silentFollowers: node == leader && isNode2Silent ? replicas(on: NodeID(2)) : [])
             }

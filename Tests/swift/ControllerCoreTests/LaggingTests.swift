@@ -23,7 +23,7 @@ import Testing
 
     private func beat(
         _ bench: Bench, last: UInt64, match: [UInt32: UInt64], snapshot: UInt64? = nil,
-        silent: [UInt32] = []
+        silent: [UInt32] = [], learners: [MemberReport] = []
     ) {
         for node: UInt32 in 1...4 where !silent.contains(node) {
             guard node < 4 else {
@@ -40,6 +40,7 @@ import Testing
                         match: LogIndex(replica == 1 ? last : match[replica] ?? last),
                         snapshotBytes: replica == 3 ? snapshot : nil)
                 }
+                report.members += learners
             }
             bench.beat(UInt64(node), node: node, [report])
         }
@@ -88,6 +89,27 @@ import Testing
         #expect(lagging(bench).isEmpty)
         #expect(bench.store.durable.operations.first?.isCancelled == true)
         #expect(why(bench).contains("the replica of group 1 on node-3 lags no more"))
+    }
+
+    @Test(arguments: [(0, 30), (4 << 30, 94), (1 << 40, 630)] as [(UInt64, Int)])
+    func aNewReplicaMayStallLongerTheMoreItHas(sent: UInt64, seconds: Int) throws {
+        let bench = try cluster()
+        beat(bench, last: 10, match: [:])
+        bench.obey(
+            bench.step(
+                .operationRequest(
+                    RequestID(2), .replace(node: "node-3", group: GroupID(1), with: nil))))
+        let new = try #require(bench.store.durable.operations.first).new.replica
+        let learner = MemberReport(replica: new, role: .learner, match: .none, snapshotBytes: sent)
+        func step(after seconds: Int) -> OperationRecord.Step? {
+            for _ in 0..<seconds * 10 {
+                beat(bench, last: 10, match: [:], learners: [learner])
+                bench.obey(bench.pass(.milliseconds(100)))
+            }
+            return bench.store.durable.operations.first?.step
+        }
+        #expect(step(after: seconds - 1) == .catchingUp)
+        #expect(step(after: 5) != .catchingUp)
     }
 
     @Test func aFollowerThatComesNoCloserLags() throws {

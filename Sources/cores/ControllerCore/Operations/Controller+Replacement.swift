@@ -176,7 +176,7 @@ extension Controller {
                 status.reachedAt = now
             }
             noteCopied(member, by: view.report, of: record, now: now)
-        } else if now - status.reachedAt > settings.stallTimeout,
+        } else if now - status.reachedAt > patience(with: member),
             view.report.lastIndex > member.match
         {
             let seconds = (now - status.reachedAt).count / 1_000_000_000
@@ -200,6 +200,11 @@ extension Controller {
             return
         }
         advance(record, to: .swapping, now: now, into: &effects)
+    }
+
+    /// Another node would get the snapshot from its start, so a disk that stalls has about as long as that takes.
+    private func patience(with member: MemberReport) -> Nanoseconds {
+        settings.stallTimeout + .seconds(min(600, (member.snapshotBytes ?? 0) / (64 << 20)))
     }
 
     private mutating func noteCopied(

@@ -183,7 +183,9 @@ extension Controller {
                     GroupLeader(group: group.record.id, term: .none, node: group.leader.node)),
                 let from = nodes[group.leader.node],
                 let leaderIndex = group.placementIndex(node: group.leader.node),
-                let leading = group.reports[leaderIndex]
+                let leading = group.reports[leaderIndex],
+                // The next leader would begin the snapshot again.
+                leading.members.allSatisfy({ $0.snapshotBytes == nil })
             else { continue }
             for (index, placement) in group.record.placements.enumerated()
             where index != leaderIndex {
