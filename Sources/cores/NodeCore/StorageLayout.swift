@@ -54,6 +54,11 @@ public enum StorageLayout {
             end: range.end.map { bigEndian(store.rawValue) + StreamKey.stored($0) })
     }
 
+    /// The records of all tables in a store.
+    public static func records(_ store: StoreID) -> KeyRange {
+        KeyRange(start: key(store, TableID(0), []), end: key(store, TableID(UInt32.max), []))
+    }
+
     /// Everything in a store, state included.
     public static func range(_ store: StoreID) -> KeyRange {
         KeyRange(start: bigEndian(store.rawValue), end: bigEndian(store.rawValue + 1))

@@ -45,6 +45,8 @@ public enum Event: Sendable {
     case snapshotInstalled(position: LogPosition, membership: Membership, from: ReplicaID)
     /// A connection to the replica's node broke or was refused.
     case unreachable(ReplicaID)
+    /// The snapshot on its way to this replica will hold everything up to `index`.
+    case snapshotAdvanced(to: ReplicaID, index: LogIndex)
     /// The shell gave up (or finished) sending a snapshot to this replica.
     case snapshotSent(to: ReplicaID, position: LogPosition, succeeded: Bool)
 }

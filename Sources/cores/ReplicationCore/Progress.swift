@@ -33,11 +33,9 @@ public struct FollowerProgress: Sendable {
     public internal(set) var acknowledgedAt: Instant?
     /// Since when it answers heartbeats, lacks entries and takes none.
     private(set) var stalledSince: Instant?
-    /// While a snapshot is on its way, and until what was logged meanwhile has arrived: entries above it are
+    /// While a snapshot is on its way, and until the follower has caught up behind it: entries above it are
     /// kept for this follower. nil: no more are kept for it than for any other.
     private(set) var keptFrom: LogIndex?
-    /// To match this ends that; nil while the snapshot is on its way.
-    private var keptUntil: LogIndex?
     /// Its own clock, as it said with its last answer to a heartbeat (`StateAge`).
     var stamp: UInt64?
     /// The newest quorum-read round that came back in an accepted heartbeat.
@@ -59,7 +57,6 @@ public struct FollowerProgress: Sendable {
         var answered = 0
         while answered < inFlight.count, inFlight[answered] <= index { answered += 1 }
         inFlight.removeFirst(answered)
-        endKeeping()
     }
 
     /// The follower's log is not known to be equal from `index` on, whatever it acknowledged before.
@@ -74,14 +71,11 @@ public struct FollowerProgress: Sendable {
         inFlight.removeAll(keepingCapacity: true)
     }
 
-    /// `last`: the end of the leader's log.
-    mutating func replicate(last: LogIndex) {
+    mutating func replicate() {
         state = .replicate
         next = match.next()
         isProbing = false
         inFlight.removeAll(keepingCapacity: true)
-        if keptFrom != nil { keptUntil = last }
-        endKeeping()
     }
 
     // MARK: Answers
@@ -109,8 +103,8 @@ public struct FollowerProgress: Sendable {
     mutating func accepted(upTo index: LogIndex, of log: EntryLog, now: Instant) {
         matched(index, now: now)
         switch state {
-        case .probe: replicate(last: log.lastIndex)
-        case .snapshot: if match >= log.compacted.index { replicate(last: log.lastIndex) }
+        case .probe: replicate()
+        case .snapshot: if match >= log.compacted.index { replicate() }
         case .replicate: break
         }
     }
@@ -139,6 +133,10 @@ public struct FollowerProgress: Sendable {
         if state == .replicate { probe(from: match.next()) }
     }
 
+    mutating func snapshotAdvanced(to index: LogIndex) {
+        if state == .snapshot { keptFrom = index }
+    }
+
     /// The end of a snapshot's way to it; `index` is nil when it did not arrive.
     mutating func snapshotSent(upTo index: LogIndex?, last: LogIndex) {
         guard state == .snapshot else { return }
@@ -149,22 +147,20 @@ public struct FollowerProgress: Sendable {
     }
 
     /// A snapshot is durable in its engine.
-    mutating func installed(_ index: LogIndex, last: LogIndex, now: Instant) {
+    mutating func installed(_ index: LogIndex, now: Instant) {
         matched(index, now: now)
-        if state != .replicate { replicate(last: last) }
+        if state != .replicate { replicate() }
     }
 
-    private mutating func endKeeping() {
-        guard let keptUntil, match >= keptUntil else { return }
-        keptFrom = nil
-        self.keptUntil = nil
+    /// The leader's log is to be compacted up to `index`.
+    mutating func endKeeping(ifHolding index: LogIndex) {
+        if state != .snapshot, match >= index { keptFrom = nil }
     }
 
     /// `position`: the snapshot is not older.
     mutating func awaitSnapshot(of position: LogIndex) {
         state = .snapshot
         keptFrom = position
-        keptUntil = nil
         isProbing = false
         inFlight.removeAll(keepingCapacity: true)
     }

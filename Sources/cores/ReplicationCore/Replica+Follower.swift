@@ -154,6 +154,9 @@ extension Replica {
         if let followers = leadership?.followers {
             let slowest = followers.reduce(limit) { min($0, $1.match) }
             floor = max(floor, slowest)
+            for place in followers.indices {
+                leadership?.followers[place].endKeeping(ifHolding: limit)
+            }
         }
         if floor < limit {
             var keptBytes = log.payloadBytes(from: floor.next(), through: limit)

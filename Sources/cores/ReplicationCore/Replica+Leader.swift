@@ -197,7 +197,7 @@ extension Replica {
             let place = answeringFollower(term: term, from: from, now: now, into: &effects),
             position.index <= log.lastIndex
         else { return }
-        leadership?.followers[place].installed(position.index, last: log.lastIndex, now: now)
+        leadership?.followers[place].installed(position.index, now: now)
         sendAppends(to: place, now: now, into: &effects)
         maybeCommit(now: now, into: &effects)
     }

@@ -177,6 +177,9 @@ public struct Replica: Sendable {
                 position: position, membership: membership, from: from, now: now, into: &effects)
         case .unreachable(let replica):
             unreachable(replica, now: now)
+        case .snapshotAdvanced(let replica, let index):
+            guard let place = leadership?.place(of: replica) else { break }
+            leadership?.followers[place].snapshotAdvanced(to: index)
         case .snapshotSent(let replica, let position, let succeeded):
             snapshotSent(to: replica, position: position, succeeded: succeeded)
         }

@@ -58,7 +58,8 @@ public enum NodeMain {
             help:
                 "Most bytes per second for copying a shard to a group of this node, or a group to a"
                 + " new replica. Copies slow down when requests get slow, but a new replica gets at least"
-                + " 24 MiB/s, or this setting if it is lower; never less than 8 MiB/s."),
+                + " 24 MiB/s, or this setting if it is lower; never less than 8 MiB/s. What clients write to"
+                + " its group meanwhile comes on top."),
         Setting(
             "cache", .bytes(1 << 20...1 << 40), default: "128MiB",
             help: "Memory for what LSM engines have read, blocks and records, all disks together."),

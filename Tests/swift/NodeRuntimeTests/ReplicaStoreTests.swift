@@ -117,22 +117,25 @@ import ValueCore
         #expect(store.state.shards.count == 0 && store.garbage.count == 1)
     }
 
-    /// The sender repeats a chunk that was not taken.
     @Test func aSnapshotWaitsForAnEngineThatIsHeldUp() throws {
         let fixture = try StoreFixture()
         var state = ByteWriter()
         fixture.store.state.encode(into: &state)
         let chunk = SnapshotChunk(
             group: GroupID(1), from: ReplicaID(2), to: ReplicaID(1), term: Term(1), snapshot: 7,
-            sequence: 0, position: LogPosition(index: LogIndex(9), term: Term(1)), isLast: false,
-            state: state.take(), floor: .zero, records: [([1], [2])])
+            sequence: 0, position: LogPosition(index: LogIndex(9), term: Term(1)), floor: .zero,
+            piece: SnapshotPiece(state: state.take(), records: [([1], [2])]))
         let receiver = try SnapshotReceiver(first: chunk, store: StoreID(2))
         fixture.engine.isFull = true
-        try receiver.take(chunk, into: fixture.store)
-        #expect(receiver.next == 0 && receiver.receivedBytes == 0)
+        receiver.add(chunk)
+        // The sender repeats it.
+        receiver.add(chunk)
+        #expect(try receiver.write(into: fixture.store) == nil && receiver.next == 0)
+        #expect(try fixture.engine.value(of: [0, 0, 0, 2, 1]) == nil)
         fixture.engine.isFull = false
-        try receiver.take(chunk, into: fixture.store)
-        #expect(receiver.next == 1 && receiver.receivedBytes > 0)
+        #expect(try receiver.write(into: fixture.store) != nil && receiver.next == 1)
+        #expect(!receiver.hasWaiting)
+        #expect(try fixture.engine.value(of: [0, 0, 0, 2, 1]) == [2])
     }
 
     @Test func aSnapshotTakesTheStoresPlaceOrNothingChanges() throws {
@@ -140,12 +143,13 @@ import ValueCore
         let store = fixture.store
         var state = store.state
         state.applied = LogPosition(index: LogIndex(9), term: Term(2))
-        _ = try store.fill(StoreID(2), with: [], areFirst: true)
+        let snapshot = StoreContents(id: StoreID(2), state: state)
+        try store.fill(snapshot.id, with: SnapshotPiece(), isFirst: true)
         fixture.engine.isFull = true
-        #expect(throws: DatabaseError.self) { try store.install(state, in: StoreID(2)) }
+        #expect(throws: DatabaseError.self) { try store.install(snapshot) }
         #expect(store.id == StoreID(1) && store.garbage.isEmpty)
         fixture.engine.isFull = false
-        try store.install(state, in: StoreID(2))
+        try store.install(snapshot)
         #expect(store.id == StoreID(2))
         #expect(store.garbage == [StorageLayout.range(StoreID(1))])
         let again = try #require(try fixture.recovered(StoreID(2)))

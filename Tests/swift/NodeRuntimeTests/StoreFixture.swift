@@ -7,16 +7,17 @@ import ValueCore
 
 @testable import NodeRuntime
 
-/// A replica's store that holds one shard, on an engine in memory.
+/// A replica's store that holds one shard.
 final class StoreFixture {
-    let engine = FullEngine()
+    let engine: FullEngine
     let shard = Shard(
         id: ShardID(1), table: TableID(1), range: .all, group: GroupID(1), epoch: Epoch(1),
         state: .active)
     let store: ReplicaStore
     private var index: UInt64 = 0
 
-    init(_ kind: EngineKind = .lsm) throws {
+    init(_ kind: EngineKind = .lsm, on base: any StorageEngine = MemoryEngine()) throws {
+        engine = FullEngine(base)
         let membership = Membership(voters: [Member(replica: ReplicaID(1), node: NodeID(1))])
         store = ReplicaStore(
             GroupID(1), ReplicaID(1),
@@ -50,13 +51,13 @@ final class StoreFixture {
     /// The operation as bytes.
     func bytes(
         _ code: OperationCode, _ key: String, _ value: Bytes, flags: OperationFlags = [],
-        shard: UInt32 = 1
+        shard: UInt32 = 1, epoch: Epoch = Epoch(1)
     ) -> Bytes {
         var writer = ByteWriter()
         Bytes(key.utf8).withUnsafeBytes { key in
             value.withUnsafeBytes { value in
                 writer.writeOperation(
-                    group: GroupID(1), shard: ShardID(shard), epoch: Epoch(1), code: code,
+                    group: GroupID(1), shard: ShardID(shard), epoch: epoch, code: code,
                     flags: flags, key: key, value: value)
             }
         }

@@ -48,6 +48,9 @@ final class ScriptedCluster {
         case "change": change(words)
         case "compact": step(number(0), .compact(upTo: LogIndex(UInt64(words[1])!)))
         case "snapshot": snapshot(from: number(0), to: number(1))
+        case "advance-snapshot":
+            let index = LogIndex(UInt64(words[2])!)
+            step(number(0), .snapshotAdvanced(to: ReplicaID(number(1)), index: index))
         case "fail-snapshot":
             step(
                 number(0),

@@ -117,7 +117,7 @@ extension GroupReplica {
                 : progress.first { $0.member.replica == replica }?.match ?? .none
             return MemberReport(
                 replica: replica, role: role, match: match,
-                snapshotBytes: snapshotSenders[replica].map { UInt64($0.sentBytes) })
+                snapshotBytes: snapshotSenders[replica].map { UInt64($0.progressBytes) })
         }
     }
 }

@@ -276,6 +276,7 @@ final class NodeServer: LoopService {
             if replica.backlog.isDue { replica.markDirty() }
             if replica.orphansUntil <= now { replica.failOrphans() }
             if replica.isLeader { replica.continueCopies() }
+            replica.resumeSnapshot()
         }
         for disk in disks
         where disk.bytesSinceCheckpoint >= settings.checkpointBytes && !disk.isCheckpointing {

@@ -10,6 +10,8 @@ struct Backlog {
     private(set) var entries: [LogEntry] = []
     /// Of their payloads.
     private(set) var byteCount = 0
+    /// Of the payloads of all entries before them.
+    private(set) var appliedBytes = 0
     /// When the first and the last of `entries` came.
     private(set) var firstCame = Instant.origin
     private(set) var lastCame = Instant.origin
@@ -28,7 +30,9 @@ struct Backlog {
     }
 
     mutating func didApply(_ count: Int) {
-        byteCount -= Self.byteCount(of: entries[..<count])
+        let bytes = Self.byteCount(of: entries[..<count])
+        byteCount -= bytes
+        appliedBytes += bytes
         if count == entries.count {
             entries.removeAll(keepingCapacity: true)
         } else {

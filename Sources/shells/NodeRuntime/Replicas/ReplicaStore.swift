@@ -20,7 +20,7 @@ struct StoreContents {
 /// The records of one replica and the state of its group. Nobody else writes to them, and what is said of
 /// them here is what the engine holds: changes are made to `EngineChanges`, and count once that is written.
 ///
-/// Calls nobody: who asked is told what came of it. A class, for a read that hands out what the engine
+/// Calls nobody but its `readers`: who asked is told what came of it. A class, for a read that hands out what the engine
 /// holds would otherwise copy all of this.
 final class ReplicaStore {
     let group: GroupID
@@ -28,7 +28,7 @@ final class ReplicaStore {
     let engine: any StorageEngine
     let engineKind: EngineKind
     let changes: EngineChanges
-    private var contents: StoreContents
+    private(set) var contents: StoreContents
     /// Shards that are being copied here.
     private(set) var imports: [ShardID]
     /// The `byteCount` of the state.
@@ -37,6 +37,8 @@ final class ReplicaStore {
     let ranges: RangeStore?
     /// Where it stood when its shards were last counted; nil: never.
     private var countedAt: LogIndex?
+    /// They hear of every batch. Each takes itself out before it ends.
+    var readers: [Unmanaged<SnapshotReader>] = []
 
     /// A store as it is in the engine, or is to be made by `create`.
     init(
@@ -122,6 +124,7 @@ final class ReplicaStore {
         ranges?.endBatch(&changes.batch)
         if !changes.batch.isEmpty { try engine.apply(changes.batch) }
         ranges?.didCommit()
+        for reader in readers { reader.takeUnretainedValue().note(changes) }
         if changesNothing, !changedShards { countedAt = next.state.applied.index }
         contents = next
         guard changes.changedState else { return }
@@ -146,28 +149,25 @@ final class ReplicaStore {
         try commit()
     }
 
-    /// Adds records to a store that no replica has yet, `id`, and empties it before the first ones: a
-    /// receiver that died with an earlier process may have left some. Returns how many bytes they are.
-    func fill(
-        _ id: StoreID, with records: [(key: Bytes, value: Bytes)], areFirst: Bool
-    ) throws(DatabaseError) -> Int {
+    /// Writes to a store that no replica has yet, `id`, and empties it before the first piece: a
+    /// receiver that died with an earlier process may have left records.
+    func fill(_ id: StoreID, with piece: SnapshotPiece, isFirst: Bool) throws(DatabaseError) {
         var batch = EngineBatch()
-        if areFirst { batch.delete(StorageLayout.range(id)) }
-        let prefix = withUnsafeBytes(of: id.rawValue.bigEndian) { Bytes($0) }
-        for record in records { batch.put(prefix + record.key, record.value) }
+        let all = StorageLayout.range(id)
+        if isFirst { batch.delete(all) }
+        for range in piece.cleared { batch.delete(range.keys(in: id)) }
+        for key in piece.deleted { batch.delete(all.start + key) }
+        for record in piece.records { batch.put(all.start + record.key, record.value) }
         try engine.apply(batch)
-        return batch.byteCount
     }
 
-    /// A snapshot that lies whole in the store `id` takes the place of everything.
-    func install(_ state: GroupState, in id: StoreID) throws(DatabaseError) {
+    /// A snapshot that lies whole in its store takes the place of everything.
+    func install(_ snapshot: StoreContents) throws(DatabaseError) {
         begin()
-        changes.contents.garbage.append(StorageLayout.range(self.id))
-        // The sender left such tombstones out.
-        changes.contents.sweeps = []
-        (changes.contents.id, changes.contents.state) = (id, state)
+        changes.contents = snapshot
+        changes.contents.garbage = garbage + [StorageLayout.range(id)] + snapshot.garbage
         // Should the log not hear of it before the process ends.
-        enterCatalog(after: state.applied)
+        enterCatalog(after: snapshot.state.applied)
         try commit()
     }
 

@@ -1,10 +1,44 @@
 // Snapshots on the wire: chunks of records one way, acknowledgements the other.
 
 import KVBase
+import NodeCore
 import ReplicationCore
 import WireProtocol
 
-/// One piece of a snapshot. The frame's checksum covers it; chunks are numbered from 0 and installed
+/// What one chunk does to the store that is being filled. Keys are storage keys without the 4 bytes of store.
+struct SnapshotPiece {
+    struct Range {
+        var start: Bytes
+        var end: Bytes
+
+        func keys(in store: StoreID) -> KeyRange {
+            let prefix = StorageLayout.range(store).start
+            return KeyRange(start: prefix + start, end: prefix + end)
+        }
+    }
+
+    var isLast = false
+    /// The encoded `GroupState`: in the first piece, and in the last one of a snapshot that has advanced.
+    var state: Bytes = []
+    /// With whole values.
+    var records: [(key: Bytes, value: Bytes)] = []
+
+    // Only in a snapshot that has advanced.
+    /// Deleted before `records` are written.
+    var cleared: [Range] = []
+    var deleted: [Bytes] = []
+    /// Parts of those of `StoreContents`.
+    var garbage: [Range] = []
+    var sweeps: [Range] = []
+
+    /// Of its state, keys and values.
+    var byteCount: Int {
+        records.reduce(state.count) { $0 + $1.key.count + $1.value.count }
+            + deleted.reduce(0) { $0 + $1.count }
+    }
+}
+
+/// A piece on its way. The frame's checksum covers it; chunks are numbered from 0 and installed
 /// in order, so a broken connection goes on where the receiver stands.
 struct SnapshotChunk {
     var group: GroupID
@@ -14,14 +48,10 @@ struct SnapshotChunk {
     /// Drawn by the sender per snapshot.
     var snapshot: UInt64
     var sequence: UInt32
-    /// What the snapshot contains: everything up to here.
+    /// Of the view that the piece was read from: how far it has applied the log, and its sequencer floor.
     var position: LogPosition
-    var isLast: Bool
-    /// In chunk 0: the encoded `GroupState`, and its sequencer floor.
-    var state: Bytes
     var floor: Sequencer
-    /// Storage keys without the 4 bytes of store, and whole values.
-    var records: [(key: Bytes, value: Bytes)]
+    var piece = SnapshotPiece()
 
     func encode(into writer: inout ByteWriter) {
         writer.write(group)
@@ -32,15 +62,24 @@ struct SnapshotChunk {
         writer.write(sequence)
         writer.write(position.index)
         writer.write(position.term)
-        writer.write(isLast)
-        writer.write(state)
+        writer.write(piece.isLast)
+        writer.write(piece.state)
         writer.write(floor)
-        writer.write(list: records) { writer, record in
+        writer.write(list: piece.records) { writer, record in
             writer.write(record.key)
             writer.write(record.value)
         }
+        writer.write(list: piece.deleted) { writer, key in writer.write(key) }
+        for ranges in [piece.cleared, piece.garbage, piece.sweeps] {
+            writer.write(list: ranges) { writer, range in
+                writer.write(range.start)
+                writer.write(range.end)
+            }
+        }
     }
+}
 
+extension SnapshotChunk {
     init(from reader: inout ByteReader) throws(DatabaseError) {
         group = try reader.read()
         from = try reader.read()
@@ -49,30 +88,25 @@ struct SnapshotChunk {
         snapshot = try reader.readUInt64()
         sequence = try reader.readUInt32()
         position = try reader.readPosition()
-        isLast = try reader.readBool()
-        state = try reader.readBytes()
+        piece.isLast = try reader.readBool()
+        piece.state = try reader.readBytes()
         floor = try reader.readSequencer()
-        records = try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
+        piece.records = try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
             (key: try reader.readBytes(), value: try reader.readBytes())
         }
-    }
-
-    init(
-        group: GroupID, from: ReplicaID, to: ReplicaID, term: Term, snapshot: UInt64,
-        sequence: UInt32, position: LogPosition, isLast: Bool, state: Bytes, floor: Sequencer,
-        records: [(key: Bytes, value: Bytes)]
-    ) {
-        self.group = group
-        self.from = from
-        self.to = to
-        self.term = term
-        self.snapshot = snapshot
-        self.sequence = sequence
-        self.position = position
-        self.isLast = isLast
-        self.state = state
-        self.floor = floor
-        self.records = records
+        // That is all of a sender whose snapshots do not advance.
+        guard !reader.isAtEnd else { return }
+        piece.deleted = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
+            try reader.readBytes()
+        }
+        func readRanges() throws(DatabaseError) -> [SnapshotPiece.Range] {
+            try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
+                SnapshotPiece.Range(start: try reader.readBytes(), end: try reader.readBytes())
+            }
+        }
+        piece.cleared = try readRanges()
+        piece.garbage = try readRanges()
+        piece.sweeps = try readRanges()
     }
 }
 
@@ -87,6 +121,8 @@ struct SnapshotAck {
     var isRefused: Bool
     /// `ForegroundLatency.strain` of the receiving node.
     var strain: UInt32
+    /// The receiver knows snapshots that advance. Earlier versions lack the field, and do not.
+    var mayAdvance = true
 
     func encode(into writer: inout ByteWriter) {
         writer.write(group)
@@ -96,8 +132,11 @@ struct SnapshotAck {
         writer.write(next)
         writer.write(isRefused)
         writer.write(strain)
+        writer.write(mayAdvance)
     }
+}
 
+extension SnapshotAck {
     init(from reader: inout ByteReader) throws(DatabaseError) {
         group = try reader.read()
         from = try reader.read()
@@ -106,18 +145,6 @@ struct SnapshotAck {
         next = try reader.readUInt32()
         isRefused = try reader.readBool()
         strain = try reader.readUInt32()
-    }
-
-    init(
-        group: GroupID, from: ReplicaID, to: ReplicaID, snapshot: UInt64, next: UInt32,
-        isRefused: Bool, strain: UInt32
-    ) {
-        self.group = group
-        self.from = from
-        self.to = to
-        self.snapshot = snapshot
-        self.next = next
-        self.isRefused = isRefused
-        self.strain = strain
+        mayAdvance = reader.isAtEnd ? false : try reader.readBool()
     }
 }

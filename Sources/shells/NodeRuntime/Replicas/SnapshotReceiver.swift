@@ -17,31 +17,56 @@ final class SnapshotReceiver {
 
     let snapshot: UInt64
     let sender: ReplicaID
-    let position: LogPosition
-    let store: StoreID
     private(set) var next: UInt32 = 0
-    private(set) var receivedBytes: UInt64 = 0
-    private(set) var state: GroupState
+    /// Of the store that is being filled.
+    private(set) var contents: StoreContents
+    private(set) var isWhole = false
     /// Everything came; the engine is being made durable and nothing may be applied.
     fileprivate(set) var isInstalling = false
+    /// Chunks from `next` on that the engine could not take yet.
+    private var waiting: [SnapshotChunk] = []
     fileprivate var heardAt = Instant.origin
 
     init(first chunk: SnapshotChunk, store: StoreID) throws(DatabaseError) {
         snapshot = chunk.snapshot
         sender = chunk.from
-        position = chunk.position
-        self.store = store
-        state = try ByteReader.decode(chunk.state) { (reader) throws(DatabaseError) in
-            try GroupState(from: &reader, applied: chunk.position, floor: chunk.floor)
-        }
+        contents = StoreContents(id: store, state: try Self.state(of: chunk))
     }
 
-    /// Writes the chunk when it is the next one, and the engine need not wait for the disk: the sender repeats it.
-    func take(_ chunk: SnapshotChunk, into replica: ReplicaStore) throws(DatabaseError) {
-        guard chunk.sequence == next, !isInstalling, !replica.engine.isHeldUp else { return }
-        receivedBytes += UInt64(
-            try replica.fill(store, with: chunk.records, areFirst: next == 0))
+    var store: StoreID { contents.id }
+    /// The last chunk may bring a later one.
+    var position: LogPosition { contents.state.applied }
+
+    var hasWaiting: Bool { !waiting.isEmpty }
+
+    /// Keeps the chunk when it is the next one: the sender repeats others.
+    func add(_ chunk: SnapshotChunk) {
+        guard Int(chunk.sequence) == Int(next) + waiting.count, !isWhole,
+            waiting.count < SnapshotSender.window
+        else { return }
+        waiting.append(chunk)
+    }
+
+    /// Writes the next piece, unless the engine would have to wait for the disk.
+    func write(into replica: ReplicaStore) throws(DatabaseError) -> SnapshotPiece? {
+        guard hasWaiting, !isWhole, !replica.engine.isHeldUp else { return nil }
+        let chunk = waiting.removeFirst()
+        // Those behind one that fails come again with it.
+        defer { if next == chunk.sequence { waiting = [] } }
+        let piece = chunk.piece
+        if next > 0, !piece.state.isEmpty { contents.state = try Self.state(of: chunk) }
+        try replica.fill(store, with: piece, isFirst: next == 0)
+        contents.garbage += piece.garbage.map { $0.keys(in: store) }
+        contents.sweeps += piece.sweeps.map { $0.keys(in: store) }
         next += 1
+        isWhole = piece.isLast
+        return piece
+    }
+
+    private static func state(of chunk: SnapshotChunk) throws(DatabaseError) -> GroupState {
+        try ByteReader.decode(chunk.piece.state) { (reader) throws(DatabaseError) in
+            try GroupState(from: &reader, applied: chunk.position, floor: chunk.floor)
+        }
     }
 }
 
@@ -58,20 +83,39 @@ extension GroupReplica {
             }
             receiver.heardAt = node.now
             node.times.noteDisturbance(at: node.now)
-            let before = receiver.receivedBytes
-            try receiver.take(chunk, into: store)
-            node.metrics.snapshotBytesReceived.increment(by: receiver.receivedBytes - before)
-            if chunk.isLast, receiver.next == chunk.sequence + 1, !receiver.isInstalling {
-                return try install(receiver)
-            }
-            // The last chunk is acknowledged once everything is installed: the leader looks for the place
-            // in the log then, and would send a snapshot again to a log that is still without it.
-            let next = receiver.isInstalling ? receiver.next - 1 : receiver.next
-            acknowledge(receiver.snapshot, of: receiver.sender, next: next)
+            receiver.add(chunk)
+            try write(receiver)
         } catch {
             if error.code == .malformed { throw error }
             disk.report(error)
         }
+    }
+
+    /// Called every tick: goes on as soon as an engine that was held up can.
+    func resumeSnapshot() {
+        guard let receiver = snapshotReceiver, receiver.hasWaiting, !store.engine.isHeldUp,
+            disk.lackOfRoom == nil
+        else { return }
+        do throws(DatabaseError) {
+            try write(receiver)
+        } catch {
+            // What is malformed comes again, and ends its connection then.
+            if error.code != .malformed { disk.report(error) }
+        }
+    }
+
+    private func write(_ receiver: SnapshotReceiver) throws(DatabaseError) {
+        while let piece = try receiver.write(into: store) {
+            node.metrics.snapshotBytesReceived.increment(by: UInt64(piece.byteCount))
+            for range in piece.cleared {
+                disk.reclaim(range.keys(in: receiver.store), of: store.engineKind)
+            }
+        }
+        if receiver.isWhole, !receiver.isInstalling { return try install(receiver) }
+        // The last chunk is acknowledged once everything is installed: the leader looks for the place
+        // in the log then, and would send a snapshot again to a log that is still without it.
+        let next = receiver.isInstalling ? receiver.next - 1 : receiver.next
+        acknowledge(receiver.snapshot, of: receiver.sender, next: next)
     }
 
     /// The receiver of the chunk's snapshot, a new one for a first chunk; nil when it is not wanted.
@@ -109,7 +153,9 @@ extension GroupReplica {
             discard(receiver)
             return acknowledge(receiver.snapshot, of: receiver.sender, next: receiver.next)
         }
-        try store.install(receiver.state, in: receiver.store)
+        // It may have been elected meanwhile: what it sends is of the store that goes.
+        for sender in snapshotSenders.values { snapshotEnded(sender, succeeded: false) }
+        try store.install(receiver.contents)
         settledWrites = SettledWrites(isWhole: false)
         mark = .zero
         receiver.isInstalling = true
@@ -119,7 +165,7 @@ extension GroupReplica {
             backlog.skip(through: receiver.position.index)
             step(
                 .snapshotInstalled(
-                    position: receiver.position, membership: receiver.state.membership,
+                    position: receiver.position, membership: receiver.contents.state.membership,
                     from: receiver.sender))
             acknowledge(receiver.snapshot, of: receiver.sender, next: receiver.next)
             // In case the log brought the core this far meanwhile, so that it let the snapshot be.

@@ -1,4 +1,4 @@
-// The leader's side of a snapshot: reads a consistent view of the group and streams it.
+// The leader's side of a snapshot: streams the pieces of a group.
 
 import EventLoop
 import KVBase
@@ -6,7 +6,6 @@ import Metrics
 import NodeCore
 import ReplicationCore
 import ShardCore
-import StorageAPI
 import SystemdSupport
 import WireProtocol
 
@@ -17,18 +16,15 @@ final class SnapshotSender {
     static let window = 4
     static let silenceMax = Nanoseconds.seconds(20)
     static let repeatAfter = Nanoseconds.seconds(1)
+    /// For reading one chunk.
+    private static let readingMax = Nanoseconds(NodeServer.engineShare.count / UInt64(window))
 
     let snapshot: UInt64
     let target: ReplicaID
-    let position: LogPosition
     private unowned let replica: GroupReplica
-    private let view: any EngineSnapshot
-    private let storeBytes = 4
-    /// Ranges still to be read, the first of them from where the last chunk ended. Tombstones of
-    /// owned shards mean nothing and are left out.
-    private var ranges: [(range: KeyRange, isOwned: Bool)]
-    private let state: Bytes
-    private let floor: Sequencer
+    private let reader: SnapshotReader
+    /// `Backlog.appliedBytes` when the last chunk was read.
+    private var appliedBytes: Int
     private var unacknowledged: [SnapshotChunk] = []
     private var nextSequence: UInt32 = 0
     private var isRead = false
@@ -45,16 +41,10 @@ final class SnapshotSender {
     init(replica: GroupReplica, target: ReplicaID) throws(DatabaseError) {
         self.replica = replica
         self.target = target
-        position = replica.store.state.applied
-        view = try replica.store.engine.snapshot()
-        let store = replica.store.id
-        ranges = replica.store.state.shards.elements.map {
-            (StorageLayout.range(store, $0.shard.table, $0.shard.range), $0.phase == .owned)
-        }
-        var writer = ByteWriter()
-        replica.store.state.encode(into: &writer)
-        state = writer.take()
-        floor = replica.store.state.floor
+        var bounds = SnapshotReader.Bounds()
+        bounds.loggedBytesMax = min(bounds.loggedBytesMax, replica.node.tuning.retainedBytesMax)
+        reader = try SnapshotReader(replica.store, bounds)
+        appliedBytes = replica.backlog.appliedBytes
         snapshot = replica.node.random.next()
         pace = CopyPace(ofGroup: replica.node.settings.copyBytesPerSecond)
         lastHeard = replica.node.now
@@ -63,10 +53,11 @@ final class SnapshotSender {
         ) { [unowned self] in repeatOrGiveUp() }
     }
 
-    deinit {
-        cancel()
-        view.release()
-    }
+    deinit { cancel() }
+
+    /// The snapshot has everything up to here, or will have more.
+    var position: LogPosition { reader.contents.state.applied }
+    var progressBytes: Int { reader.progressBytes }
 
     func cancel() {
         timer?.cancel()
@@ -82,11 +73,10 @@ final class SnapshotSender {
             let now = replica.node.now
             guard now >= notBefore else { return pauseUntil(notBefore, now) }
             do throws(DatabaseError) {
-                let before = sentBytes
-                let chunk = try readChunk()
+                let (chunk, pacedBytes) = try readChunk(until: now + Self.readingMax)
                 pace.observe(strain: max(strainThere, replica.node.times.strain), now: now)
                 if !pace.isSlowest { replica.node.times.noteDisturbance(at: now) }
-                let duration = pace.duration(bytes: UInt64(sentBytes - before))
+                let duration = pace.duration(bytes: UInt64(pacedBytes))
                 // Timers come late: what is missed of one chunk is caught up on with the next.
                 notBefore = max(notBefore + duration, now)
                 unacknowledged.append(chunk)
@@ -114,6 +104,8 @@ final class SnapshotSender {
             replica.snapshotEnded(self, succeeded: false)
             return
         }
+        reader.learn(mayAdvance: ack.mayAdvance)
+        replica.step(.snapshotAdvanced(to: target, index: position.index))
         unacknowledged.removeAll { $0.sequence < ack.next }
         if isRead, unacknowledged.isEmpty {
             replica.snapshotEnded(self, succeeded: true)
@@ -122,43 +114,23 @@ final class SnapshotSender {
         }
     }
 
-    private func readChunk() throws(DatabaseError) -> SnapshotChunk {
-        var records: [(key: Bytes, value: Bytes)] = []
-        // The state may take up most of a frame.
-        var bytes = nextSequence == 0 ? state.count : 0
-        let bytesMax = Int(pace.chunkBytes)
-        while let (range, isOwned) = ranges.first, bytes < bytesMax {
-            var last: Bytes?
-            var isCut = false
-            let stop = try view.scan(range, passing: ListMerge.deletedMax) { key, value in
-                if bytes >= bytesMax {
-                    isCut = true
-                    return false
-                }
-                last = Bytes(key)
-                if isOwned, StoredRecord(value)?.isTombstone == true {
-                    // Counted, so that a chunk is not read for long.
-                    bytes += key.count
-                    return true
-                }
-                records.append((key: Bytes(key[storeBytes...]), value: Bytes(value)))
-                bytes += key.count + value.count
-                return true
-            }
-            if let end = isCut ? last : stop {
-                ranges[0].range.start = end + [0]
-                break
-            }
-            ranges.removeFirst()
-        }
-        isRead = ranges.isEmpty
+    private func readChunk(
+        until end: Instant
+    ) throws(DatabaseError) -> (SnapshotChunk, pacedBytes: Int) {
+        let node = replica.node
+        reader.didLog(bytes: replica.backlog.appliedBytes - appliedBytes)
+        appliedBytes = replica.backlog.appliedBytes
+        let (piece, pacedBytes) = try reader.read(bytesMax: Int(pace.chunkBytes)) { node.now > end }
+        isRead = piece.isLast
+        let bytes = piece.byteCount
         sentBytes += bytes
-        replica.node.metrics.snapshotBytesSent.increment(by: UInt64(bytes))
+        node.metrics.snapshotBytesSent.increment(by: UInt64(bytes))
         defer { nextSequence += 1 }
-        return SnapshotChunk(
+        let chunk = SnapshotChunk(
             group: replica.group, from: replica.id, to: target, term: replica.core.term,
-            snapshot: snapshot, sequence: nextSequence, position: position, isLast: isRead,
-            state: nextSequence == 0 ? state : [], floor: floor, records: records)
+            snapshot: snapshot, sequence: nextSequence, position: position,
+            floor: reader.contents.state.floor, piece: piece)
+        return (chunk, pacedBytes)
     }
 
     private func send(_ chunk: SnapshotChunk) {
@@ -168,6 +140,11 @@ final class SnapshotSender {
 
     private func repeatOrGiveUp() {
         if replica.node.now - lastHeard > Self.silenceMax {
+            replica.snapshotEnded(self, succeeded: false)
+        } else if reader.isSettled, !isRead, position.index < replica.core.compacted.index {
+            replica.node.log.warning(
+                "gives up a snapshot that fell behind the log: its follower is slower than the writes",
+                [LogField("group", replica.group), LogField("to", target)])
             replica.snapshotEnded(self, succeeded: false)
         } else if replica.node.now - lastHeard >= Self.repeatAfter {
             for chunk in unacknowledged { send(chunk) }

@@ -1,0 +1,69 @@
+// How a snapshot that advances with its group divides its bytes between changes and the scan, and when it ends.
+
+/// Every follower gets what its group logs, so as many bytes go beside the copy's pace: else a group that is written
+/// to faster than that would never be copied.
+///
+/// Changes may be far larger than their entries, as when a byte is appended to a long string. Beyond what was
+/// logged they get as much as the scan.
+///
+/// They go in bursts: the receiver's table files between those overlap no others, and need no compaction.
+public struct SnapshotBudget: Sendable {
+    /// Logged, and not made up for by bytes that were sent.
+    private var unpacedBytes = 0
+    /// Below zero behind a large record.
+    private var changeBytes = 0
+    /// Logged since no change was left.
+    private var gatheredBytes = 0
+    private let burstBytes: Int
+
+    public init(burstBytes: Int) { self.burstBytes = burstBytes }
+
+    public var areChangesDue: Bool { gatheredBytes > burstBytes }
+
+    /// They are due until none is left, whatever was logged.
+    public mutating func hurry() { gatheredBytes = burstBytes + 1 }
+
+    public mutating func didLog(bytes: Int) {
+        unpacedBytes += bytes
+        changeBytes += bytes
+        gatheredBytes += bytes
+    }
+
+    /// How much of a chunk of that size changes may take.
+    public func forChanges(of chunkBytes: Int) -> Int {
+        areChangesDue ? min(chunkBytes, changeBytes) : 0
+    }
+
+    /// What is left to the scan then: always some, so that it ends, but not the share of changes that ran out of time.
+    public func forScan(of chunkBytes: Int, changes: Int, leavesChanges: Bool) -> Int {
+        let taken = leavesChanges ? max(changes, forChanges(of: chunkBytes)) : changes
+        return max(chunkBytes / 8, chunkBytes - taken)
+    }
+
+    /// Returns how many bytes of a chunk count against the pace.
+    public mutating func spend(changes: Int, scan: Int, leavesChanges: Bool) -> Int {
+        changeBytes -= changes
+        // Nothing is saved up.
+        if !leavesChanges { (changeBytes, gatheredBytes) = (min(0, changeBytes), 0) }
+        changeBytes += scan
+        let unpaced = min(unpacedBytes, changes + scan)
+        unpacedBytes -= unpaced
+        return changes + scan - unpaced
+    }
+}
+
+/// Behind the scan changes are sent in rounds, each of as many as were waiting when it began.
+public struct SnapshotTail: Sendable {
+    private var round: (size: Int, left: Int)?
+
+    public init() {}
+
+    /// A chunk has brought the waiting changes from one amount to the other. False when none are left, or a round has
+    /// not made them a quarter fewer.
+    public mutating func goesOn(from before: Int, to after: Int) -> Bool {
+        let (size, left) = round ?? (before, before)
+        let rest = left - (before - after)
+        round = rest > 0 ? (size, rest) : (after, after)
+        return after > 0 && (rest > 0 || after <= size / 4 * 3)
+    }
+}

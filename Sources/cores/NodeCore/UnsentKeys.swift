@@ -1,0 +1,38 @@
+// The keys whose records a snapshot has to send again.
+
+import KVBase
+
+/// A key that is written many times before its turn is sent once.
+public struct UnsentKeys: Sendable {
+    /// What an array and its place in a set take beside the key's bytes.
+    private static let overhead = 64
+
+    /// Many small sets: one large set would stop the event loop whenever it grows.
+    private var parts = [Set<Bytes>](repeating: [], count: 256)
+    private var nextPart = 0
+    /// The rest of the part whose turn it is.
+    private var due: [Bytes] = []
+    public private(set) var memoryBytes = 0
+
+    public init() {}
+
+    public var isEmpty: Bool { memoryBytes == 0 }
+
+    public mutating func add(_ key: UnsafeRawBufferPointer) {
+        let part = Int(stableHash(key) % UInt64(parts.count))
+        if parts[part].insert(Bytes(key)).inserted { memoryBytes += key.count + Self.overhead }
+    }
+
+    /// Each gets its turn, however many are added.
+    public mutating func take() -> Bytes? {
+        guard !isEmpty else { return nil }
+        while due.isEmpty {
+            due = parts[nextPart].sorted { compareBytes($0, $1) > 0 }
+            parts[nextPart] = []
+            nextPart = (nextPart + 1) % parts.count
+        }
+        let key = due.removeLast()
+        memoryBytes -= key.count + Self.overhead
+        return key
+    }
+}

@@ -1,0 +1,261 @@
+// Reads a store piece by piece, so that the pieces add up to its state at one place of the log.
+
+import KVBase
+import NodeCore
+import ReplicationCore
+import ShardCore
+import StorageAPI
+
+/// Scans a view of the engine in order of keys. A group may log more meanwhile than its leader can keep, so the
+/// snapshot *advances*: each piece is read from a new view, and brings what has changed in the part that is scanned.
+/// Behind the scan it *settles* on a view, and sends what is left of that.
+///
+/// Invariant: below `cursor` the pieces so far differ from the view only in `cleared`, `changed`, the store's garbage
+/// and tombstones that mean nothing.
+final class SnapshotReader {
+    struct Bounds {
+        /// Changes are sent whenever more than this was logged, and it advances from the first time on.
+        var loggedBytesMax = 16 << 20
+        /// Or once so much is scanned: a view holds the space of all that any group on the disk writes anew.
+        var scannedBytesMax = 256 << 20
+        /// It settles early when notes of changes take more memory.
+        var notedBytesMax = 64 << 20
+    }
+
+    private let store: ReplicaStore
+    private let bounds: Bounds
+    /// The storage keys of all its records.
+    private let records: KeyRange
+    private var view: any EngineSnapshot
+    /// As the view has them.
+    private(set) var contents: StoreContents
+    private var hasBegun = false
+    private var mayAdvance = false
+    private var hasAdvanced = false
+    private(set) var isSettled = false
+    private var budget: SnapshotBudget
+    private var tail = SnapshotTail()
+
+    private var cursor: Bytes
+    /// Shards that end above the cursor, the next one last.
+    private var unscanned: [(range: KeyRange, isOwned: Bool)] = []
+    /// Of the scan, and of changes behind its end: how far the snapshot has got.
+    private(set) var progressBytes = 0
+
+    private var changed = UnsentKeys()
+    /// Ranges that were deleted before the view was taken, and since.
+    private var cleared: [KeyRange] = []
+    private var clearedSince: [KeyRange] = []
+    /// Of both.
+    private var clearedBytes = 0
+    private var changedShardsSince = false
+
+    init(_ store: ReplicaStore, _ bounds: Bounds) throws(DatabaseError) {
+        self.store = store
+        self.bounds = bounds
+        budget = SnapshotBudget(burstBytes: bounds.loggedBytesMax)
+        view = try store.engine.snapshot()
+        contents = store.contents
+        records = StorageLayout.records(store.id)
+        cursor = records.start
+        planScan()
+        store.readers.append(.passUnretained(self))
+    }
+
+    deinit {
+        settle()
+        view.release()
+    }
+
+    // MARK: Advancing
+
+    /// Whether the receiver knows snapshots that advance.
+    func learn(mayAdvance: Bool) {
+        self.mayAdvance = mayAdvance
+        if !mayAdvance { settle() }
+    }
+
+    func didLog(bytes: Int) { budget.didLog(bytes: bytes) }
+
+    /// The engine has taken a batch of the store.
+    func note(_ changes: EngineChanges) {
+        changedShardsSince = changedShardsSince || changes.changedState
+        // The first view may yet be scanned to its end.
+        let stale = hasAdvanced ? KeyRange(start: records.start, end: cursor) : records
+        changes.batch.forEachOperation { operation in
+            switch operation {
+            case .put(let key, _), .delete(let key):
+                if stale.contains(key) { changed.add(key) }
+            case .deleteRange(let from, let to):
+                guard stale.contains(from) else { return }
+                let range = KeyRange(start: Bytes(from), end: Bytes(to))
+                clearedSince.append(range)
+                clearedBytes += range.weight
+            }
+        }
+        if changed.memoryBytes > bounds.notedBytesMax / 8 { budget.hurry() }
+        if changed.memoryBytes + clearedBytes > bounds.notedBytesMax { settle() }
+    }
+
+    private func advanceIfDue() throws(DatabaseError) {
+        let isOld = budget.areChangesDue || progressBytes > bounds.scannedBytesMax
+        guard mayAdvance, !isSettled, hasAdvanced || isOld else { return }
+        let next = try store.engine.snapshot()
+        view.release()
+        (view, contents, hasAdvanced) = (next, store.contents, true)
+        cleared += clearedSince
+        clearedSince = []
+        if changedShardsSince { planScan() }
+        changedShardsSince = false
+    }
+
+    private func settle() {
+        isSettled = true
+        store.readers.removeAll { $0.toOpaque() == Unmanaged.passUnretained(self).toOpaque() }
+        clearedSince = []
+        if !hasAdvanced { changed = UnsentKeys() }
+    }
+
+    // MARK: Reading
+
+    /// The next piece, of about `bytesMax` unless `isLate` ends it sooner, and how many of its bytes count against the
+    /// pace. Precondition: the last one was not read yet.
+    func read(
+        bytesMax: Int, isLate: () -> Bool
+    ) throws(DatabaseError) -> (piece: SnapshotPiece, pacedBytes: Int) {
+        try advanceIfDue()
+        var piece = SnapshotPiece()
+        guard !hasAdvanced else {
+            let bytes = try readAdvanced(into: &piece, bytesMax, isLate)
+            return (piece, bytes)
+        }
+        if !hasBegun { piece.state = encodedState }
+        hasBegun = true
+        // The state may take up most of a frame.
+        let bytes = try scan(into: &piece, bytesMax - piece.state.count, isLate)
+        piece.isLast = unscanned.isEmpty
+        if piece.isLast { settle() }
+        return (piece, bytes + piece.state.count)
+    }
+
+    private func readAdvanced(
+        into piece: inout SnapshotPiece, _ bytesMax: Int, _ isLate: () -> Bool
+    ) throws(DatabaseError) -> Int {
+        var (changes, scanned) = (0, 0)
+        piece.cleared = take(from: &cleared, &changes, bytesMax)
+        clearedBytes -= changes
+        // What is read from this view must not meet a deletion from before it.
+        if cleared.isEmpty, !unscanned.isEmpty {
+            changes += try readChanged(into: &piece, budget.forChanges(of: bytesMax), isLate)
+            let rest = budget.forScan(
+                of: bytesMax, changes: changes, leavesChanges: !changed.isEmpty)
+            scanned = try scan(into: &piece, rest, isLate)
+        } else if cleared.isEmpty {
+            // All of a shard that comes from now on is a change.
+            cursor = records.end ?? cursor
+            let before = changed.memoryBytes
+            changes += try readChanged(into: &piece, bytesMax, isLate)
+            if !tail.goesOn(from: before, to: changed.memoryBytes) { settle() }
+            if isSettled {
+                piece.garbage = take(from: &contents.garbage, &changes, bytesMax)
+                piece.sweeps = take(from: &contents.sweeps, &changes, bytesMax)
+                // The state goes alone.
+                if changes == 0 { (piece.state, piece.isLast) = (encodedState, true) }
+            }
+            progressBytes += changes
+        }
+        return budget.spend(changes: changes, scan: scanned, leavesChanges: !changed.isEmpty)
+    }
+
+    private var encodedState: Bytes {
+        var writer = ByteWriter()
+        contents.state.encode(into: &writer)
+        return writer.take()
+    }
+
+    /// Those of this store, until `bytes` is `bytesMax`.
+    private func take(
+        from ranges: inout [KeyRange], _ bytes: inout Int, _ bytesMax: Int
+    ) -> [SnapshotPiece.Range] {
+        var taken: [SnapshotPiece.Range] = []
+        while bytes < bytesMax, let range = ranges.popLast() {
+            guard records.contains(range.start), let end = range.end else { continue }
+            taken.append(.init(start: range.start.withoutStore, end: end.withoutStore))
+            bytes += range.weight
+        }
+        return taken
+    }
+
+    /// Returns how many bytes it went through, as `scan` does.
+    private func readChanged(
+        into piece: inout SnapshotPiece, _ bytesMax: Int, _ isLate: () -> Bool
+    ) throws(DatabaseError) -> Int {
+        // The engine finds recent writes faster, and is as a view that was just taken.
+        let source: any EngineReader = isSettled ? view : store.engine
+        var bytes = 0
+        while bytes < bytesMax, let key = changed.take() {
+            bytes += key.count
+            guard compareBytes(key, cursor) < 0 else { continue }
+            if let value = try source.value(of: key) {
+                piece.records.append((key.withoutStore, value))
+                bytes += value.count
+            } else {
+                piece.deleted.append(key.withoutStore)
+            }
+            if isLate() { break }
+        }
+        return bytes
+    }
+
+    // MARK: The scan
+
+    private func planScan() {
+        unscanned = contents.state.shards.elements.compactMap {
+            let range = StorageLayout.range(contents.id, $0.shard.table, $0.shard.range)
+            let isScanned = KeyRange(start: cursor, end: range.end).isEmpty
+            return isScanned ? nil : (range, $0.phase == .owned)
+        }
+        unscanned.sort { compareBytes($0.range.start, $1.range.start) > 0 }
+    }
+
+    private func scan(
+        into piece: inout SnapshotPiece, _ bytesMax: Int, _ isLate: () -> Bool
+    ) throws(DatabaseError) -> Int {
+        var bytes = 0
+        while let (range, isOwned) = unscanned.last, bytes < bytesMax {
+            if compareBytes(cursor, range.start) < 0 { cursor = range.start }
+            var next: Bytes?
+            let rest = KeyRange(start: cursor, end: range.end)
+            let stop = try view.scan(rest, passing: ListMerge.deletedMax) { key, value in
+                guard bytes < bytesMax else {
+                    next = Bytes(key)
+                    return false
+                }
+                bytes += key.count
+                // Tombstones of owned shards mean nothing.
+                if isOwned, StoredRecord(value)?.isTombstone == true { return true }
+                piece.records.append((key.withoutStore, Bytes(value)))
+                bytes += value.count
+                return true
+            }
+            if let next = next ?? stop.map({ $0 + [0] }) {
+                cursor = next
+                break
+            }
+            if !rest.isEmpty, let end = rest.end { cursor = end }
+            unscanned.removeLast()
+            if isLate() { break }
+        }
+        progressBytes += bytes
+        return bytes
+    }
+}
+
+extension Collection<UInt8> {
+    fileprivate var withoutStore: Bytes { Bytes(dropFirst(MemoryLayout<StoreID>.size)) }
+}
+
+extension KeyRange {
+    /// What it counts for among bytes: an engine takes far longer for a range than for a record.
+    fileprivate var weight: Int { start.count + (end?.count ?? 0) + 256 }
+}
