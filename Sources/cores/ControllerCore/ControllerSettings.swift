@@ -58,7 +58,7 @@ public struct ControllerSettings: Hashable, Sendable {
     public var splitLoadMin: UInt64 = 50
     /// A target that does not tell how far its copy is counts as ready to be asked after this.
     public var copySilence: Nanoseconds = .seconds(2)
-    /// Digests that are still missing after this are asked for again; then after twice as long, and
+    /// Digests of a small shard that are still missing after this are asked for again; then after twice as long, and
     /// so on.
     public var digestPatience: Nanoseconds = .seconds(3)
 

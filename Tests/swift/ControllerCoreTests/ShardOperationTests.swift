@@ -265,6 +265,19 @@ import Testing
         ControllerSimulationTests.expectConverged(simulation, "back")
     }
 
+    /// To ask for digests again ends those under way.
+    @Test func aLargeShardIsDigestedOnce() {
+        let simulation = Self.cluster(seed: 9)
+        simulation.traffic = .even(4, bytes: 1 << 30)
+        simulation.digestTime = .seconds(100)
+        simulation.run(for: .seconds(2))
+        simulation.operate(1, .move(ShardID(1), to: .any))
+        simulation.run(for: .seconds(99))
+        #expect(Self.steps(simulation).first == .verifying)
+        simulation.run(for: .seconds(6))
+        #expect(Self.steps(simulation).first == .done)
+    }
+
     /// Nodes that tell nothing of copies and digests: nothing is finished without proof.
     @Test func neverFinishesUnverified() {
         let simulation = Self.cluster(seed: 9)

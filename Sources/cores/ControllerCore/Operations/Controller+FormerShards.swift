@@ -153,7 +153,7 @@ extension Controller {
             note(text, ofFormer: id)
             let asked = status.verifications
             guard asked == 0 || now >= status.verifyAgainAt else { break }
-            let again = now + settings.digestPatience * (1 << min(asked, 8))
+            let again = now + digestPatience(for: shard) * (1 << min(asked, 8))
             leftovers.update(id) { status in
                 if asked > 0 { status.next() }
                 status.verifications = asked + 1

@@ -41,14 +41,14 @@ extension Controller {
             operations.note(text, of: record.id)
             let asked = status.progress.verifications
             if asked == 0 {
-                let at = now + settings.digestPatience
+                let at = now + digestPatience(for: shard)
                 operations.update(record.id) { status in
                     status.progress.verifications = 1
                     status.progress.verifyAgainAt = at
                 }
             } else if now >= status.progress.verifyAgainAt {
                 enter(.first, of: record.id)
-                let at = now + settings.digestPatience * (1 << min(asked, 8))
+                let at = now + digestPatience(for: shard) * (1 << min(asked, 8))
                 operations.update(record.id) { status in
                     status.progress.verifications = asked + 1
                     status.progress.verifyAgainAt = at
@@ -56,6 +56,12 @@ extension Controller {
                 pump(record.id, now: now, into: &effects)
             }
         }
+    }
+
+    /// The first wait for digests. To ask again ends those under way, so it grows with the shard.
+    func digestPatience(for shard: Shard) -> Nanoseconds {
+        let bytes = max(shards.reports[shard.id]?.bytes ?? 0, shards.copies[shard.id]?.bytes ?? 0)
+        return settings.digestPatience + .seconds(min(3_600, bytes / (32 << 20)))
     }
 
     enum Comparison {

@@ -354,7 +354,7 @@ extension Controller {
         case .differ(let text): return .isWrong(text)
         case .waits(let text):
             operations.note(text, of: id)
-            if part.lacksDigests(settings.digestPatience, now: now) {
+            if part.lacksDigests(digestPatience(for: shard), now: now) {
                 enter(.verifying, part.shard, of: id, now: now)
             }
         }
