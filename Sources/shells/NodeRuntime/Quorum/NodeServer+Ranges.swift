@@ -111,15 +111,20 @@ extension NodeServer {
         guard case .compare(let compared) = request.content,
             let held = replica.store.ranges?[request.shard]
         else { return }
+        // It is asked again each second until one is answered: a scan for each would never catch up.
+        let question = RangeRequests.Count(
+            replica: replica.id, shard: request.shard, compared: compared)
+        guard ranges.counts.insert(question).inserted else { return }
         count(compared, of: held, in: replica) { [unowned self] parts in
-            answer(asker, request.number, request.epoch, .parts(parts))
+            ranges.counts.remove(question)
+            if let parts { answer(asker, request.number, request.epoch, .parts(parts)) }
         }
     }
 
-    /// Counts records off the loop. Nothing is said where one is damaged.
+    /// Counts records off the loop. Nil where one cannot be read.
     private func count(
         _ compared: ComparedRange, of held: HeldRange, in replica: GroupReplica,
-        then finish: @escaping ([KeyPart]) -> Void
+        then finish: @escaping ([KeyPart]?) -> Void
     ) {
         let stored = StorageLayout.range(replica.store.id, held.shard.table, compared.range)
         let conflicts = held.terms.conflicts
@@ -129,9 +134,10 @@ extension NodeServer {
                 defer { view.release() }
                 return Self.parts(of: compared, in: view, stored, conflicts)
             } then: { parts in
-                if let parts { finish(parts) }
+                finish(parts)
             }
         } catch {
+            finish(nil)
             replica.disk.report(error)
         }
     }
@@ -265,7 +271,7 @@ extension NodeServer {
         else { return }
         // All of it in one part.
         count(ComparedRange(range: range, bits: 65), of: held, in: replica) { parts in
-            guard !replica.isFailed else { return }
+            guard let parts, !replica.isFailed else { return }
             do throws(DatabaseError) {
                 try replica.store.finishCount(shard, range, parts[0])
             } catch {

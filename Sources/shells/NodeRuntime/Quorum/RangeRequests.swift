@@ -19,6 +19,14 @@ struct RangeRequests {
         var number: UInt64
     }
 
+    struct Count: Hashable {
+        var replica: ReplicaID
+        var shard: ShardID
+        var compared: ComparedRange
+    }
+
+    /// Those under way on a surveyor. For look-up only.
+    var counts: Set<Count> = []
     /// In the log, or on their way there. For look-up only.
     private var waiting: [UInt64: Waiting] = [:]
     private var lastToken: UInt64 = 0

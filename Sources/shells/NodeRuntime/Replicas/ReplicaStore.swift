@@ -88,6 +88,7 @@ final class ReplicaStore {
     /// Something was applied since the shards were last counted.
     var changedShards: Bool { countedAt != contents.state.applied.index }
     func willCountShards() { countedAt = contents.state.applied.index }
+    func didNotCountShards() { countedAt = nil }
 
     // MARK: Writing
 

@@ -73,56 +73,40 @@ extension NodeServer {
         else { return }
         // A shard on the move keeps the figure that it left with until its new group has all of it.
         let shards = replica.store.state.shards.elements.filter { $0.phase == .owned }
-        let store = replica.store.id
-        do throws(DatabaseError) {
-            let view = try replica.store.engine.snapshot()
-            replica.store.willCountShards()
-            surveys.fetch(on: replica.disk.surveyor) {
-                defer { view.release() }
-                return shards.compactMap { Self.count($0, store, view) }
-            } then: { [unowned self] results in
-                survey.end(since: began, at: now)
-                survey.note(results.map { $0.deadline }.min() ?? .never, of: group)
-                for (report, deadline) in results
-                where replica.store.state.shards[report.shard] != nil {
-                    survey.note(report)
-                    if deadline < time { expiries.add(report.shard, of: group) }
-                }
-            }
-        } catch {
-            survey.end(since: began, at: began)
-            replica.disk.report(error)
-        }
+        replica.store.willCountShards()
+        goOn(ShardCount(shards, in: replica.store.id), of: replica, since: began, time: time)
     }
 
-    /// With the first deadline of a record or a field. Nil when the shard cannot be read to its end: no figure rather than a
-    /// wrong one.
-    private static func count(
-        _ owned: OwnedShard, _ store: StoreID, _ view: any EngineSnapshot
-    ) -> (report: ShardReport, deadline: Moment)? {
-        var deadline = Moment.never
-        var report = ShardReport(
-            shard: owned.shard.id, epoch: owned.shard.epoch, bytes: 0, records: 0)
-        var middle = MiddleKey(owned.partitioning)
-        let range = StorageLayout.range(store, owned.shard.table, owned.shard.range)
+    private func goOn(
+        _ count: ShardCount, of replica: GroupReplica, since began: Instant, time: Moment
+    ) {
+        // Its records may be going.
+        guard replicas[replica.group] === replica, !replica.isFailed,
+            replica.store.id == count.store
+        else { return survey.end(since: began, at: now) }
+        guard !count.isDone else {
+            survey.end(since: began, at: now)
+            survey.note(count.tallies.map(\.deadline).min() ?? .never, of: replica.group)
+            for tally in count.tallies where replica.store.state.shards[tally.report.shard] != nil {
+                survey.note(tally.report)
+                if tally.deadline < time { expiries.add(tally.report.shard, of: replica.group) }
+            }
+            return
+        }
         do throws(DatabaseError) {
-            try view.scan(range) { key, value in
-                if StoredRecord(value)?.isTombstone != true { report.records += 1 }
-                let bytes = UInt64(key.count + value.count)
-                report.bytes += bytes
-                if let first = try? StoredRecord(value)?.value.firstDeadline() {
-                    deadline = min(deadline, first)
-                }
-                middle.add(
-                    UnsafeRawBufferPointer(
-                        rebasing: key[StorageLayout.keyPrefixByteCount...]), bytes: bytes)
-                return true
+            let view = try replica.store.engine.snapshot()
+            surveys.fetch(on: replica.disk.surveyor) {
+                defer { view.release() }
+                var count = count
+                count.countSlice(of: view)
+                return count
+            } then: { [unowned self] in
+                goOn($0, of: replica, since: began, time: time)
             }
         } catch {
-            return nil
+            replica.store.didNotCountShards()
+            survey.end(since: began, at: now)
+            replica.disk.report(error)
         }
-        report.middle = middle.key
-        report.spread = middle.spread
-        return (report, deadline)
     }
 }
