@@ -9,6 +9,8 @@ import pytest
 
 from conftest import _running, wait_for
 from test_faults import wait_for_progress
+from test_metrics import value
+from test_storage import follower_of
 from workload import Inserts, Workload
 
 pytestmark = pytest.mark.fault
@@ -196,3 +198,21 @@ def test_large_answers_hold_up_nobody(steady_cluster):
     assert slowest[0] < 2
     after = steady_cluster.group_of("t")
     assert (after["leader"], after["term"]) == (before["leader"], before["term"])
+
+
+def test_a_follower_whose_engine_stalls_does_not_fill_its_memory(stallable_cluster):
+    cluster = stallable_cluster
+    assert cluster.kvctl("config", "set", "repair", "off").returncode == 0
+    client = cluster.redis(timeout=30)
+    client.hset("t", "k", "v")
+    follower = follower_of(cluster, "t")
+    daemon = cluster.daemons[follower]
+    cluster.stall(os.path.join(daemon["data"][0], "lsm"))
+    for number in range(700):
+        client.hset("t", number % 10, b"%04d" % number * (1 << 18))
+    # What the engine holds in memory, and 256 MiB that wait for it.
+    assert 256 << 20 < value(daemon, "kvnode_retained_log_bytes") < 420 << 20
+    cluster.unstall()
+    cluster.wait_until_equal(60)
+    assert cluster.kvctl("transfer", cluster.group_of("t")["id"], follower, "--wait").returncode == 0
+    assert [client.hget("t", key)[:4] for key in range(10)] == [b"%04d" % number for number in range(690, 700)]

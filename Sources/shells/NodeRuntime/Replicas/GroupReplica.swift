@@ -30,6 +30,8 @@ final class GroupReplica {
     /// A follower applies when it has so many bytes of entries, with a heartbeat, or with the node's next tick: one
     /// batch costs much less than many.
     static let followerBatchBytes = 16 << 10
+    /// Beyond it a follower takes no more entries: one whose engine stalls lags then, and does not fill its memory.
+    static let backlogBytesMax = 256 << 20
     static let knownNodesMax = 256
     /// How long a replica that stopped to lead keeps the requests that it logged: the next leader
     /// commits them, or replaces them, within some round trips. Well below the routers' deadline.
@@ -165,11 +167,15 @@ final class GroupReplica {
         if case .heartbeat = message, backlog.isDue { markDirty() }
     }
 
-    /// Whether an append is as good as lost, because its records would take the room without which nothing can be
-    /// deleted here. A leader asks again at once whether its entries are welcome now, with all that it may send, so it
+    /// Whether an append is as good as lost, because too much waits for the engine, or its records would take the room
+    /// without which nothing can be deleted here.
+    ///
+    /// A leader asks again at once whether its entries are welcome now, with all that it may send, so it
     /// gets no answer to that for a while.
     private func isUnwanted(_ message: Message) -> Bool {
-        guard disk.isSpent, case .append(_, _, let entries, _) = message else { return false }
+        guard case .append(_, _, let entries, _) = message else { return false }
+        if backlog.byteCount > Self.backlogBytesMax { return true }
+        guard disk.isSpent else { return false }
         if node.now < silentUntil { return true }
         guard entries.contains(where: \.addsRecords) else { return false }
         silentUntil = node.now + .seconds(10)
