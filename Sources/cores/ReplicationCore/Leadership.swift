@@ -128,9 +128,7 @@ struct Leadership: Sendable {
         while true {
             let next = followers[place].next
             if state == .replicate {
-                guard next <= log.lastIndex,
-                    followers[place].inFlight.count < tuning.appendsInFlightMax
-                else { return }
+                guard next <= log.lastIndex, followers[place].mayGetMore(tuning) else { return }
             }
             guard let previousTerm = log.term(at: next.previous()) else {
                 followers[place].awaitSnapshot(of: applied)
@@ -148,7 +146,7 @@ struct Leadership: Sendable {
             let entries = slice(of: log, from: next, tuning: tuning)
             let last = next.advanced(by: entries.count - 1)
             followers[place].next = last.next()
-            followers[place].inFlight.append(last)
+            followers[place].inFlight.append((last, log.payloadBytes(from: next, through: last)))
             followers[place].activeAt = now
             effects.messages.append(
                 (replica, .append(term: term, previous: previous, entries: entries, commit: commit))

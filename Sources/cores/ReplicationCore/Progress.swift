@@ -25,8 +25,8 @@ public struct FollowerProgress: Sendable {
     var next: LogIndex
     /// An append was sent in the probe state and neither answered nor given up.
     var isProbing = false
-    /// Last indexes of the append messages on their way, oldest first.
-    var inFlight: [LogIndex] = []
+    /// Last index and payload bytes of the append messages on their way, oldest first.
+    var inFlight: [(last: LogIndex, bytes: Int)] = []
     /// When an append was last sent or answered with progress.
     var activeAt: Instant
     /// The newest of the leader's own instants that came back in an accepted heartbeat; nil: none.
@@ -47,6 +47,11 @@ public struct FollowerProgress: Sendable {
         self.activeAt = now
     }
 
+    func mayGetMore(_ tuning: Tuning) -> Bool {
+        inFlight.count < tuning.appendsInFlightMax
+            && inFlight.reduce(0) { $0 + $1.bytes } < tuning.bytesInFlightMax
+    }
+
     /// Takes note that the follower's log is durable and equal up to `index`.
     mutating func matched(_ index: LogIndex, now: Instant) {
         guard index > match else { return }
@@ -55,7 +60,7 @@ public struct FollowerProgress: Sendable {
         stalledSince = nil
         if next <= match { next = match.next() }
         var answered = 0
-        while answered < inFlight.count, inFlight[answered] <= index { answered += 1 }
+        while answered < inFlight.count, inFlight[answered].last <= index { answered += 1 }
         inFlight.removeFirst(answered)
     }
 

@@ -32,6 +32,9 @@ public struct Tuning: Hashable, Sendable {
     public var appendBytesMax = 1 << 20
     public var appendEntriesMax = 1_024
     public var appendsInFlightMax = 64
+    /// No further one is sent beyond so many payload bytes: a follower that is far behind gets them all in one turn of
+    /// the leader's loop, and heartbeats wait behind them.
+    public var bytesInFlightMax = 8 << 20
     /// Payload bytes kept behind the compaction point for followers that lag a little.
     public var retainedBytesMax = 16 << 20
     /// The same while a follower gets a snapshot, for what it will ask for afterwards: without it a large

@@ -124,6 +124,22 @@ struct ReplicaTests {
         #expect(one.effects.readsReady.map(\.token) == [7])
     }
 
+    @Test func bytesOnTheirWayToAFollowerAreBounded() {
+        var leader = Driven(voters: [1, 2])
+        func sent() -> Int {
+            leader.effects.messages.reduce(0) { sum, sent in
+                guard case .append(_, _, let entries, _) = sent.1 else { return sum }
+                return sum + entries.count
+            }
+        }
+        leader.lead()
+        leader.step(.propose([Bytes](repeating: Bytes(repeating: 0, count: 1 << 20), count: 20)))
+        #expect(sent() == 8)
+        leader.receive(
+            .appendResponse(term: Term(1), accepted: true, match: LogIndex(4), hint: LogPosition()))
+        #expect(sent() == 3)
+    }
+
     @Test func whatIsLeftOfAGroupGoesOnWhenToldTo() {
         var left = Driven()
         left.receive(
