@@ -80,6 +80,17 @@ def test_one_snapshot_is_enough_beside_more_writes_than_a_leader_keeps(cluster, 
     table.check_follower()
 
 
+def test_doctor_advises_to_wait_for_a_snapshot(cluster):
+    table = Table(cluster, "LSM", 2048)
+    cluster.start(table.lagging)
+
+    def is_restoring():
+        return any(replica["state"] == "restoring" for replica in cluster.group_of("t")["replicas"])
+    wait_for(is_restoring, what="a snapshot")
+    said = cluster.kvctl("doctor").stdout
+    assert f"behind on {table.lagging}" in said and "kvctl wait" in said and "start it" not in said
+
+
 @pytest.mark.parametrize("older", ["sender", "receiver"])
 def test_snapshots_between_versions(tmp_path, released, older):
     cluster = Cluster(tmp_path / "cluster", "--groups", "1", environment=SLOW_COPIES)

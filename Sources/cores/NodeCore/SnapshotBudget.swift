@@ -8,6 +8,9 @@
 ///
 /// They go in bursts: the receiver's table files between those overlap no others, and need no compaction.
 public struct SnapshotBudget: Sendable {
+    /// A receiver that has stalled for long is not flooded afterwards.
+    private static let unpacedBytesMax = 256 << 20
+
     /// Logged, and not made up for by bytes that were sent.
     private var unpacedBytes = 0
     /// Below zero behind a large record.
@@ -24,7 +27,7 @@ public struct SnapshotBudget: Sendable {
     public mutating func hurry() { gatheredBytes = burstBytes + 1 }
 
     public mutating func didLog(bytes: Int) {
-        unpacedBytes += bytes
+        unpacedBytes = min(unpacedBytes + bytes, Self.unpacedBytesMax)
         changeBytes += bytes
         gatheredBytes += bytes
     }

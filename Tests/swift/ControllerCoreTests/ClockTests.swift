@@ -99,11 +99,15 @@ import Testing
         #expect(try !spread(ahead: all).moved.isEmpty)
     }
 
-    @Test(arguments: [nil, 1_000] as [UInt64?])
-    func leadersThatSendSnapshotsAreNotSpread(sent: UInt64?) throws {
-        let member = MemberReport(
-            replica: ReplicaID(3), role: .voter, match: .none, snapshotBytes: sent)
-        #expect(try spread(ahead: [], members: [member]).moved.isEmpty == (sent != nil))
+    @Test func leadersAreNotSpreadWhileAReplicaCatchesUp() throws {
+        func stay(_ role: MemberReport.Role, sent: UInt64?) throws -> Bool {
+            let member = MemberReport(
+                replica: ReplicaID(3), role: role, match: LogIndex(10), snapshotBytes: sent)
+            return try spread(ahead: [], members: [member]).moved.isEmpty
+        }
+        #expect(try stay(.voter, sent: 1_000))
+        #expect(try stay(.learner, sent: nil))
+        #expect(try !stay(.voter, sent: nil))
     }
 
     private let all = (1...3 as ClosedRange<UInt64>).map { ConnectionID($0) }

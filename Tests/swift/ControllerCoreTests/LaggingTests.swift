@@ -91,25 +91,38 @@ import Testing
         #expect(why(bench).contains("the replica of group 1 on node-3 lags no more"))
     }
 
-    @Test(arguments: [(0, 30), (4 << 30, 94), (1 << 40, 630)] as [(UInt64, Int)])
-    func aNewReplicaMayStallLongerTheMoreItHas(sent: UInt64, seconds: Int) throws {
+    /// Starts to replace node 3. The result lets seconds pass in which the spare has so much of a snapshot.
+    private func replacement() throws -> (_ sent: UInt64, _ seconds: Int) -> OperationStatus? {
         let bench = try cluster()
         beat(bench, last: 10, match: [:])
         bench.obey(
             bench.step(
                 .operationRequest(
                     RequestID(2), .replace(node: "node-3", group: GroupID(1), with: nil))))
-        let new = try #require(bench.store.durable.operations.first).new.replica
-        let learner = MemberReport(replica: new, role: .learner, match: .none, snapshotBytes: sent)
-        func step(after seconds: Int) -> OperationRecord.Step? {
+        let record = try #require(bench.store.durable.operations.first)
+        return { sent, seconds in
+            let learner = MemberReport(
+                replica: record.new.replica, role: .learner, match: .none, snapshotBytes: sent)
             for _ in 0..<seconds * 10 {
                 beat(bench, last: 10, match: [:], learners: [learner])
                 bench.obey(bench.pass(.milliseconds(100)))
             }
-            return bench.store.durable.operations.first?.step
+            return bench.controller.operations[record.id]
         }
-        #expect(step(after: seconds - 1) == .catchingUp)
-        #expect(step(after: 5) != .catchingUp)
+    }
+
+    @Test(arguments: [(0, 30), (4 << 30, 94), (1 << 40, 630)] as [(UInt64, Int)])
+    func aNewReplicaMayStallLongerTheMoreItHas(sent: UInt64, seconds: Int) throws {
+        let after = try replacement()
+        #expect(after(sent, seconds - 1)?.record.step == .catchingUp)
+        #expect(after(sent, 5)?.record.step != .catchingUp)
+    }
+
+    @Test func aCopyThatStartsAgainIsNoted() throws {
+        let after = try replacement()
+        #expect(after(1_000, 2)?.note == "")
+        #expect(after(250, 1)?.note == "the copy has started again, and has 25 % of what it had")
+        #expect(after(1_001, 1)?.note == "")
     }
 
     @Test func aFollowerThatComesNoCloserLags() throws {
@@ -155,6 +168,14 @@ import Testing
         }
         #expect(lagging(repeating) == [NodeID(3)])
         #expect(why(repeating).contains { $0.contains("snapshots, none of which helped") })
+    }
+
+    @Test func aLongSnapshotMayRestLonger() throws {
+        let bench = try cluster(("lag.after", "20s"))
+        pass(bench, seconds: 34) { _ in (100_000, [3: 5], 1 << 30) }
+        #expect(lagging(bench).isEmpty)
+        pass(bench, seconds: 4) { _ in (100_000, [3: 5], 1 << 30) }
+        #expect(lagging(bench) == [NodeID(3)])
     }
 
     @Test func whenMostFollowersLagItIsTheLeader() throws {

@@ -169,14 +169,14 @@ extension Controller {
             operations.rest(record.id, now: now)
             return
         }
-        let reached = max(member.match.rawValue, member.snapshotBytes ?? 0)
+        let reached = member.snapshotBytes ?? member.match.rawValue
         if reached != status.reached {
             operations.update(record.id) { status in
                 status.reached = reached
                 status.reachedAt = now
             }
             noteCopied(member, by: view.report, of: record, now: now)
-        } else if now - status.reachedAt > patience(with: member),
+        } else if now - status.reachedAt > settings.stallTimeout + Lag.grace(member.snapshotBytes),
             view.report.lastIndex > member.match
         {
             let seconds = (now - status.reachedAt).count / 1_000_000_000
@@ -202,11 +202,6 @@ extension Controller {
         advance(record, to: .swapping, now: now, into: &effects)
     }
 
-    /// Another node would get the snapshot from its start, so a disk that stalls has about as long as that takes.
-    private func patience(with member: MemberReport) -> Nanoseconds {
-        settings.stallTimeout + .seconds(min(600, (member.snapshotBytes ?? 0) / (64 << 20)))
-    }
-
     private mutating func noteCopied(
         _ member: MemberReport, by leader: ReplicaReport, of record: OperationRecord, now: Instant
     ) {
@@ -216,6 +211,14 @@ extension Controller {
             member.snapshotBytes
             ?? bytes(of: record.group).share(min(last, member.match.rawValue), of: last)
         operations.copy(record.id, now: now) { $0.reach(reached, now: now) }
+        guard let sent = member.snapshotBytes else { return }
+        operations.update(record.id) { status in
+            let most = status.copied.bytes
+            status.note =
+                sent < most
+                ? "the copy has started again, and has \(UInt64(100).share(sent, of: most)) % of what it had"
+                : ""
+        }
     }
 
     func voters(of group: GroupStatus, after record: OperationRecord) -> [Placement] {

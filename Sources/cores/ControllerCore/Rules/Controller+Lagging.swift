@@ -45,6 +45,11 @@ public struct Lag: Hashable, Sendable {
     fileprivate static let closeMax = Nanoseconds.seconds(2)
     /// So many snapshots count as progress while they flow; a further one says that they lead nowhere.
     fileprivate static let snapshotsMax = 2
+
+    /// How much longer a follower may stall that has so much of a snapshot: about what another node would need for it.
+    static func grace(_ snapshotBytes: UInt64?) -> Nanoseconds {
+        .seconds(min(600, (snapshotBytes ?? 0) / (64 << 20)))
+    }
 }
 
 extension Controller {
@@ -136,7 +141,10 @@ extension Controller {
                 if lag.declaredAt != nil || (now - lag.since) * 2 >= patience {
                     behind[group.record.id, default: 0] += 1
                 }
-                if lag.declaredAt == nil, now - lag.since >= patience { due.append(place.replica) }
+                if lag.declaredAt == nil, now - lag.since >= patience + Lag.grace(lag.snapshotBytes)
+                {
+                    due.append(place.replica)
+                }
             }
         }
         rules.burdened = groups.elements.compactMap { group in

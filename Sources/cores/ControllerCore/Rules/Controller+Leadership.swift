@@ -184,8 +184,7 @@ extension Controller {
                 let from = nodes[group.leader.node],
                 let leaderIndex = group.placementIndex(node: group.leader.node),
                 let leading = group.reports[leaderIndex],
-                // The next leader would begin the snapshot again.
-                leading.members.allSatisfy({ $0.snapshotBytes == nil })
+                !leading.members.contains(where: { isCatchingUp($0, with: from) })
             else { continue }
             for (index, placement) in group.record.placements.enumerated()
             where index != leaderIndex {
@@ -202,6 +201,13 @@ extension Controller {
             }
         }
         return best
+    }
+
+    /// Another leader has neither its snapshot nor the entries that are kept for it, and would copy everything again.
+    private func isCatchingUp(_ member: MemberReport, with leader: NodeStatus) -> Bool {
+        leader.hears(member.replica)
+            && (member.snapshotBytes != nil || member.role == .learner
+                || !isUpToDate(member.replica))
     }
 
     /// Leaders that an operator has put where they are, a short while ago; without terms. A group

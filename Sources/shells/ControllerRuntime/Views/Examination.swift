@@ -360,7 +360,7 @@ extension ClusterViews {
             if state != "failed", controller.nodes[place.node]?.isInMaintenance == true { continue }
             switch state {
             case "active": continue
-            case "lagging":
+            case "restoring" where report != nil, "lagging":
                 if !controller.isLagging(place.replica) { behind.append(nodeName(place.node)) }
             default: inactive.append(nodeName(place.node))
             }

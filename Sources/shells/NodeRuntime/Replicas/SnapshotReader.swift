@@ -146,7 +146,8 @@ final class SnapshotReader {
         clearedBytes -= changes
         // What is read from this view must not meet a deletion from before it.
         if cleared.isEmpty, !unscanned.isEmpty {
-            changes += try readChanged(into: &piece, budget.forChanges(of: bytesMax), isLate)
+            changes += try readChanged(
+                into: &piece, budget.forChanges(of: bytesMax) - changes, isLate)
             let rest = budget.forScan(
                 of: bytesMax, changes: changes, leavesChanges: !changed.isEmpty)
             scanned = try scan(into: &piece, rest, isLate)
@@ -154,7 +155,7 @@ final class SnapshotReader {
             // All of a shard that comes from now on is a change.
             cursor = records.end ?? cursor
             let before = changed.memoryBytes
-            changes += try readChanged(into: &piece, bytesMax, isLate)
+            changes += try readChanged(into: &piece, bytesMax - changes, isLate)
             if !tail.goesOn(from: before, to: changed.memoryBytes) { settle() }
             if isSettled {
                 piece.garbage = take(from: &contents.garbage, &changes, bytesMax)

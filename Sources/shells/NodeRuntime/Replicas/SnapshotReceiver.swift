@@ -154,7 +154,9 @@ extension GroupReplica {
             return acknowledge(receiver.snapshot, of: receiver.sender, next: receiver.next)
         }
         // It may have been elected meanwhile: what it sends is of the store that goes.
-        for sender in snapshotSenders.values { snapshotEnded(sender, succeeded: false) }
+        for sender in snapshotSenders.values {
+            snapshotEnded(sender, failure: "this replica installs one itself")
+        }
         try store.install(receiver.contents)
         settledWrites = SettledWrites(isWhole: false)
         mark = .zero

@@ -82,7 +82,7 @@ final class SnapshotSender {
                 unacknowledged.append(chunk)
                 send(chunk)
             } catch {
-                replica.snapshotEnded(self, succeeded: false)
+                replica.snapshotEnded(self, failure: error.message)
                 replica.disk.report(error)
                 return
             }
@@ -101,14 +101,15 @@ final class SnapshotSender {
         lastHeard = replica.node.now
         strainThere = ack.strain
         guard !ack.isRefused else {
-            replica.snapshotEnded(self, succeeded: false)
+            replica.snapshotEnded(
+                self, failure: "the follower has restarted, dropped it or needs none")
             return
         }
         reader.learn(mayAdvance: ack.mayAdvance)
         replica.step(.snapshotAdvanced(to: target, index: position.index))
         unacknowledged.removeAll { $0.sequence < ack.next }
         if isRead, unacknowledged.isEmpty {
-            replica.snapshotEnded(self, succeeded: true)
+            replica.snapshotEnded(self, failure: nil)
         } else {
             pump()
         }
@@ -140,12 +141,9 @@ final class SnapshotSender {
 
     private func repeatOrGiveUp() {
         if replica.node.now - lastHeard > Self.silenceMax {
-            replica.snapshotEnded(self, succeeded: false)
+            replica.snapshotEnded(self, failure: "the follower does not answer")
         } else if reader.isSettled, !isRead, position.index < replica.core.compacted.index {
-            replica.node.log.warning(
-                "gives up a snapshot that fell behind the log: its follower is slower than the writes",
-                [LogField("group", replica.group), LogField("to", target)])
-            replica.snapshotEnded(self, succeeded: false)
+            replica.snapshotEnded(self, failure: "the follower is slower than the writes")
         } else if replica.node.now - lastHeard >= Self.repeatAfter {
             for chunk in unacknowledged { send(chunk) }
         }
@@ -172,7 +170,8 @@ extension GroupReplica {
         }
     }
 
-    func snapshotEnded(_ sender: SnapshotSender, succeeded: Bool) {
+    func snapshotEnded(_ sender: SnapshotSender, failure: String?) {
+        let succeeded = failure == nil
         guard snapshotSenders[sender.target] === sender else { return }
         snapshotSenders[sender.target] = nil
         sender.cancel()
@@ -182,7 +181,7 @@ extension GroupReplica {
             [
                 LogField("group", group), LogField("to", sender.target),
                 LogField("bytes", sender.sentBytes),
-            ], event: .snapshotSent)
+            ] + (failure.map { [LogField("reason", $0)] } ?? []), event: .snapshotSent)
         step(
             .snapshotSent(to: sender.target, position: sender.position, succeeded: succeeded))
     }
