@@ -4,7 +4,6 @@ import json
 import random
 
 import pytest
-
 from conftest import BINARIES, Cluster, _running, wait_for
 
 SLOW_COPIES = {"KVNODE_LOG_CHECKPOINT": "4MiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_COPY_RATE": "8MiB"}

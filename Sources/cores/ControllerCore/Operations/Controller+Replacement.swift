@@ -211,9 +211,9 @@ extension Controller {
             member.snapshotBytes
             ?? bytes(of: record.group).share(min(last, member.match.rawValue), of: last)
         operations.copy(record.id, now: now) { $0.reach(reached, now: now) }
-        guard let sent = member.snapshotBytes else { return }
         operations.update(record.id) { status in
             let most = status.copied.bytes
+            let sent = member.snapshotBytes ?? most
             status.note =
                 sent < most
                 ? "the copy has started again, and has \(UInt64(100).share(sent, of: most)) % of what it had"

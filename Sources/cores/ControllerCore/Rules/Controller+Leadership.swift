@@ -205,9 +205,9 @@ extension Controller {
 
     /// Another leader has neither its snapshot nor the entries that are kept for it, and would copy everything again.
     private func isCatchingUp(_ member: MemberReport, with leader: NodeStatus) -> Bool {
-        leader.hears(member.replica)
-            && (member.snapshotBytes != nil || member.role == .learner
-                || !isUpToDate(member.replica))
+        guard member.snapshotBytes == nil else { return true }
+        return leader.hears(member.replica) && !isLagging(member.replica)
+            && (member.role == .learner || !isUpToDate(member.replica))
     }
 
     /// Leaders that an operator has put where they are, a short while ago; without terms. A group

@@ -78,7 +78,7 @@ final class GroupReplica {
     @exclusivity(unchecked) private(set) var admittedWrites: UInt64 = 0
     /// Who waits for a change of membership, by the token given to the core.
     var membershipWaiters: [UInt64: Waiter] = [:]
-    /// Until then a leader is not answered that wants to add records to a disk without room.
+    /// Until then a leader is not answered whose entries were unwanted.
     private var silentUntil = Instant.origin
     private var nextMembershipToken: UInt64 = 1
 
@@ -174,11 +174,13 @@ final class GroupReplica {
     /// gets no answer to that for a while.
     private func isUnwanted(_ message: Message) -> Bool {
         guard case .append(_, _, let entries, _) = message else { return false }
-        if backlog.byteCount > Self.backlogBytesMax { return true }
-        guard disk.isSpent else { return false }
+        let isBehind = backlog.byteCount > Self.backlogBytesMax
+        guard isBehind || disk.isSpent else { return false }
         if node.now < silentUntil { return true }
-        guard entries.contains(where: \.addsRecords) else { return false }
-        silentUntil = node.now + .seconds(10)
+        // A new leader's first entry and changes of members are always welcome.
+        guard entries.contains(where: { isBehind ? $0.kind == .command : $0.addsRecords })
+        else { return false }
+        silentUntil = node.now + .seconds(disk.isSpent ? 10 : 1)
         return true
     }
 

@@ -20,6 +20,8 @@ struct ShardSurvey {
     /// Of each group the first deadline that was found in it.
     private var deadlines: [GroupID: Moment] = [:]
     private var notBefore = Instant.origin
+    /// On the present count, without the surveyor's other work between its slices.
+    private var worked = Nanoseconds.zero
     private var last = GroupID.none
 
     /// The group to be counted now, if one is. In turn: one that is always written to must not keep the others
@@ -32,8 +34,11 @@ struct ShardSurvey {
         return group
     }
 
-    mutating func end(since began: Instant, at now: Instant) {
-        notBefore = now + max(.seconds(1), (now - began) * Self.share)
+    mutating func didSlice(in time: Nanoseconds) { worked = worked + time }
+
+    mutating func end(at now: Instant) {
+        notBefore = now + max(.seconds(1), worked * Self.share)
+        worked = .zero
     }
 
     /// It holds something that may have to go.
@@ -68,26 +73,27 @@ extension NodeServer {
             $0.isLeader && !$0.isFailed
                 && ($0.store.changedShards || survey.hasDeadline($0.group, before: time))
         }
-        let began = now
-        guard let group = survey.begin(due.map(\.group), at: began), let replica = replicas[group]
+        guard let group = survey.begin(due.map(\.group), at: now), let replica = replicas[group]
         else { return }
         // A shard on the move keeps the figure that it left with until its new group has all of it.
         let shards = replica.store.state.shards.elements.filter { $0.phase == .owned }
         replica.store.willCountShards()
-        goOn(ShardCount(shards, in: replica.store.id), of: replica, since: began, time: time)
+        goOn(ShardCount(shards, in: replica.store.id), of: replica, time: time)
     }
 
     private func goOn(
-        _ count: ShardCount, of replica: GroupReplica, since began: Instant, time: Moment
+        _ count: ShardCount, of replica: GroupReplica, time: Moment
     ) {
         // Its records may be going.
         guard replicas[replica.group] === replica, !replica.isFailed,
             replica.store.id == count.store
-        else { return survey.end(since: began, at: now) }
+        else { return survey.end(at: now) }
         guard !count.isDone else {
-            survey.end(since: began, at: now)
+            survey.end(at: now)
             survey.note(count.tallies.map(\.deadline).min() ?? .never, of: replica.group)
-            for tally in count.tallies where replica.store.state.shards[tally.report.shard] != nil {
+            for tally in count.tallies
+            where replica.store.state.shards[tally.report.shard]?.shard.epoch == tally.report.epoch
+            {
                 survey.note(tally.report)
                 if tally.deadline < time { expiries.add(tally.report.shard, of: replica.group) }
             }
@@ -97,15 +103,17 @@ extension NodeServer {
             let view = try replica.store.engine.snapshot()
             surveys.fetch(on: replica.disk.surveyor) {
                 defer { view.release() }
+                let began = EventLoop.runningNow()
                 var count = count
                 count.countSlice(of: view)
-                return count
-            } then: { [unowned self] in
-                goOn($0, of: replica, since: began, time: time)
+                return (count, EventLoop.runningNow() - began)
+            } then: { [unowned self] (count: ShardCount, took: Nanoseconds) in
+                survey.didSlice(in: took)
+                goOn(count, of: replica, time: time)
             }
         } catch {
             replica.store.didNotCountShards()
-            survey.end(since: began, at: now)
+            survey.end(at: now)
             replica.disk.report(error)
         }
     }
