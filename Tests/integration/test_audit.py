@@ -139,7 +139,13 @@ def test_the_story_of_a_table_has_its_commands_and_operations(cluster, tmp_path)
 
 
 def test_the_story_tells_who_came_to_lead(cluster):
-    group = cluster.json("groups")["groups"][0]
+    def balanced():
+        """Until then the controller may move a leader itself, at any moment."""
+        groups = cluster.groups()
+        leaders = {one["leader"] for one in groups if one["leader"]}
+        return len(leaders) == len(groups) and groups
+
+    group = wait_for(balanced, what="a leader of its own for each group")[0]
     target = next(one["node"] for one in group["replicas"] if one["node"] != group["leader"])
     moved = cluster.kvctl("transfer", group["id"], target, "--wait")
     assert moved.returncode == 0, moved.stderr
