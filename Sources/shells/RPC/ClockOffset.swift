@@ -99,8 +99,12 @@ public final class ClockOffset: Sendable {
     public func reference(_ wallClock: UInt64, at now: Instant) -> UInt64 {
         state.withLock { state in
             guard let best = state.best else { return wallClock }
-            return state.isFresh(at: now)
+            let estimate =
+                state.isFresh(at: now)
                 ? best.origin &+ now.nanoseconds : wallClock &- UInt64(bitPattern: best.offset)
+            // What the round trip explains is no offset: a right clock is not made wrong by a slow answer.
+            let distance = Int64(bitPattern: estimate &- wallClock).magnitude
+            return distance <= min(best.duration, Self.step).count ? wallClock : estimate
         }
     }
 

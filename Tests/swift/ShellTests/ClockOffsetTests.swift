@@ -62,6 +62,16 @@ import WireProtocol
         #expect(clock.value(at: at(3)) == 0)
     }
 
+    /// The clocks are equal, and all of the round trip was its way back.
+    @Test func aSlowAnswerMakesNoRightClockWrong() {
+        let clock = ClockOffset()
+        let time = Self.wall + 10_000_000
+        clock.take(
+            trip(.milliseconds(10), there: Self.wall), from: "c", now: at(1), wallClock: time)
+        #expect(clock.reference(time, at: at(1)) == time)
+        #expect(clock.reference(time + 20_000_000, at: at(1)) == time - 5_000_000)
+    }
+
     @Test func recordsAreDatedALittleAheadAtMost() {
         let clock = ClockOffset()
         #expect(clock.bounded(Self.wall, at: at(1)) == Self.wall)
