@@ -138,14 +138,12 @@ def test_the_story_of_a_table_has_its_commands_and_operations(cluster, tmp_path)
         assert nothing.returncode == 7 and "there is no table named never" in nothing.stderr
 
 
-def test_the_story_tells_who_came_to_lead(cluster):
-    def balanced():
-        """Until then the controller may move a leader itself, at any moment."""
-        groups = cluster.groups()
-        leaders = {one["leader"] for one in groups if one["leader"]}
-        return len(leaders) == len(groups) and groups
-
-    group = wait_for(balanced, what="a leader of its own for each group")[0]
+def test_the_story_tells_who_came_to_lead(fresh_cluster):
+    """In a cluster of its own: changes of a group's leader that follow each other closely are told as one."""
+    cluster = fresh_cluster
+    cluster.wait_until_risen()
+    cluster.wait_until_caught_up()
+    group = cluster.groups()[0]
     target = next(one["node"] for one in group["replicas"] if one["node"] != group["leader"])
     moved = cluster.kvctl("transfer", group["id"], target, "--wait")
     assert moved.returncode == 0, moved.stderr
