@@ -64,6 +64,7 @@ struct BenchOptions {
     var records = 100_000
     /// Each key has one of these sizes.
     var valueBytes = [100]
+    var distinctValues = 4_096
     var keyBytes = 16
     /// Keys of one request.
     var batch = 1
@@ -189,7 +190,7 @@ struct BenchOptions {
 
     private static let flags = [
         "--host", "--port", "--connections", "--pipeline", "--workload", "--records",
-        "--value-bytes", "--key-bytes", "--keys", "--duration", "--requests", "--table",
+        "--value-bytes", "--values", "--key-bytes", "--keys", "--duration", "--requests", "--table",
         "--command", "--seed", "--hot", "--reads", "--batch", "--wait", "--rate", "--plot", "--ca",
         "--cert", "--key", "--user",
     ]
@@ -207,6 +208,7 @@ struct BenchOptions {
             for size in value.split(separator: ",", omittingEmptySubsequences: false) {
                 valueBytes.append(try Self.int(flag, String(size), 0...16_000_000))
             }
+        case "--values": distinctValues = try Self.int(flag, value, 1...100_000_000)
         case "--key-bytes": keyBytes = try Self.int(flag, value, 1...1_000_000)
         case "--batch": batch = try Self.int(flag, value, 1...10_000)
         case "--wait": replicas = try Self.int(flag, value, 1...1_000)
@@ -311,6 +313,8 @@ struct BenchOptions {
           --reads PART         how much of the mixed workload reads; default: 0.5
           --records N          how many keys; default: 100000
           --value-bytes N,...  default: 100; of several sizes each key has one: 16,1000,1000000
+          --values N           how many different values of a size; default: 4096, which overlap and
+                               so compress well. With 10000000 they hardly do
           --batch N            keys in each request (HSET, HMGET, MSET, MGET); default: 1
           --wait N             a write counts as answered when N replicas have it: WAIT N 0 behind
                                each; fewer are the error 'unreplicated'

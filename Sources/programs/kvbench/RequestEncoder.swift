@@ -13,9 +13,9 @@ struct RequestEncoder {
     private let wait: Bytes
     private let keyHead: Bytes
     private let values: [(head: Bytes, count: Int)]
-    /// Random text; each value is a piece of it, so that no compression flatters the server.
+    /// Random text; each value is a piece of it. Pieces that overlap compress together.
     private let valuePool: Bytes
-    private static let valueStarts = 4096
+    private let valueStarts: Int
 
     init(_ options: BenchOptions) {
         keyBytes = options.keyBytes
@@ -41,7 +41,8 @@ struct RequestEncoder {
         wait =
             options.replicas == 0 ? [] : CommandEncoder.encode("WAIT", "\(options.replicas)", "0")
         var random = SeededRandom(seed: options.seed)
-        valuePool = (0..<options.valueBytes.max()! + Self.valueStarts).map { _ in
+        valueStarts = options.distinctValues
+        valuePool = (0..<options.valueBytes.max()! + valueStarts).map { _ in
             UInt8(ascii: "0") + UInt8(random.below(75))
         }
     }
@@ -70,7 +71,7 @@ struct RequestEncoder {
     private func appendRecord(_ key: UInt64, to bytes: inout Bytes) {
         append(key, to: &bytes)
         let mixed = SeededRandom.mix(key)
-        let start = Int(mixed % UInt64(Self.valueStarts))
+        let start = Int(mixed % UInt64(valueStarts))
         let value = values[values.count == 1 ? 0 : Int((mixed >> 32) % UInt64(values.count))]
         bytes.append(contentsOf: value.head)
         bytes.append(contentsOf: valuePool[start..<start + value.count])
