@@ -6,7 +6,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from conftest import wait_for
+from conftest import _running, wait_for
 
 pytestmark = pytest.mark.fault
 
@@ -148,6 +148,26 @@ def test_replicas_that_were_deleted_since_are_deleted_again(cluster):
     wait_for_deletions(2)
     replace(group["replicas"][1]["node"], deletions=3)
     assert node in [one["node"] for one in cluster.group_of("t")["replicas"]]
+
+
+def test_a_new_owner_that_is_lost_is_not_waited_for(tmp_path):
+    slow_copies = {"KVNODE_COPY_RATE": "256KiB"}
+    with contextmanager(_running)(tmp_path / "cluster", "--spares", "2", environment=slow_copies) as cluster:
+        cluster.wait_until_risen()
+        cluster.json("table", "create", "t", "--consistency", "quorum", "--vranges", "1")
+        records = {b"%d" % number: b"v" * 2_000 for number in range(1_000)}
+        cluster.redis(timeout=30).hset("t", mapping=records)
+
+        def operation():
+            return cluster.json("ops", "list")["operations"][-1]
+
+        with older_disk(cluster, "node-4"):
+            cluster.json("replace", "--group", cluster.group_of("t")["id"], "--replica", "node-1", "--with", "node-4", "--no-wait")
+            wait_for(lambda: operation()["step"] == "catchingUp", what="the copy")
+        cluster.start("node-4")
+        wait_for(lambda: operation()["step"] == "done", 60, "the end of the replacement")
+        assert {one["node"] for one in cluster.group_of("t")["replicas"]} == {"node-2", "node-3", "node-5"}
+        assert cluster.redis(timeout=30).hgetall("t") == records
 
 
 def test_nodes_that_came_back_empty_are_not_waited_for(cluster):

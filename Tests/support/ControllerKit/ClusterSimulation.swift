@@ -268,6 +268,15 @@ final class ClusterSimulation {
         nodes[index].levels = NodeLevels(DiskLevels())
     }
 
+    /// The node starts again with the disks that it had in `copy`.
+    func putBack(node index: Int, from copy: SimNode) {
+        crash(node: index)
+        nodes[index].replicas = copy.replicas
+        nodes[index].buried = copy.buried
+        nodes[index].ranges = copy.ranges
+        start(node: index)
+    }
+
     func crashController() {
         guard controller != nil else { return }
         let kept = Int(random.below(UInt64(storeQueue.count + 1)))

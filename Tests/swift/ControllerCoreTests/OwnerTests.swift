@@ -264,6 +264,34 @@ import Testing
         Tests.expectConverged(simulation, "\(Self.outcomes(simulation))")
     }
 
+    /// In groups with a leader too.
+    @Test(arguments: 0..<20 as Range<UInt64>, [false, true])
+    func aNewReplicaIsLostAtEachMomentOfAReplacement(moment: UInt64, isLed: Bool) throws {
+        let simulation = Self.cluster(seed: 13 + moment % 3, spares: 2)
+        let groups = simulation.store.durable.groups.map(\.group)
+        let group = try #require(groups.first { $0.isLed == isLed })
+        let old = try #require(simulation.nodes.first { $0.id == group.placements[0].node })
+        let spare = try #require(simulation.nodes.firstIndex(where: \.isSpare))
+        let copy = simulation.nodes[spare]
+        simulation.operate(10, .replace(node: old.name, group: group.id, with: copy.name))
+        simulation.run(for: .milliseconds(3 * moment * moment))
+        simulation.putBack(node: spare, from: copy)
+        if moment % 4 == 3 { simulation.crashController() }
+        simulation.run(for: .seconds(60))
+        Tests.expectConverged(simulation, "\(Self.outcomes(simulation))")
+    }
+
+    @Test func anOwnerIsToldAgainWhatItsOlderDiskLacks() throws {
+        let simulation = Self.cluster(seed: 13)
+        let copy = simulation.nodes[0]
+        simulation.request(3, Self.create("later"))
+        simulation.run(for: .seconds(3))
+        simulation.putBack(node: 0, from: copy)
+        #expect(simulation.ownerDifferences != [])
+        simulation.run(for: .seconds(10))
+        #expect(simulation.ownerDifferences == [])
+    }
+
     /// All its shards change together, so a new table goes elsewhere or waits.
     @Test func aTableIsMadeWhileAnOwnerIsReplaced() throws {
         let simulation = Self.cluster(seed: 14)
@@ -441,6 +469,28 @@ import Testing
         simulation.start(node: 0)
         simulation.run(for: .seconds(60))
         Tests.expectConverged(simulation, "\(Self.outcomes(simulation))")
+    }
+
+    @Test(arguments: [false, true]) func aSubstituteThatItsNodeHasLostIsReplaced(isSloppy: Bool)
+        throws
+    {
+        let (simulation, index) = try Self.substituted(isSloppy: isSloppy)
+        let lost = try #require(simulation.store.durable.groups.flatMap(\.others).first).replica
+        var copy = simulation.nodes[index]
+        copy.replicas.removeAll { $0.replica.id == lost }
+        copy.ranges[lost] = nil
+        simulation.putBack(node: index, from: copy)
+        simulation.run(for: .seconds(20))
+        #expect(Set(Self.substitutes(simulation)) == [1])
+        Tests.expectConverged(simulation, "\(Self.outcomes(simulation))")
+    }
+
+    @Test func aSubstituteThatStartsAgainStays() throws {
+        let (simulation, index) = try Self.substituted(isSloppy: true)
+        let before = simulation.store.durable.groups.flatMap(\.others)
+        simulation.putBack(node: index, from: simulation.nodes[index])
+        simulation.run(for: .seconds(20))
+        #expect(simulation.store.durable.groups.flatMap(\.others) == before)
     }
 
     /// What it keeps may be nowhere else.

@@ -21,14 +21,8 @@ extension Controller {
             {
                 return abandon(record, reason, now: now, &effects)
             }
-            if nodes[record.new.node]?.health == .down {
-                return retarget(
-                    record, "\(name(record.new.node)) is down", now: now, into: &effects)
-            }
-            if groups.newcomers[record.new.replica]?.state == .failed {
-                return retarget(
-                    record, "the new replica on \(name(record.new.node)) failed", now: now,
-                    into: &effects)
+            if let reason = failure(of: record.new) {
+                return retarget(record, reason, now: now, into: &effects)
             }
         }
         // A step is stored with the group's record.

@@ -65,9 +65,8 @@ extension Controller {
         {
             return abandon(record, reason, now: now, &effects)
         }
-        if record.step != .retracting, nodes[record.new.node]?.health == .down {
-            return retarget(
-                record, "\(name(record.new.node)) is down", now: now, into: &effects)
+        if record.step != .retracting, let reason = failure(of: record.new) {
+            return retarget(record, reason, now: now, into: &effects)
         }
         switch record.step {
         case .creating: pumpCreation(status, group, now: now, into: &effects)
@@ -105,13 +104,27 @@ extension Controller {
         }
     }
 
+    /// Why a new replica will never be ready, or nil.
+    func failure(of new: Placement) -> String? {
+        if nodes[new.node]?.health == .down { return "\(name(new.node)) is down" }
+        if isLost(extra: new) { return "\(name(new.node)) has lost the new replica" }
+        return groups.newcomers[new.replica]?.state == .failed
+            ? "the new replica on \(name(new.node)) failed" : nil
+    }
+
+    /// Whether its node has said that the new replica is there.
+    func isCreated(by status: OperationStatus) -> Bool {
+        guard status.record.step == .creating else { return !status.isProposed }
+        return status.isConfirmed || groups.newcomers[status.record.new.replica] != nil
+    }
+
     /// Has the new replica created, empty.
     mutating func pumpCreation(
         _ status: OperationStatus, _ group: GroupStatus, now: Instant,
         into effects: inout ControllerEffects
     ) {
         let record = status.record
-        if status.isConfirmed || groups.newcomers[record.new.replica] != nil {
+        if isCreated(by: status) {
             advance(record, to: .adding, now: now, into: &effects)
         } else if now - status.reachedAt > settings.stallTimeout {
             let seconds = (now - status.reachedAt).count / 1_000_000_000

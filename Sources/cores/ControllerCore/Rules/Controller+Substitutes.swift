@@ -114,7 +114,7 @@ extension Controller {
         guard let node = nodes[place.node] else { return true }
         let isDiskLost =
             Int(place.disk) < node.disks.count && node.disks[Int(place.disk)].state == .failed
-        if node.isLive, isDiskLost { return true }
+        if node.isLive, isDiskLost || node.hasReported && isLost(extra: place) { return true }
         let shards = owners.of(group.record.id)
         let isSloppy = shards.contains { status in
             self.shards[status.shard].flatMap { tables[$0.table]?.quorum?.isSloppy } == true

@@ -53,6 +53,7 @@ extension Controller {
             node.reporters = []
         }
         observeHealth(of: id, now: now, into: &effects)
+        if isFirst { takeStock(heartbeat.replicas, of: id) }
         for report in heartbeat.replicas { observe(report, of: id, now: now, into: &effects) }
         for report in heartbeat.shards { observe(report) }
         if let load = heartbeat.load { observe(load, of: id, now: now) }
@@ -97,9 +98,8 @@ extension Controller {
             reporters = node.reporters.map(\.number)
         }
         if reporters.count >= 2 || now - node.lastHeard > settings.heartbeatDue {
-            suspect(
-                id, because: "\(reporters.count) peers find it unreachable", now: now,
-                into: &effects)
+            let who = reporters.count == 1 ? "a peer finds" : "\(reporters.count) peers find"
+            suspect(id, because: "\(who) it unreachable", now: now, into: &effects)
         }
     }
 
@@ -179,29 +179,6 @@ extension Controller {
                 loseLeader(group, isLost: true, because: "its process restarted", now: now)
                 consider(group, now: now, into: &effects)
             }
-        }
-    }
-
-    /// Replicas that the node does not host (any more): one that led is lost.
-    private mutating func observeAbsent(
-        _ reports: [ReplicaReport], _ placed: [GroupID], of node: NodeID, now: Instant,
-        into effects: inout ControllerEffects
-    ) {
-        let reported = reports.map(\.group).sorted()
-        var position = 0
-        for group in placed {
-            while position < reported.count, reported[position] < group { position += 1 }
-            if position < reported.count, reported[position] == group { continue }
-            guard let status = groups[group], let index = status.placementIndex(node: node) else {
-                continue
-            }
-            groups.update(group) { $0.reports[index] = nil }
-            if status.leader.node == node {
-                loseLeader(group, isLost: true, because: "it has no replica any more", now: now)
-            }
-            // It may have to be created, or replaced as leader.
-            groups.attend(group)
-            consider(group, now: now, into: &effects)
         }
     }
 }

@@ -101,6 +101,9 @@ public struct GroupStatus: Sendable {
         stored.others.filter { stored.substitutes.contains($0.replica) }
     }
 
+    /// Newcomers and substitutes, whether it is stored yet that they were created or not.
+    var createdOthers: [Placement] { stored.others.filter { isCreated($0.replica) } }
+
     /// Where a replica is, be it an owner or not.
     public func place(of replica: ReplicaID) -> Placement? {
         stored.places.first { $0.replica == replica }

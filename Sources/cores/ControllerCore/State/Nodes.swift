@@ -38,6 +38,8 @@ public struct NodeStatus: Sendable {
     fileprivate(set) var pledges = 0
     /// Whether a heartbeat came since it registered: what it hosts is known.
     public internal(set) var hasReported = false
+    /// Newcomers and substitutes that were created here, and that the first of these heartbeats lacked.
+    var lostExtras: [ReplicaID] = []
     /// Given no replicas: an operator drains or replaces it.
     public internal(set) var isHeld = false
     /// Share of replicas in comparison with other nodes; 0...100, 0 takes none.

@@ -139,6 +139,16 @@ public struct Owners: RecordKeeper, Sendable {
         }
     }
 
+    /// The replica is told of its shards again, unless it reports that it has them.
+    mutating func unsettle(_ replica: ReplicaID, in group: GroupID) {
+        for shard in shards[group] ?? [] {
+            update(replica, of: shard) { member in
+                if member.isSettled { (member.isSettled, member.sendAgainAt) = (false, .origin) }
+            }
+            restless.set(shard, for: shard)
+        }
+    }
+
     /// Routers are told of the placement.
     mutating func show(_ shard: ShardID) { records.update(shard) { $0.isShown = true } }
 

@@ -1,0 +1,48 @@
+// What a node had and has no more, as after one of its disks was exchanged or put back from a copy.
+
+import KVBase
+import ShardCore
+
+extension Controller {
+    /// With the first heartbeat of a connection: what the node has confirmed before counts only as far as it still has it.
+    mutating func takeStock(_ reports: [ReplicaReport], of node: NodeID) {
+        let present = Set(reports.map(\.replica))
+        let lost = createdExtras(on: node).filter { !present.contains($0) }
+        nodes.update(node) { $0.lostExtras = lost }
+        for replica in lost { groups.forget(newcomer: replica) }
+        for report in reports where report.role == .leaderless {
+            owners.unsettle(report.replica, in: report.group)
+        }
+    }
+
+    /// Whether a newcomer or a substitute is gone from its node.
+    func isLost(extra place: Placement) -> Bool {
+        nodes[place.node]?.lostExtras.contains(place.replica) == true
+    }
+
+    private func createdExtras(on node: NodeID) -> [ReplicaID] {
+        let newcomers = operations.open.filter { $0.record.kind.bringsReplica && isCreated(by: $0) }
+        let places = newcomers.map(\.record.new) + groups.elements.flatMap(\.createdOthers)
+        return places.filter { $0.node == node }.map(\.replica)
+    }
+
+    /// Voters and owners that the node does not host (any more): one that led is lost.
+    mutating func observeAbsent(
+        _ reports: [ReplicaReport], _ placed: [GroupID], of node: NodeID, now: Instant,
+        into effects: inout ControllerEffects
+    ) {
+        let present = Set(reports.map(\.replica))
+        for group in placed {
+            guard let status = groups[group], let index = status.placementIndex(node: node),
+                !present.contains(status.record.placements[index].replica)
+            else { continue }
+            groups.update(group) { $0.reports[index] = nil }
+            if status.leader.node == node {
+                loseLeader(group, isLost: true, because: "it has no replica any more", now: now)
+            }
+            // It may have to be created, or replaced as leader.
+            groups.attend(group)
+            consider(group, now: now, into: &effects)
+        }
+    }
+}
