@@ -153,6 +153,11 @@ public struct RangeKeeper: Sendable {
             job = nil
             rounds.fail(for: [], now: now)
         }
+        // It may come back with less than it was given. Once it agrees to the floor, that would count as deleted.
+        if let newcomer = placement.newcomer, replicas.contains(newcomer) {
+            job = nil
+            isFilled = false
+        }
     }
 
     /// The owners that are being compared.

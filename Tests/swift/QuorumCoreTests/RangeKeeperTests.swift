@@ -203,6 +203,26 @@ import Testing
         #expect(world.keeper.silent.isEmpty)
     }
 
+    /// Lost messages draw the filling out, so that some moments are in its midst.
+    @Test(arguments: [1, 2, 4, 8, 16, 60] as [UInt64])
+    func aNewcomerThatComesBackWithLessIsFilledAgain(after seconds: UInt64) {
+        let (world, new) = (World(), ReplicaID(4))
+        for number in 0..<600 { world.write(key(number), [1], at: 10, on: [1, 2, 3]) }
+        world.add(new, isFirst: false)
+        world.place(world.placement.filling(new, for: ReplicaID(3)))
+        let older = world.hosts[new]
+        world.lossPercent = 20
+        world.run(seconds: seconds)
+        world.set(4, away: true)
+        world.run(seconds: 1)
+        #expect(!world.keeper.isFilled)
+        world.hosts[new] = older
+        world.lossPercent = 0
+        world.run(seconds: 5)
+        #expect(world.keeper.isFilled && world.hosts[new]?.core.sealed != nil)
+        #expect(world.records(4).count == 600)
+    }
+
     /// It may be the one that was away.
     @Test func aNewKeeperComparesAtOnce() {
         let world = World()
