@@ -142,8 +142,15 @@ def test_the_story_tells_who_came_to_lead(fresh_cluster):
     """In a cluster of its own: changes of a group's leader that follow each other closely are told as one."""
     cluster = fresh_cluster
     cluster.wait_until_risen()
-    cluster.wait_until_caught_up()
-    group = cluster.groups()[0]
+
+    def settled():
+        """For longer than the second after which a change is told, be it a first election that took two attempts."""
+        before = cluster.groups()[0]
+        time.sleep(1.5)
+        group = cluster.groups()[0]
+        return group["leader"] and all(group[key] == before[key] for key in ("leader", "term")) and group
+
+    group = wait_for(settled, what="a leader that stays")
     target = next(one["node"] for one in group["replicas"] if one["node"] != group["leader"])
     moved = cluster.kvctl("transfer", group["id"], target, "--wait")
     assert moved.returncode == 0, moved.stderr

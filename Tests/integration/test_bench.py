@@ -27,6 +27,7 @@ class SlowServer:
         self.keys = {}
         self.commands = {}
         self.sizes = {}
+        self.values = set()
         self.port = free_port()
         self.loop = asyncio.new_event_loop()
         self.thread = threading.Thread(target=self.loop.run_forever, daemon=True)
@@ -58,6 +59,7 @@ class SlowServer:
                 for number in words[1::1 + is_write]:
                     self.keys[int(number)] = self.keys.get(int(number), 0) + 1
                 if is_write:
+                    self.values.update(words[2::2])
                     self.sizes |= {int(number): len(value) for number, value in zip(words[1::2], words[2::2])}
                 answer = self.verdict(key)
                 if isinstance(answer, float):
@@ -217,6 +219,12 @@ def test_a_write_waits_for_replicas(bench):
 
     server, _ = bench(lambda key: None, "--requests", "40", "--wait", "1", "--workload", "mixed")
     assert server.commands == {"SET": 20, "GET": 20, "WAIT": 20}
+
+
+@pytest.mark.parametrize(("values", "different"), [(1, 1), (1_000_000, RECORDS)])
+def test_values_are_as_many_as_asked(bench, values, different):
+    server, _ = bench(lambda key: None, "--workload", "load", "--values", values)
+    assert len(server.values) == different
 
 
 def test_several_keys_and_sizes(bench):
