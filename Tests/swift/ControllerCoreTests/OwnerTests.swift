@@ -481,6 +481,9 @@ import Testing
         copy.ranges[lost] = nil
         simulation.putBack(node: index, from: copy)
         simulation.run(for: .seconds(20))
+        let isAwaited = simulation.store.durable.groups.contains { $0.substitutes.contains(lost) }
+        #expect(isAwaited == isSloppy)
+        if isSloppy { simulation.run(for: .seconds(300)) }
         #expect(Set(Self.substitutes(simulation)) == [1])
         Tests.expectConverged(simulation, "\(Self.outcomes(simulation))")
     }

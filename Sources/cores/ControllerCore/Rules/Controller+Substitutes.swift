@@ -22,9 +22,10 @@ extension Controller {
             if let place = group.stored.others.first(where: { mayLeave($0, group, now: now) }) {
                 var next = group.current
                 next.place(next.group.placements, others: next.others.filter { $0 != place })
-                store(
-                    next, without: place, "substitutes for nobody any more", now: now,
-                    into: &effects)
+                let reason =
+                    isLost(extra: place)
+                    ? "has lost its substitute" : "substitutes for nobody any more"
+                store(next, without: place, reason, now: now, into: &effects)
             } else if group.stored.others.count < Self.substitutesMax,
                 // One node stays free for the next owner, and one for each that lacks.
                 case let free = freePlaces(of: group, most: 2 + group.lacking, now: now),
@@ -114,10 +115,14 @@ extension Controller {
         guard let node = nodes[place.node] else { return true }
         let isDiskLost =
             Int(place.disk) < node.disks.count && node.disks[Int(place.disk)].state == .failed
-        if node.isLive, isDiskLost || node.hasReported && isLost(extra: place) { return true }
+        if node.isLive, isDiskLost { return true }
         let shards = owners.of(group.record.id)
         let isSloppy = shards.contains { status in
             self.shards[status.shard].flatMap { tables[$0.table]?.quorum?.isSloppy } == true
+        }
+        if node.hasReported, isLost(extra: place) {
+            // Its disk may only not be mounted.
+            return !isSloppy || now - node.lostExtras.since >= Self.lossPatience
         }
         let areOwnersUp = group.record.placements.allSatisfy { nodes[$0.node]?.isLive == true }
         let isUnwanted =

@@ -5,19 +5,19 @@ import ShardCore
 
 extension Controller {
     /// With the first heartbeat of a connection: what the node has confirmed before counts only as far as it still has it.
-    mutating func takeStock(_ reports: [ReplicaReport], of node: NodeID) {
+    mutating func takeStock(_ reports: [ReplicaReport], of node: NodeID, now: Instant) {
         let present = Set(reports.map(\.replica))
         let lost = createdExtras(on: node).filter { !present.contains($0) }
-        nodes.update(node) { $0.lostExtras = lost }
+        nodes.update(node) { $0.lostExtras = (lost, now) }
         for replica in lost { groups.forget(newcomer: replica) }
-        for report in reports where report.role == .leaderless {
+        for report in reports where report.role == .leaderless && report.state == .active {
             owners.unsettle(report.replica, in: report.group)
         }
     }
 
     /// Whether a newcomer or a substitute is gone from its node.
     func isLost(extra place: Placement) -> Bool {
-        nodes[place.node]?.lostExtras.contains(place.replica) == true
+        nodes[place.node]?.lostExtras.replicas.contains(place.replica) == true
     }
 
     private func createdExtras(on node: NodeID) -> [ReplicaID] {

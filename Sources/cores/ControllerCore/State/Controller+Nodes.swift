@@ -53,7 +53,7 @@ extension Controller {
             node.reporters = []
         }
         observeHealth(of: id, now: now, into: &effects)
-        if isFirst { takeStock(heartbeat.replicas, of: id) }
+        if isFirst { takeStock(heartbeat.replicas, of: id, now: now) }
         for report in heartbeat.replicas { observe(report, of: id, now: now, into: &effects) }
         for report in heartbeat.shards { observe(report) }
         if let load = heartbeat.load { observe(load, of: id, now: now) }

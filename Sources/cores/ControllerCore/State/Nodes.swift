@@ -39,7 +39,7 @@ public struct NodeStatus: Sendable {
     /// Whether a heartbeat came since it registered: what it hosts is known.
     public internal(set) var hasReported = false
     /// Newcomers and substitutes that were created here, and that the first of these heartbeats lacked.
-    var lostExtras: [ReplicaID] = []
+    var lostExtras: (replicas: [ReplicaID], since: Instant) = ([], .origin)
     /// Given no replicas: an operator drains or replaces it.
     public internal(set) var isHeld = false
     /// Share of replicas in comparison with other nodes; 0...100, 0 takes none.

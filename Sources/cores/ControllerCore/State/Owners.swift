@@ -141,7 +141,7 @@ public struct Owners: RecordKeeper, Sendable {
 
     /// The replica is told of its shards again, unless it reports that it has them.
     mutating func unsettle(_ replica: ReplicaID, in group: GroupID) {
-        for shard in shards[group] ?? [] {
+        for shard in of(group).map(\.shard) {
             update(replica, of: shard) { member in
                 if member.isSettled { (member.isSettled, member.sendAgainAt) = (false, .origin) }
             }
