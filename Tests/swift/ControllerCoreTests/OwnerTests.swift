@@ -271,7 +271,7 @@ import Testing
         let groups = simulation.store.durable.groups.map(\.group)
         let group = try #require(groups.first { $0.isLed == isLed })
         let old = try #require(simulation.nodes.first { $0.id == group.placements[0].node })
-        let spare = try #require(simulation.nodes.firstIndex(where: \.isSpare))
+        let spare = try #require(simulation.nodes.firstIndex { $0.isSpare })
         let copy = simulation.nodes[spare]
         simulation.operate(10, .replace(node: old.name, group: group.id, with: copy.name))
         simulation.run(for: .milliseconds(3 * moment * moment))
