@@ -152,9 +152,10 @@ def test_replicas_that_were_deleted_since_are_deleted_again(cluster):
 
 def test_a_new_owner_that_is_lost_is_not_waited_for(tmp_path):
     slow_copies = {"KVNODE_COPY_RATE": "256KiB"}
-    with contextmanager(_running)(tmp_path / "cluster", "--spares", "2", environment=slow_copies) as cluster:
+    with contextmanager(_running)(tmp_path / "cluster", "--nodes", "5", "--spares", "2", environment=slow_copies) as cluster:
         cluster.wait_until_risen()
-        cluster.json("table", "create", "t", "--consistency", "quorum", "--vranges", "1")
+        cluster.json("table", "create", "t", "--consistency", "quorum", "--vranges", "2")
+        group = cluster.json("shards", "t")["shards"][0]["group"]
         records = {b"%d" % number: b"v" * 2_000 for number in range(1_000)}
         cluster.redis(timeout=30).hset("t", mapping=records)
 
@@ -162,11 +163,12 @@ def test_a_new_owner_that_is_lost_is_not_waited_for(tmp_path):
             return cluster.json("ops", "list")["operations"][-1]
 
         with older_disk(cluster, "node-4"):
-            cluster.json("replace", "--group", cluster.group_of("t")["id"], "--replica", "node-1", "--with", "node-4", "--no-wait")
+            cluster.json("replace", "--group", group, "--replica", "node-1", "--with", "node-4", "--no-wait")
             wait_for(lambda: operation()["step"] == "catchingUp", what="the copy")
         cluster.start("node-4")
         wait_for(lambda: operation()["step"] == "done", 60, "the end of the replacement")
-        assert {one["node"] for one in cluster.group_of("t")["replicas"]} == {"node-2", "node-3", "node-5"}
+        replicas = next(one["replicas"] for one in cluster.groups() if one["id"] == group)
+        assert {one["node"] for one in replicas} == {"node-2", "node-3", "node-5"}
         assert cluster.redis(timeout=30).hgetall("t") == records
 
 
