@@ -281,6 +281,23 @@ import Testing
         Tests.expectConverged(simulation, "\(Self.outcomes(simulation))")
     }
 
+    /// The owners reach it and fill it; the controller would not hear if it lost that.
+    @Test func readsDoNotTurnToANewOwnerThatIsNotHeard() throws {
+        let simulation = Self.cluster(seed: 13, spares: 1)
+        simulation.holdsFilling = true
+        let group = try #require(simulation.store.durable.groups.first { !$0.group.isLed }?.group)
+        let old = try #require(simulation.nodes.first { $0.id == group.placements[0].node })
+        simulation.operate(10, .replace(node: old.name, group: group.id, with: nil))
+        simulation.run(for: .seconds(3))
+        let operation = try #require(simulation.controller?.operations.last?.record)
+        simulation.holdsFilling = false
+        for (isCutOff, step) in [(true, OperationRecord.Step.catchingUp), (false, .done)] {
+            simulation.cutOff(isCutOff) { $0.id == operation.new.node }
+            simulation.run(for: .seconds(2))
+            #expect(simulation.controller?.operations[operation.id]?.record.step == step)
+        }
+    }
+
     @Test func anOwnerIsToldAgainWhatItsOlderDiskLacks() throws {
         let simulation = Self.cluster(seed: 13)
         let copy = simulation.nodes[0]

@@ -41,14 +41,18 @@ extension Controller {
                 $0.filling(record.new.replica, for: record.old.replica)
             }
         case .catchingUp:
-            let filled = shards.count(where: \.isFilled)
+            // Who is not heard cannot take its word back, nor tell of a loss.
+            let heard = group.stored.places.filter { place in
+                nodes[place.node].map { $0.isLive && $0.hasReported } == true
+            }.map(\.replica)
+            let filled = shards.count { $0.fillers.contains(where: heard.contains) }
             if filled > status.reached {
                 operations.update(record.id) { status in
                     status.reached = UInt64(filled)
                     status.reachedAt = now
                 }
             }
-            guard filled == shards.count else {
+            guard filled == shards.count, heard.contains(record.new.replica) else {
                 return operations.note(obstacleToFill(group), of: record.id)
             }
             step(record, to: .swapping, nil, shards, now: now, into: &effects) { $0.switched() }

@@ -113,9 +113,6 @@ extension Controller {
         _ place: Placement, _ group: GroupStatus, now: Instant
     ) -> Bool {
         guard let node = nodes[place.node] else { return true }
-        let isDiskLost =
-            Int(place.disk) < node.disks.count && node.disks[Int(place.disk)].state == .failed
-        if node.isLive, isDiskLost { return true }
         let shards = owners.of(group.record.id)
         let isSloppy = shards.contains { status in
             self.shards[status.shard].flatMap { tables[$0.table]?.quorum?.isSloppy } == true
@@ -124,6 +121,9 @@ extension Controller {
             // Its disk may only not be mounted.
             return !isSloppy || now - node.lostExtras.since >= Self.lossPatience
         }
+        let isDiskLost =
+            Int(place.disk) < node.disks.count && node.disks[Int(place.disk)].state == .failed
+        if node.isLive, node.hasReported, isDiskLost { return true }
         let areOwnersUp = group.record.placements.allSatisfy { nodes[$0.node]?.isLive == true }
         let isUnwanted =
             node.isHeld || node.record.isSpare || node.weight == 0

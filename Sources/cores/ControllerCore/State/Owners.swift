@@ -42,9 +42,10 @@ public struct OwnerStatus: Sendable {
 
     var settled: [ReplicaID] { members.filter(\.isSettled).map(\.replica) }
 
-    /// The newcomer holds what the readers held, so it may count for reads.
-    var isFilled: Bool {
-        members.contains { $0.report?.isFilled == true && $0.report?.epoch == placement.epoch }
+    /// Who said last that the newcomer holds what the readers held, so that it may count for reads.
+    var fillers: [ReplicaID] {
+        members.filter { $0.report?.isFilled == true && $0.report?.epoch == placement.epoch }
+            .map(\.replica)
     }
 
     /// Writes that wait on substitutes for their owners.

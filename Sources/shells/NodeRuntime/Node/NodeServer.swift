@@ -165,6 +165,7 @@ final class NodeServer: LoopService {
         status.endRecovery()
         keyring.knowsNode = { [unowned self] in cluster.isNode($0, named: $1) }
         peers.didLose = { [unowned self] in peerLost($0, $1) }
+        peers.didOpen = { [unowned self] in keepers.didReach($0, at: self) }
         peers.didMeasure = { [roundTrip = metrics.peerRoundTrip] in roundTrip.observe($0.duration) }
         readAddressBook()
     }

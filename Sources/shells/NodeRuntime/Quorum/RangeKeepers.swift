@@ -104,6 +104,11 @@ final class RangeKeepers {
 
     func didLose(_ peer: NodeID) { lost.insert(peer) }
 
+    /// Keepers must know that it was away before it answers them again.
+    func didReach(_ peer: NodeID, at node: NodeServer) {
+        if lost.contains(peer) { look(at: node) }
+    }
+
     private func isNeglected(_ shard: ShardID, now: Instant) -> Bool {
         guard let heard = heardAt[shard] else {
             heardAt[shard] = now
