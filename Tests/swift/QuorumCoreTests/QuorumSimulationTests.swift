@@ -36,8 +36,10 @@ import Testing
         }
     }
 
-    /// These show in one of several hundred runs; the search begins shortly before it.
-    private static let rarelySeen: [QuorumCanary: UInt64] = [.unprovenFloor: 320, .anyEpoch: 320]
+    /// These show in one of a hundred runs, or of several hundred; the search begins shortly before it.
+    private static let rarelySeen: [QuorumCanary: UInt64] = [
+        .unprovenFloor: 320, .anyEpoch: 800, .oneSource: 110, .sealedForMissing: 160,
+    ]
 
     /// A simulation that cannot fail shows nothing; nor does one that fails without the fault.
     @Test(arguments: QuorumCanary.allCases) func findsWhatIsBroken(canary: QuorumCanary) throws {
