@@ -37,6 +37,7 @@ from test_metadata_chaos import (
     wait_for_doctor,
     wait_for_ends,
 )
+from test_newer_forms import Log
 from test_older_disks import empty, older_disk
 from test_partition_chaos import ChaosNetwork
 from test_partitions import PORT
@@ -213,8 +214,9 @@ class Chaos(NetworkHarm):
 
     def rot(self, victim):
         """Bytes change where nobody reads. A check finds them, and the disk is exchanged."""
-        log = max((self.cluster.directory / victim).rglob("log/*.log"))
-        place = log.read_bytes().find(b"value of ")
+        newest = Log(max((self.cluster.directory / victim).rglob("log/*.log")).parent)
+        # Behind its end lies what the file held as a former segment.
+        log, place = newest.path, newest.content.find(b"value of ", 0, newest.end)
         if place >= 0:
             flip_byte(log, place)
             found = self.cluster.kvctl("node", "scrub", victim)

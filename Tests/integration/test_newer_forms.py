@@ -29,9 +29,8 @@ class Log:
         self.groups = {}
         offset = SECTOR
         while self.content[offset:offset + 4] == b"RKBT":
-            flags, number = struct.unpack_from("<IQ", self.content, offset + 4)
-            length, = struct.unpack_from("<I", self.content, offset + 32)
-            if flags & 2:
+            flags, number, _, segment, length = struct.unpack_from("<IQQQI", self.content, offset + 4)
+            if flags & 2 or segment != self.segment:
                 break
             self.batches.append(offset)
             self.number = number
@@ -40,7 +39,8 @@ class Log:
         self.end = offset
 
     def _read(self, records):
-        while records:
+        # A running node may be in the midst of writing the batch.
+        while len(records) >= 32:
             length, kind, _, _, group, replica = struct.unpack_from("<IBBHII", records)
             if kind == 1:
                 self.groups[group] = (replica, *struct.unpack_from("<QQ", records, 16))

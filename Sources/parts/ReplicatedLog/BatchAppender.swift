@@ -26,6 +26,8 @@ final class BatchAppender {
     private(set) var offset: Int
     /// Up to here the segment was written, with batches or with zeros.
     private var touchedEnd: Int
+    /// Up to here the file was written as a former segment.
+    private var staleEnd = 0
     private var nextBatch: UInt64
     private var parts: [iovec] = []
     private let headerBytes: UnsafeMutableRawBufferPointer
@@ -87,10 +89,15 @@ final class BatchAppender {
         return padded
     }
 
-    /// How many zeros to write behind the batch at `offset`: within the reserved space, which reads as
-    /// zeros anyway.
+    /// How many zeros to write behind the batch at `offset`. They never make the file longer.
     private func zerosBehind(batchBytes: Int) -> Int {
         let end = offset + batchBytes
+        if end < staleEnd {
+            // To the end of a block, so that none has to be read; a sector at least, so that a start finds nothing
+            // stale where it looks for the next batch.
+            let block = SegmentDirectory.blockBytes
+            return min(block - end % block, staleEnd - end)
+        }
         guard end > touchedEnd, batchBytes <= Self.smallBatchBytes else { return 0 }
         return max(0, min(Self.aheadBytes, segmentBytes - end))
     }
@@ -123,16 +130,19 @@ final class BatchAppender {
         let header = SegmentHeader(logID: logID, segment: segment + 1, firstBatch: nextBatch)
         let next = try createNext(header)
         Glibc.close(file)
-        file = next
+        (file, staleEnd) = next
         segment += 1
         offset = LogFormat.alignment
         touchedEnd = offset
     }
 
-    private func createNext(_ header: SegmentHeader) throws(DatabaseError) -> Int32 {
+    private func createNext(_ header: SegmentHeader) throws(DatabaseError) -> (
+        file: Int32, staleEnd: Int
+    ) {
         while true {
             do throws(DatabaseError) {
-                return try directory.create(header, bytes: segmentBytes)
+                if let spare = try directory.reuseSpare(header) { return spare }
+                return (try directory.create(header, bytes: segmentBytes), 0)
             } catch {
                 guard waits(error) else { throw error }
             }

@@ -121,11 +121,14 @@ struct BatchHeader: Hashable {
         records = load(40)
     }
 
-    /// Whether a whole and undamaged header of another form is at `offset`: a later version wrote it.
-    static func isForeign(_ bytes: UnsafeRawBufferPointer, at offset: Int) -> Bool {
+    /// Whether a whole and undamaged header of another form is at `offset`: a later version wrote it. Every form has
+    /// the log's id in the same place, which tells it from a client's value that a reused file still holds.
+    static func isForeign(_ bytes: UnsafeRawBufferPointer, at offset: Int, logID: UInt64) -> Bool {
         offset + LogFormat.batchHeaderBytes <= bytes.count && isSealed(bytes, at: offset)
             && bytes.loadUnaligned(fromByteOffset: offset, as: UInt32.self).littleEndian
                 != LogFormat.batchMagic
+            && bytes.loadUnaligned(fromByteOffset: offset + 16, as: UInt64.self).littleEndian
+                == logID
     }
 
     private static func isSealed(_ bytes: UnsafeRawBufferPointer, at offset: Int) -> Bool {

@@ -8,6 +8,7 @@ import Checksum
 import Glibc
 import KVBase
 import ReplicationCore
+import StorageAPI
 
 /// What a recovery found, for the log of the process.
 public struct RecoverySummary: Hashable, Sendable {
@@ -15,7 +16,7 @@ public struct RecoverySummary: Hashable, Sendable {
     public var batches: UInt64 = 0
     public var records: UInt64 = 0
     public var bytes: UInt64 = 0
-    /// Where an unfinished batch was cut off; nil when the log ended cleanly.
+    /// Where an unfinished batch was cut off, or what the file held as a former segment; nil when there were only zeros.
     public var tornTail: String?
 }
 
@@ -162,12 +163,12 @@ struct LogRecovery {
         return header
     }
 
-    /// What lies behind the last whole batch of the last segment: nothing, a torn batch, or damage.
+    /// What lies behind the last whole batch of the last segment: nothing, a torn batch, stale bytes, or damage.
     private mutating func cut(
         _ file: Int32, _ bytes: UnsafeRawBufferPointer, at end: Int, segment: UInt64, _ path: String
     ) throws(DatabaseError) {
         // A later form of batches comes with a later one of segments. Should it not, it would count as torn here.
-        guard !BatchHeader.isForeign(bytes, at: end) else {
+        if let logID, BatchHeader.isForeign(bytes, at: end, logID: logID) {
             throw DatabaseError(
                 .newer,
                 "\(path): a later version wrote the batch at offset \(end); this is "
@@ -193,9 +194,11 @@ struct LogRecovery {
         guard !isZero(UnsafeRawBufferPointer(rebasing: bytes[min(tail, bytes.count)...])) else {
             return
         }
-        summary.tornTail = "\(path): offset \(end): batch \(nextBatch) was not finished; cut off"
+        summary.tornTail = "\(path): offset \(end): no whole batch \(nextBatch); cut off"
         try check(directory.operations.truncate(file, Int64(end)), "truncate", path)
-        try check(directory.operations.allocate(file, Int64(bytes.count)), "allocate", path)
+        // Somebody else may have taken the room just now. The segment then grows as it is written.
+        let code = directory.operations.allocate(file, Int64(bytes.count))
+        if StorageFault(errno: code) != .full { try check(code, "allocate", path) }
         try check(directory.operations.synchronize(file), "sync", path)
     }
 

@@ -1,8 +1,8 @@
 // Checking a log's segments at rest, beside the thread that writes.
 //
 // Recovery would find the same damage, but at the next start, when the replicas are needed. What is
-// durable never changes, so it is read without a lock: whole segments, and the one that is being
-// written as far as its last durable batch.
+// durable never changes while it is needed, so it is read without a lock: whole segments, and the one that is
+// being written as far as its last durable batch.
 
 import Checksum
 import Glibc
@@ -71,7 +71,12 @@ public struct LogScrub: Sendable {
             guard got > 0 else { break }
             offset += got
         }
-        try verify(UnsafeRawBufferPointer(rebasing: bytes[..<offset]), number, end: end, path)
+        do throws(DatabaseError) {
+            try verify(UnsafeRawBufferPointer(rebasing: bytes[..<offset]), number, end: end, path)
+        } catch {
+            // Once it has lost its name, its file and that of its successor may be written over.
+            guard access(path, F_OK) != 0, errno == ENOENT else { throw error }
+        }
         return true
     }
 

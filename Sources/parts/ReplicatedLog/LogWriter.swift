@@ -45,6 +45,7 @@ final class LogWriter: @unchecked Sendable {
     private let directory: SegmentDirectory
     private let appender: BatchAppender
     private let batchBytesMax: Int
+    private let spareFreeBytesMin: Int
     private let waitsForRoom: Bool
     private static let pauseMicroseconds: useconds_t = 50_000
     private var taken: [Submission] = []
@@ -64,6 +65,7 @@ final class LogWriter: @unchecked Sendable {
         durableSegment = segment
         durableOffset = offset
         batchBytesMax = options.batchBytesMax
+        spareFreeBytesMin = options.spareFreeBytesMin
         waitsForRoom = options.waitsForRoom
         pace = LogPace(endedAt: Self.monotonicNow())
     }
@@ -232,7 +234,7 @@ final class LogWriter: @unchecked Sendable {
     private func removeObsolete() throws(DatabaseError) {
         guard let segments = obsolete else { return }
         do throws(DatabaseError) {
-            try directory.remove(segments)
+            try directory.retire(segments, sparingAbove: spareFreeBytesMin)
         } catch {
             guard waitsForRoom, error.fault?.isPassing == true else { throw error }
             return

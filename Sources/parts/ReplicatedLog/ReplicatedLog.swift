@@ -10,6 +10,8 @@ import ReplicationCore
 public struct LogOptions: Sendable {
     /// Disk space reserved for a segment. A segment may grow over it by one submission.
     public var segmentBytes = 64 << 20
+    /// While the file system has so much free, the file of a segment that nobody needs is kept for the next one.
+    public var spareFreeBytesMin = 2 << 30
     /// Staged bytes beyond which a submission is handed over early, and most bytes that the writer
     /// joins into one batch when there is more than one submission.
     public var batchBytesMax = 16 << 20

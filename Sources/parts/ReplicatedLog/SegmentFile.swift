@@ -1,4 +1,4 @@
-// Segment files: listing, creating, removing.
+// Segment files: listing, creating, reusing, removing.
 
 import Glibc
 import KVBase
@@ -10,6 +10,9 @@ struct SegmentDirectory: Sendable {
     var operations: FileOperations
 
     func path(of segment: UInt64) -> String { path + "/" + LogFormat.segmentName(segment) }
+
+    /// The file of a former segment, which is to be that of the next. By its name every version removes it at a start.
+    var sparePath: String { path + "/spare.log.tmp" }
 
     /// The numbers of all segments, rising. Left-overs of an interrupted creation are removed.
     func list() throws(DatabaseError) -> [UInt64] {
@@ -49,20 +52,13 @@ struct SegmentDirectory: Sendable {
     /// whole header is there after a crash or there is no such segment. Where that is more than a quarter of what is
     /// free, less is reserved: others need room too, and a segment may grow over that.
     func create(_ header: SegmentHeader, bytes: Int) throws(DatabaseError) -> Int32 {
-        let name = path(of: header.segment)
-        let temporary = name + ".tmp"
+        let temporary = path(of: header.segment) + ".tmp"
         _ = operations.remove(temporary)
         let file = operations.create(temporary)
         guard file >= 0 else { throw storageError("create", temporary, errno: -file) }
         do throws(DatabaseError) {
             var reserved = bytes
-            var status = statvfs()
-            if statvfs(path, &status) == 0, status.f_frsize > 0 {
-                let quarter = UInt64(status.f_bavail) / 4
-                while reserved > Self.reservedBytesMin,
-                    UInt64(reserved) / UInt64(status.f_frsize) > quarter
-                { reserved /= 4 }
-            }
+            while reserved > Self.reservedBytesMin, !hasFree(4 * reserved) { reserved /= 4 }
             while true {
                 let code = operations.allocate(file, Int64(reserved))
                 if code == 0 { break }
@@ -73,10 +69,7 @@ struct SegmentDirectory: Sendable {
                 try check(operations.truncate(file, 0), "truncate", temporary)
                 reserved /= 4
             }
-            try DurableFile.write(header.encoded(), to: file, at: 0, temporary, operations)
-            try check(operations.synchronize(file), "sync", temporary)
-            try check(operations.rename(temporary, name), "rename", temporary)
-            try check(operations.synchronizeDirectory(path), "sync", path)
+            try begin(header, in: file, temporary, zeros: 0)
         } catch {
             Glibc.close(file)
             throw error
@@ -85,6 +78,61 @@ struct SegmentDirectory: Sendable {
     }
 
     private static let reservedBytesMin = 256 << 10
+
+    /// As `create`, in the spare file; nil when there is none. What the file held stays in it, up to `staleEnd`: its
+    /// batches name their own segment, so that they are none of this one.
+    func reuseSpare(
+        _ header: SegmentHeader
+    ) throws(DatabaseError) -> (file: Int32, staleEnd: Int)? {
+        var status = stat()
+        guard stat(sparePath, &status) == 0 else { return nil }
+        // It must not come back under its former name once it was written over.
+        try check(operations.synchronizeDirectory(path), "sync", path)
+        let file = open(sparePath, O_RDWR | O_CLOEXEC)
+        guard file >= 0 else { throw storageError("open", sparePath, errno: errno) }
+        do throws(DatabaseError) {
+            try begin(header, in: file, sparePath, zeros: Self.blockBytes - LogFormat.alignment)
+        } catch {
+            Glibc.close(file)
+            throw error
+        }
+        return (file, Int(status.st_size))
+    }
+
+    /// Of file systems, as a rule. To change a part of one they have to read the rest.
+    static let blockBytes = 4 << 10
+
+    private func begin(
+        _ header: SegmentHeader, in file: Int32, _ temporary: String, zeros: Int
+    ) throws(DatabaseError) {
+        let bytes = header.encoded() + Bytes(repeating: 0, count: zeros)
+        try DurableFile.write(bytes, to: file, at: 0, temporary, operations)
+        try check(operations.synchronize(file), "sync", temporary)
+        try check(operations.rename(temporary, path(of: header.segment)), "rename", temporary)
+        try check(operations.synchronizeDirectory(path), "sync", path)
+    }
+
+    /// True as well where the file system does not tell.
+    private func hasFree(_ bytes: Int) -> Bool {
+        var status = statvfs()
+        guard statvfs(path, &status) == 0, status.f_frsize > 0 else { return true }
+        return UInt64(status.f_bavail) >= UInt64(bytes) / UInt64(status.f_frsize)
+    }
+
+    /// As `remove`, but where so much is free the oldest becomes the spare.
+    func retire(
+        _ segments: ClosedRange<UInt64>, sparingAbove freeBytes: Int
+    ) throws(DatabaseError) {
+        if hasFree(freeBytes) {
+            let oldest = path(of: segments.lowerBound)
+            let code = operations.rename(oldest, sparePath)
+            // A new name may need room; a removal does not.
+            if code != ENOENT, StorageFault(errno: code) != .full {
+                try check(code, "rename", oldest)
+            }
+        }
+        try remove(segments)
+    }
 
     /// Removes segments, the oldest first so that a kill leaves no hole, and makes that durable. An earlier
     /// attempt may have removed some.

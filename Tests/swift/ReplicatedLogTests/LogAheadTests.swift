@@ -80,6 +80,27 @@ import Testing
         #expect(try LogHarness(directory).group(1)?.entries.count == Int(index))
     }
 
+    @Test func aReusedFileGetsZerosToTheEndOfABlockOnly() throws {
+        let directory = TemporaryDirectory()
+        let writes = Writes()
+        var options = writes.options(segmentBytes: 1 << 20)
+        options.spareFreeBytesMin = 0
+        let harness = try LogHarness(directory, options)
+        defer { harness.log.close() }
+        harness.create(1)
+        let last = try harness.churn(behind: 0, segments: 2, bytes: 16_000)
+        writes.forget()
+        for index in last + 1...last + 40 {
+            harness.append(1, index...index, bytes: 16_500)
+            try harness.sync()
+        }
+        #expect(writes.all.count == 40)
+        for (write, next) in zip(writes.all, writes.all.dropFirst()) {
+            #expect(write.upperBound % 4_096 == 0)
+            #expect((512...4_096).contains(write.upperBound - next.lowerBound))
+        }
+    }
+
     @Test func aLargeBatchGoesAlone() throws {
         let writes = Writes()
         let harness = try LogHarness(TemporaryDirectory(), writes.options(segmentBytes: 4 << 20))

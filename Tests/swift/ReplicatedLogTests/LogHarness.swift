@@ -80,6 +80,22 @@ struct LogHarness {
             persist: Persist(ticket: PersistTicket(0), entries: entries))
     }
 
+    /// Appends entries to group 1 and releases them until so many more segments were begun. Returns the last index.
+    @discardableResult
+    func churn(
+        behind last: UInt64, segments: UInt64, bytes: Int = 700
+    ) throws(DatabaseError) -> UInt64 {
+        let wanted = log.statistics.segmentsCreated + segments
+        var index = last
+        while log.statistics.segmentsCreated < wanted {
+            index += 1
+            append(1, index...index, bytes: bytes)
+            try sync()
+            log.release(group: GroupID(1), upTo: position(1, index))
+        }
+        return index
+    }
+
     func group(_ id: UInt32) -> RecoveredGroup? {
         recovered.first { $0.group == GroupID(id) }
     }
@@ -90,6 +106,7 @@ extension LogOptions {
     static var small: LogOptions {
         var options = LogOptions()
         options.segmentBytes = 16 << 10
+        options.spareFreeBytesMin = 0
         return options
     }
 }

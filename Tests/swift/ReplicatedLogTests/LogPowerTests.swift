@@ -108,8 +108,8 @@ private struct Promise {
         let disk = CachedDisk()
         var promise = Promise()
         for life in 1...40 {
-            var options = LogOptions()
-            options.segmentBytes = 16 << 10
+            var options = LogOptions.small
+            if seed % 4 == 0 { options.spareFreeBytesMin = .max }
             // Half of them end while they start, or soon after.
             let callsMax: UInt64 = random.chance(1, in: 2) ? 6 : 40
             options.operations = disk.operations(calls: Int(random.below(callsMax)))

@@ -61,6 +61,20 @@ import Testing
         harness.log.close()
     }
 
+    @Test func aFileThatIsReusedWhileItIsReadIsNoDamage() throws {
+        let directory = TemporaryDirectory()
+        let harness = try severalSegments(directory)
+        defer { harness.log.close() }
+        var last: UInt64? = nil
+        let ends = try harness.log.scrub.run(
+            willRead: { _ in
+                harness.log.release(group: GroupID(1), upTo: position(1, 60))
+                last = try? harness.churn(behind: last ?? 60, segments: 3)
+                return true
+            }, didRead: { _ in })
+        #expect(ends && last != nil)
+    }
+
     /// In the first, a middle and the last segment: every byte of headers and bodies counts.
     @Test func everyFlippedByteIsFoundAndNamed() throws {
         let directory = TemporaryDirectory()
