@@ -93,6 +93,7 @@ final class TreeStore: BaseStore, @unchecked Sendable {
     /// A write never waits.
     var lacksRoom: Bool { false }
     var obstacle: WriteStallReason? { nil }
+    func didCheckpoint(bytes: Int) {}
     func endWaiting() {}
 
     /// The pages of deleted keys are free for others once the deletion is written; the file itself never shrinks.

@@ -3,6 +3,7 @@
 import KVBase
 import StorageAPI
 import StorageOverlay
+import Synchronization
 
 public final class LSMEngine: OverlaidEngine, @unchecked Sendable {
     let store: LSMStore
@@ -14,4 +15,10 @@ public final class LSMEngine: OverlaidEngine, @unchecked Sendable {
             above: store,
             OverlayBounds(bytesMax: options.overlayBytesMax, cacheBytes: options.recordCacheBytes))
     }
+
+    /// Recent writes are enough for a table file. Cheap, unlike `statistics`.
+    public var hasTableOfWrites: Bool { unflushedBytes >= store.options.tableBytesDue }
+
+    /// Only checkpoints end that, those that have little or nothing to write.
+    public var defersCompactions: Bool { store.defersCompactions.load(ordering: .relaxed) }
 }

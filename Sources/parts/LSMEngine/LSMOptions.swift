@@ -23,15 +23,28 @@ public final class LSMCache: @unchecked Sendable {
     deinit { rocksdb_cache_destroy(handle) }
 }
 
+/// A compaction writes all anew that its files overlap, so the more files it waits for, the less is written. Meanwhile
+/// they take space, and reads have to look into each. So it waits longer only while all of this holds.
+struct CompactionDeferral: Sendable {
+    /// Of keys and values in the last checkpoint: there is much to gain.
+    var checkpointBytesMin = 16 << 20
+    /// A smaller store is cheap to write anew.
+    var storeBytesMin: UInt64 = 512 << 20
+    /// For the files that wait, and for the larger compaction.
+    var freeBytesMin: UInt64 = 4 << 30
+}
+
 /// The defaults keep an engine's own memory near 100 MiB, plus the caches.
 public struct LSMOptions: Sendable {
     /// Refuse to start without the files of an earlier run.
     public var expectExisting = false
     /// Memory of writes that are in no table file yet beyond which `apply` has one written, and waits.
     public var overlayBytesMax = 96 << 20
-    /// Writes that take more memory are divided among several table files. More than come between two checkpoints
-    /// of a node, so that each makes one file.
-    public var tableBytesMax = 40 << 20
+    /// Writes that take more memory are divided among several table files.
+    public var tableBytesMax = 48 << 20
+    /// From here on a checkpoint is asked for: early enough for it to make one file.
+    var tableBytesDue: Int { tableBytesMax - tableBytesMax / 6 }
+    var deferral = CompactionDeferral()
     /// Shared with other engines; nil makes one of `cacheBytes`.
     public var cache: LSMCache?
     public var cacheBytes = 64 << 20

@@ -16,12 +16,11 @@ extension LSMStore {
     func discard(
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
-        // RocksDB would take a lack of room for its manifest for final.
-        rangekeeper_patience_has_thread(1)
-        defer { rangekeeper_patience_has_thread(0) }
-        try Self.checked("drop files of", path) {
-            rocksdb_delete_file_in_range(
-                database, from.characters, from.count, to.characters, to.count, &$0)
+        try patiently { () throws(DatabaseError) in
+            try Self.checked("drop files of", path) {
+                rocksdb_delete_file_in_range(
+                    database, from.characters, from.count, to.characters, to.count, &$0)
+            }
         }
     }
 
@@ -30,7 +29,7 @@ extension LSMStore {
         let deletion = lastRangeDeletion.load(ordering: .relaxed)
         wait(.seconds(5)) { !hasSnapshot(before: deletion) }
         let failed = rangekeeper_patience_failed_compactions(patience)
-        compact(ranges)
+        patiently { compact(ranges) }
         try removeReplacedFiles()
         guard rangekeeper_patience_failed_compactions(patience) == failed else {
             throw DatabaseError(StorageFault.full, "compact \(path): no room")
@@ -40,8 +39,6 @@ extension LSMStore {
     /// Drops what was deleted. That writes each file anew that reaches into a range, so ranges that may share a file
     /// are compacted together.
     func compact(_ ranges: [KeyRange]) {
-        rangekeeper_patience_has_thread(1)
-        defer { rangekeeper_patience_has_thread(0) }
         let options: OpaquePointer = rocksdb_compactoptions_create()
         defer { rocksdb_compactoptions_destroy(options) }
         // One of RocksDB's own may have brought records there with their deletion, beside a snapshot.

@@ -18,7 +18,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     let path: String
     let database: OpaquePointer
-    private let options: LSMOptions
+    let options: LSMOptions
     private let cache: LSMCache
     /// RocksDB's settings, which table files are written with.
     private let settings: OpaquePointer
@@ -28,6 +28,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     private let isEnding = Atomic<Bool>(false)
     /// The place in RocksDB's order of the last table file that deleted a range.
     let lastRangeDeletion = Atomic<UInt64>(0)
+    /// Changed by checkpoints alone.
+    let defersCompactions = Atomic<Bool>(false)
 
     init(path: String, options: LSMOptions) throws(DatabaseError) {
         try EngineDirectory.prepare(
@@ -96,21 +98,17 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError) {
         awaitCompaction(before: writes.size.memoryBytes)
-        defer { rangekeeper_patience_has_thread(0) }
-        rangekeeper_patience_has_thread(waitsForRoom ? 1 : 0)
         let file = path + "/" + Self.unfinishedName
         // Never written over: it may be a second name of a file that RocksDB has.
         unlink(file)
         do throws(DatabaseError) {
-            try writeTable(writes, file)
+            try patiently(waitsForRoom) { () throws(DatabaseError) in try writeTable(writes, file) }
         } catch {
             // Others get its room.
             unlink(file)
             throw error
         }
-        // RocksDB would take a lack of room for its manifest for final.
-        rangekeeper_patience_has_thread(1)
-        try take(file)
+        try patiently { () throws(DatabaseError) in try take(file) }
         if !writes.deleted.isEmpty {
             lastRangeDeletion.store(
                 rocksdb_get_latest_sequence_number(database), ordering: .relaxed)
@@ -171,6 +169,16 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     /// 16 MiB a second.
     private static let bytesPerPause = 160 << 10
 
+    /// What `body` writes waits for room and descriptors. Whatever changes RocksDB's manifest must: it would take a
+    /// lack of them for final.
+    func patiently<Failure>(
+        _ waits: Bool = true, _ body: () throws(Failure) -> Void
+    ) throws(Failure) {
+        rangekeeper_patience_has_thread(waits ? 1 : 0)
+        defer { rangekeeper_patience_has_thread(0) }
+        try body()
+    }
+
     /// Where compactions are behind, each further file makes reads slower: they get time first.
     private func awaitCompaction(before bytes: Int) {
         var left = bytes / Self.bytesPerPause
@@ -185,9 +193,10 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     var obstacle: WriteStallReason? {
         guard isSlowed || isStopped else { return nil }
-        let files = Int(text("rocksdb.num-files-at-level0")) ?? 0
-        return files >= options.levelZeroSlowdownFiles ? .level0 : .pendingCompaction
+        return levelZeroFiles >= options.levelZeroSlowdownFiles ? .level0 : .pendingCompaction
     }
+
+    var levelZeroFiles: Int { Int(text("rocksdb.num-files-at-level0")) ?? 0 }
 
     var lacksRoom: Bool { rangekeeper_patience_lack(patience) != 0 }
 

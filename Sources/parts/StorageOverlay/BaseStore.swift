@@ -47,6 +47,9 @@ public protocol BaseStore: BaseReader {
     /// owner does not wait for room.
     func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError)
 
+    /// A checkpoint has written so many bytes of keys and values, or none. On its thread.
+    func didCheckpoint(bytes: Int) throws(DatabaseError)
+
     /// Whether writes that came behind `earlier` ones are as many as should be written at once.
     func isFull(_ writes: RecentSize, behind earlier: [RecentSize]) -> Bool
 

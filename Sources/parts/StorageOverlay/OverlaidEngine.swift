@@ -122,7 +122,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
                 let done: Void? = try checkpointing.withLockIfAvailable {
                     (_) throws(DatabaseError) in
                     layers.withLock { if $0.closed.isEmpty { $0.closeActive() } }
-                    try writeClosed(waitsForRoom: false)
+                    _ = try writeClosed(waitsForRoom: false)
                 }
                 if done == nil { usleep(Self.pauseMicroseconds) }
             }
@@ -137,18 +137,21 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     public final func checkpoint() throws(DatabaseError) {
         try checkpointing.withLock { (_) throws(DatabaseError) in
             // First what was left: while there is no room, the newest changes stay together.
-            try writeClosed(waitsForRoom: true)
+            var bytes = try writeClosed(waitsForRoom: true)
             layers.withLock { $0.closeActive() }
-            try writeClosed(waitsForRoom: true)
+            bytes += try writeClosed(waitsForRoom: true)
+            try base.didCheckpoint(bytes: bytes)
         }
     }
 
     /// Has the store take what is closed now, the oldest first. On an error the rest stays, readable as before.
-    /// What is closed meanwhile is for the next checkpoint: this one might never end.
-    private func writeClosed(waitsForRoom: Bool) throws(DatabaseError) {
+    /// What is closed meanwhile is for the next checkpoint: this one might never end. Returns the bytes of keys and
+    /// values.
+    private func writeClosed(waitsForRoom: Bool) throws(DatabaseError) -> Int {
         let found: Result<Int, DatabaseError> = layers.withLock { layers in
             layers.failure.map { .failure($0) } ?? .success(layers.closed.count)
         }
+        var bytes = 0
         for _ in 0..<(try found.get()) {
             let writes = layers.withLock { $0.closed.last!.writes.freeze() }
             do throws(DatabaseError) {
@@ -169,7 +172,9 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
                 return layers.closed.removeLast()
             }
             withExtendedLifetime(written) {}
+            bytes += writes.size.byteCount
         }
+        return bytes
     }
 
     private var lacksRoom: Bool { base.lacksRoom || layers.withLock { $0.lacksRoom } }
@@ -275,6 +280,9 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     public final func scrub(_ pace: any ScrubPace) throws(DatabaseError) -> Bool {
         try base.scrub(pace)
     }
+
+    /// The memory of writes that the store lacks.
+    public final var unflushedBytes: Int { layers.withLock { $0.memoryBytes } }
 
     public final var statistics: EngineStatistics {
         var statistics = base.statistics

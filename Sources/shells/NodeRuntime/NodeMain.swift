@@ -42,8 +42,8 @@ public enum NodeMain {
             help: "Join the spare pool: hold no replica until one must be replaced."),
         Setting(
             "log.checkpoint", .bytes(64 << 10...16 << 30), default: "32MiB", reloads: true,
-            help: "Log bytes of a disk after which its engines are made durable: what a restart"
-                + " replays at most."),
+            help: "Log bytes of a disk after which its engines are made durable at the latest:"
+                + " what a restart replays at most."),
         Setting(
             "log.retain", .bytes(0...4 << 30), default: "16MiB",
             help: "Log bytes per group kept in memory for followers that lag; one that lags further"

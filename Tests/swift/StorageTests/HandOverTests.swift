@@ -228,6 +228,7 @@ private final class GatedStore: BaseStore {
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {}
     func scrub(_ pace: any ScrubPace) -> Bool { true }
     var statistics: EngineStatistics { EngineStatistics() }
+    func didCheckpoint(bytes: Int) {}
     func endWaiting() {}
     func close() {}
 }

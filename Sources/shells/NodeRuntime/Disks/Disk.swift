@@ -44,14 +44,13 @@ final class Disk {
     var didFail: (Disk) -> Void = { _ in }
     /// A store below this was handed out before.
     private(set) var nextStore = StoreID(1)
-    /// Written entries' bytes since the last checkpoint began.
-    var bytesSinceCheckpoint = 0
-    var isCheckpointing = false
+    private var schedule = CheckpointSchedule()
     private var isRelieving = false
     private var reclaims = Reclaims()
 
     private let metrics: NodeMetrics
     private let lock: DirectoryLock
+    private let lsm: LSMEngine
     private let engines: [(kind: EngineKind, engine: any StorageEngine)]
     /// Waiting for the next submission of the log.
     private var staged: [(replica: GroupReplica, ticket: PersistTicket)] = []
@@ -93,8 +92,9 @@ final class Disk {
         lsmOptions.recordCacheBytes = recordCacheBytes
         var btreeOptions = BTreeOptions()
         btreeOptions.expectExisting = expectExisting
+        lsm = try LSMEngine(path: "\(path)/lsm", options: lsmOptions)
         engines = [
-            (.lsm, try LSMEngine(path: "\(path)/lsm", options: lsmOptions)),
+            (.lsm, lsm),
             (.btree, try BTreeEngine(path: "\(path)/btree", options: btreeOptions)),
         ]
         var logOptions = LogOptions()
@@ -159,7 +159,7 @@ final class Disk {
     func stage(_ replica: GroupReplica, _ persist: Persist) {
         guard failure == nil else { return }
         log.stage(group: replica.group, replica: replica.id, persist: persist)
-        for entry in persist.entries { bytesSinceCheckpoint += entry.payload.count }
+        for entry in persist.entries { schedule.didLog(bytes: entry.payload.count) }
         staged.append((replica, persist.ticket))
     }
 
@@ -208,22 +208,30 @@ final class Disk {
         checkpoint([engine], completion: completion)
     }
 
-    /// Has the engine write what makes its reads slower, unless it was told to already.
-    func relieve(_ engine: any StorageEngine) {
-        guard !isRelieving else { return }
+    /// Whether it is time for a checkpoint of all engines. Asked at every tick.
+    func wantsCheckpoint(loggedBytesMax: Int) -> Bool {
+        schedule.look(
+            at: EventLoop.runningNow(), loggedBytesMax: loggedBytesMax,
+            engines: lsm.hasTableOfWrites ? .now : lsm.defersCompactions ? .eventually : .nothing)
+    }
+
+    /// Has the B+ tree write what makes its reads slower, unless it was told to already. It closes its writes long
+    /// before the other engine has enough for a file.
+    func relieveTree() {
+        let tree = engine(.btree)
+        guard !isRelieving, tree.statistics.isCheckpointDue else { return }
         isRelieving = true
-        checkpoint(engine) { [unowned self] in isRelieving = false }
+        checkpoint(tree) { [unowned self] in isRelieving = false }
     }
 
     /// Makes every engine durable up to what `replicas` have applied now, and lets go of their log up
     /// to there; where there is a backup, up to `backedUp` at most.
     func checkpoint(_ replicas: [GroupReplica], backedUp: [GroupID: LogPosition]?) {
-        guard !isCheckpointing, failure == nil else { return }
-        isCheckpointing = true
-        bytesSinceCheckpoint = 0
+        guard !schedule.isUnderWay, failure == nil else { return }
+        schedule.begin(at: EventLoop.runningNow())
         let positions = replicas.map { ($0, $0.store.state.applied) }
         checkpoint(allEngines) { [unowned self] in
-            isCheckpointing = false
+            schedule.end()
             for (replica, position) in positions
             where !replica.isInstallingSnapshot && !replica.isFailed {
                 guard position.index <= replica.core.lastPosition.index else { continue }

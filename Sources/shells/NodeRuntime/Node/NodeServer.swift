@@ -19,7 +19,6 @@ import WireProtocol
 /// Owns all state of the node; every method runs on the loop's thread.
 final class NodeServer: LoopService {
     static let heartbeatInterval = Nanoseconds.milliseconds(150)
-    static let checkpointInterval = Nanoseconds.seconds(30)
     /// How often routers are told again who leads: a controller that lost sight of a leader has told
     /// them that nobody does.
     static let reminderInterval = Nanoseconds.milliseconds(250)
@@ -213,10 +212,6 @@ final class NodeServer: LoopService {
                 after: ChangeCapture.tickInterval, repeating: ChangeCapture.tickInterval
             ) { [unowned self] in capture?.tick() }
         }
-        loop.schedule(after: Self.checkpointInterval, repeating: Self.checkpointInterval) {
-            [unowned self] in
-            for disk in disks where disk.bytesSinceCheckpoint > 0 { checkpoint(disk) }
-        }
     }
 
     func hello(expects: NodeID = .none) -> Hello {
@@ -279,8 +274,7 @@ final class NodeServer: LoopService {
             if replica.isLeader { replica.continueCopies() }
             replica.resumeSnapshot()
         }
-        for disk in disks
-        where disk.bytesSinceCheckpoint >= settings.checkpointBytes && !disk.isCheckpointing {
+        for disk in disks where disk.wantsCheckpoint(loggedBytesMax: settings.checkpointBytes) {
             checkpoint(disk)
         }
         keepRanges()
@@ -293,13 +287,8 @@ final class NodeServer: LoopService {
         for disk in disks where disk.failure == nil {
             disk.measure()
             disk.reclaimIfDue()
-            var unflushed: UInt64 = 0
-            for engine in disk.allEngines {
-                let figures = engine.statistics
-                unflushed += figures.unflushedBytes
-                if figures.isCheckpointDue { disk.relieve(engine) }
-            }
-            if unflushed > Self.unflushedBytesMax { checkpoint(disk) }
+            disk.relieveTree()
+            if disk.engineFigures.unflushedBytes > Self.unflushedBytesMax { checkpoint(disk) }
         }
         for replica in replicas.elements {
             replica.settledWrites.age(at: now)

@@ -1,0 +1,47 @@
+// How much is gathered for a compaction.
+
+import CRocksDB
+import Glibc
+import KVBase
+import Synchronization
+
+extension LSMStore {
+    func didCheckpoint(bytes: Int) throws(DatabaseError) {
+        let bounds = options.deferral
+        let defers =
+            bytes >= bounds.checkpointBytesMin
+            && property("rocksdb.live-sst-files-size") >= bounds.storeBytesMin
+            && Self.hasFree(bounds.freeBytesMin, in: path) && !isCacheCrowded
+        guard defers || defersCompactions.load(ordering: .relaxed) else { return }
+        // A compaction ends by the settings that it began with, so the next checkpoint has to set them again.
+        let mayBeUndone = property("rocksdb.num-running-compactions") > 0
+        // The smaller figures are RocksDB's own, with which it is opened.
+        try set([
+            "level0_file_num_compaction_trigger": defers ? 16 : 4,
+            "max_bytes_for_level_base": (defers ? 384 : 256) << 20,
+        ])
+        defersCompactions.store(defers || mayBeUndone, ordering: .relaxed)
+    }
+
+    /// Indexes and filters of the files that wait cannot be evicted, and those of long keys are large.
+    private var isCacheCrowded: Bool {
+        property("rocksdb.block-cache-pinned-usage") > property("rocksdb.block-cache-capacity") / 2
+    }
+
+    private func set(_ settings: KeyValuePairs<String, Int>) throws(DatabaseError) {
+        let names: [UnsafePointer<CChar>?] = settings.map { UnsafePointer(strdup($0.key)) }
+        let values: [UnsafePointer<CChar>?] = settings.map { UnsafePointer(strdup("\($0.value)")) }
+        defer { for text in names + values { free(UnsafeMutablePointer(mutating: text)) } }
+        try patiently { () throws(DatabaseError) in
+            try Self.checked("change settings of", path) {
+                rocksdb_set_options(database, Int32(settings.count), names, values, &$0)
+            }
+        }
+    }
+
+    private static func hasFree(_ bytes: UInt64, in path: String) -> Bool {
+        var status = statvfs()
+        return statvfs(path, &status) == 0 && status.f_frsize > 0
+            && UInt64(status.f_bavail) >= bytes / UInt64(status.f_frsize)
+    }
+}
