@@ -1,5 +1,6 @@
 """A node spares its disk: one table file for a checkpoint, and the same files for its log again and again."""
 
+import time
 from pathlib import Path
 
 import pytest
@@ -29,6 +30,9 @@ def load(cluster, records, *flags):
 def test_a_checkpoint_of_small_records_is_one_table_file(single):
     """They take more memory than log. Each further file would bring the next compaction nearer."""
     node = single.daemons["node-1"]
+    load(single, 1)
+    # The founding of the group ends with a checkpoint of its own, about a second later.
+    time.sleep(3)
     load(single, 300_000, "--batch", 100)
 
     def sizes():
