@@ -133,7 +133,7 @@ final class Tree: @unchecked Sendable {
         // What LMDB says of a write that a full disk cut short is what a broken one says too. To write
         // everything anew is sound after either: the root is changed last, and once that failed LMDB
         // takes no more.
-        let code = code == EIO && isNearlyFull(path) ? ENOSPC : code
+        let code = code == EIO && FileSystemSize.lacks(nearlyFullBytes, at: path) ? ENOSPC : code
         let text = "\(what) \(path): \(String(cString: mdb_strerror(code)))"
         guard code == MDB_READERS_FULL else {
             return DatabaseError(StorageFault(errno: code), text)
@@ -146,12 +146,6 @@ final class Tree: @unchecked Sendable {
 
     /// More than what is given up where a disk is full, which may have been since the write.
     private static let nearlyFullBytes: UInt64 = 128 << 20
-
-    private static func isNearlyFull(_ path: String) -> Bool {
-        var status = statvfs()
-        return statvfs(path, &status) == 0
-            && UInt64(status.f_bavail) < nearlyFullBytes / max(1, UInt64(status.f_frsize))
-    }
 
     private static func open(
         _ path: String, _ mapBytes: Int, _ snapshotsMax: Int

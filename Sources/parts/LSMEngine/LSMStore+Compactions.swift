@@ -3,6 +3,7 @@
 import CRocksDB
 import Glibc
 import KVBase
+import StorageAPI
 import Synchronization
 
 extension LSMStore {
@@ -11,7 +12,7 @@ extension LSMStore {
         let defers =
             bytes >= bounds.checkpointBytesMin
             && property("rocksdb.live-sst-files-size") >= bounds.storeBytesMin
-            && Self.hasFree(bounds.freeBytesMin, in: path) && !isCacheCrowded
+            && !FileSystemSize.lacks(bounds.freeBytesMin, at: path) && !isCacheCrowded
         guard defers || defersCompactions.load(ordering: .relaxed) else { return }
         // A compaction ends by the settings that it began with, so the next checkpoint has to set them again.
         let mayBeUndone = property("rocksdb.num-running-compactions") > 0
@@ -37,11 +38,5 @@ extension LSMStore {
                 rocksdb_set_options(database, Int32(settings.count), names, values, &$0)
             }
         }
-    }
-
-    private static func hasFree(_ bytes: UInt64, in path: String) -> Bool {
-        var status = statvfs()
-        return statvfs(path, &status) == 0 && status.f_frsize > 0
-            && UInt64(status.f_bavail) >= bytes / UInt64(status.f_frsize)
     }
 }

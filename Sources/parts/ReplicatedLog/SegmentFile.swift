@@ -58,7 +58,9 @@ struct SegmentDirectory: Sendable {
         guard file >= 0 else { throw storageError("create", temporary, errno: -file) }
         do throws(DatabaseError) {
             var reserved = bytes
-            while reserved > Self.reservedBytesMin, !hasFree(4 * reserved) { reserved /= 4 }
+            while reserved > Self.reservedBytesMin, FileSystemSize.lacks(4 * reserved, at: path) {
+                reserved /= 4
+            }
             while true {
                 let code = operations.allocate(file, Int64(reserved))
                 if code == 0 { break }
@@ -112,18 +114,11 @@ struct SegmentDirectory: Sendable {
         try check(operations.synchronizeDirectory(path), "sync", path)
     }
 
-    /// True as well where the file system does not tell.
-    private func hasFree(_ bytes: Int) -> Bool {
-        var status = statvfs()
-        guard statvfs(path, &status) == 0, status.f_frsize > 0 else { return true }
-        return UInt64(status.f_bavail) >= UInt64(bytes) / UInt64(status.f_frsize)
-    }
-
     /// As `remove`, but where so much is free the oldest becomes the spare.
     func retire(
         _ segments: ClosedRange<UInt64>, sparingAbove freeBytes: Int
     ) throws(DatabaseError) {
-        if hasFree(freeBytes) {
+        if !FileSystemSize.lacks(freeBytes, at: path) {
             let oldest = path(of: segments.lowerBound)
             let code = operations.rename(oldest, sparePath)
             // A new name may need room; a removal does not.

@@ -4,6 +4,7 @@ import Glibc
 import KVBase
 import ObjectStore
 import ReplicatedLog
+import StorageAPI
 import Synchronization
 import WireProtocol
 
@@ -64,14 +65,10 @@ final class ChangeSpool: Sendable {
 
     /// What waits here must not take the room of the data.
     private func expectRoom(for count: Int) throws(DatabaseError) {
-        var status = statvfs()
-        guard statvfs(directory, &status) == 0 else { return }
-        let size = UInt64(status.f_frsize)
-        let free = UInt64(status.f_bavail) &* size
-        guard free < DiskSpace.spare(of: UInt64(status.f_blocks) &* size) + UInt64(count) else {
-            return
-        }
-        throw DatabaseError(.full, "\(free >> 20) MiB are free, and the data wants them")
+        guard let size = FileSystemSize(at: directory),
+            size.freeBytes < DiskSpace.spare(of: size.totalBytes) + UInt64(count)
+        else { return }
+        throw DatabaseError(.full, "\(size.freeBytes >> 20) MiB are free, and the data wants them")
     }
 
     func read(_ number: UInt64) throws(DatabaseError) -> (name: String, bytes: Bytes) {

@@ -80,10 +80,7 @@ final class Disk {
         self.metrics = metrics
         lock = try DirectoryLock(directory: path)
         // What is opened needs a little room.
-        var status = statvfs()
-        if statvfs(path, &status) == 0,
-            Self.bytes(status.f_bavail, status) < DiskSpace.reserveBytesMax / 4
-        {
+        if FileSystemSize.lacks(DiskSpace.reserveBytesMax / 4, at: path) {
             Self.giveUpReserve(in: path)
         }
         var lsmOptions = LSMOptions()
@@ -354,19 +351,11 @@ final class Disk {
         didFail(self)
     }
 
-    /// Of so many blocks of the file system.
-    private static func bytes(_ blocks: some BinaryInteger, _ status: statvfs) -> UInt64 {
-        let (bytes, isTooMany) = UInt64(blocks).multipliedReportingOverflow(
-            by: UInt64(status.f_frsize))
-        return isTooMany ? DiskReport.bytesMax : min(bytes, DiskReport.bytesMax)
-    }
-
     /// Sizes of file system, log and engines, for heartbeats.
     func measure() {
-        var status = statvfs()
-        if statvfs(path, &status) == 0 {
-            size.totalBytes = Self.bytes(status.f_blocks, status)
-            size.freeBytes = Self.bytes(status.f_bavail, status)
+        if let found = FileSystemSize(at: path) {
+            size.totalBytes = min(found.totalBytes, DiskReport.bytesMax)
+            size.freeBytes = min(found.freeBytes, DiskReport.bytesMax)
         }
         var file = stat()
         if stat(path, &file) == 0 { size.fileSystem = UInt64(file.st_dev) }

@@ -1,0 +1,24 @@
+// How large a file system is, and how much of it may still be written.
+
+import Glibc
+
+public struct FileSystemSize: Sendable {
+    public let totalBytes: UInt64
+    /// Without what is reserved for root.
+    public let freeBytes: UInt64
+
+    /// Nil where the file system does not tell.
+    public init?(at path: String) {
+        var status = statvfs()
+        guard statvfs(path, &status) == 0, status.f_frsize > 0 else { return nil }
+        // File systems without a bound report as many blocks as can be counted.
+        let blockBytes = UInt64(status.f_frsize)
+        totalBytes = min(UInt64(status.f_blocks), .max / blockBytes) * blockBytes
+        freeBytes = min(UInt64(status.f_bavail), .max / blockBytes) * blockBytes
+    }
+
+    /// Whether less than that is known to be free.
+    public static func lacks(_ bytes: some BinaryInteger, at path: String) -> Bool {
+        FileSystemSize(at: path).map { $0.freeBytes < bytes } ?? false
+    }
+}
