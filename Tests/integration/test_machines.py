@@ -365,3 +365,27 @@ def test_a_router_without_controllers_says_so(site):
     assert "m1:7300" in site.log("m1", "kvrouter")
     answer = site["m1"].run("curl", "-s", "-w", "%{http_code}", "127.0.0.1:7501/readyz").stdout
     assert answer.endswith("503") and "no controller has answered" in answer, answer
+
+
+def test_a_controller_with_etcd_and_without_a_host_is_a_finding(site):
+    site = site("m1", "m2")
+    site.controllers = "m1:7300,m2:7300"
+    site.daemons["m1", "etcd"] = site["m1"].start(
+        "etcd", "--data-dir", "/var/lib/etcd-of-test", "--listen-client-urls", "http://0.0.0.0:2379",
+        "--advertise-client-urls", "http://m1:2379", log="etcd")
+
+    def start(machine, announcement):
+        site.start(machine, "kvcontrollerd", f"metadata = etcd\netcd.endpoints = http://m1:2379\n{announcement}\n"
+                   + CONTROLLER.format(name=f"controller-{machine}"))
+
+    def findings(controllers):
+        wait_for(lambda: [one["rpc"] for one in site.json("status").get("controllers", [])] == controllers, what=controllers)
+        return [one["text"] for one in site.json("doctor")["findings"] if one["code"] == "RK002"]
+    start("m1", "announce.rpc = m1:7300")
+    assert findings(["m1:7300"]) == []
+    start("m2", "")
+    assert findings(["m1:7300", "[::]:7300"]) == [
+        "controller controller-m2 announces [::]:7300, at which other machines do not reach it"]
+    site.stop("m2", "kvcontrollerd")
+    start("m2", "announce.rpc = m2:7300")
+    assert findings(["m1:7300", "m2:7300"]) == []

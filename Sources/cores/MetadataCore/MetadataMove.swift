@@ -229,7 +229,7 @@ public enum MetadataPlace: Hashable, Sendable {
         case .etcd:
             return "the metadata was moved to etcd: set metadata = etcd, etcd.endpoints = "
                 + move.endpoints.joined(separator: ",")
-                + ", etcd.prefix = \(move.prefix), and no peers"
+                + ", etcd.prefix = \(move.prefix), and no peers; if listen.rpc names no host, announce.rpc too"
         case .embedded:
             return
                 "the metadata was moved out of etcd: set metadata = embedded, and no etcd.endpoints"

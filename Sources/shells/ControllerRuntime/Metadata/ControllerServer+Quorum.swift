@@ -57,11 +57,20 @@ extension ControllerServer {
 
     /// Controllers that are missing or not in order.
     func controllerFindings() -> [FindingView] {
-        controllerViews().compactMap { view in
+        let views = controllerViews()
+        // A controller alone needs no address, nor do those of a cluster on one machine.
+        let needsHosts = views.count > 1 && ownHost != nil
+        return views.compactMap { view in
             let name = view.name
             let (text, advice): (String, String)
             switch view.state {
-            case "member" where view.reachable: return nil
+            case "member" where view.reachable:
+                guard needsHosts, (try? SocketAddress.parse(view.rpc))?.isEveryInterface == true
+                else { return nil }
+                (text, advice) = (
+                    "controller \(name) announces \(view.rpc), at which other machines do not reach it",
+                    "set announce.rpc = HOST:PORT in its settings, and restart it"
+                )
             case "member":
                 (text, advice) = (
                     "controller \(name) does not answer",
