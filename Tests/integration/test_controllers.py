@@ -334,6 +334,7 @@ def test_a_wiped_controller_is_removed_and_added_anew(controllers):
     controllers.wait_for_members(*[name for name in NAMES if name != victim])
     result = controllers.kvctl("controller", "add", victim, address)
     assert result.returncode == 0, result.stderr
+    assert f"every node and router has to name {address}" in result.stderr
     controllers.wait_for_members(*NAMES)
     # It counts: with another one dead the two others, it among them, are a majority.
     other = controllers.acting()

@@ -201,7 +201,7 @@ def test_without_a_terminal_each_step_is_one_line():
     with FakeController(ops_show=progress) as fake:
         result = run("kvctl", "ops", "watch", 7, *fake.flags)
     steps = [line.partition(" [")[0] for line in result.stderr.splitlines()]
-    assert steps == ["operation 7: cutting", "operation 7: copying",
+    assert steps == ["operation 7: splitting", "operation 7: copying",
                      "operation 7: paused, copying"], result.stderr
     assert fake.verbs() == ["ops.show"] * len(fake.asked), "polling changes nothing"
 
@@ -226,7 +226,7 @@ PLAN = {
     "plan": 1, "verb": "split", "madeAt": 1_700_000_000_000,
     "arguments": {"table": "stocks", "shard": 3, "at": "m", "to": "new"},
     "basis": {"cluster": "00", "shards": [], "groups": [], "places": []},
-    "summary": "cuts shard 3 of stocks at m and moves the upper half from group 1 to a new group",
+    "summary": "splits shard 3 of stocks at m and moves the upper half from group 1 to a new group",
     "grounds": "the key halves 4310 requests/s", "steps": ["a group is formed", "the shard is cut"],
     "pause": "under 50 ms", "bytes": 12 * MIB, "records": 123456, "seconds": 90,
     "groups": [

@@ -222,7 +222,7 @@ def test_who_would_be_cut_off_is_named(fresh_cluster, tmp_path):
     assert opened.returncode == REFUSED and "kvctl security accept" in opened.stderr, opened
     assert anna.kvctl("security", "accept").returncode == 0
     assert anna.kvctl("security", "open", "--yes").returncode == 0
-    notice = "whoever reaches a port of it may do everything"
+    notice = "anybody who reaches a port of it may do everything"
     assert notice in run("kvctl", "status", "--controllers", anna.controllers).stdout
 
     # A router that nobody gave a directory.

@@ -176,8 +176,10 @@ def test_a_dry_run_changes_nothing_and_says_all(cluster, table):
     for forecast in plan["groups"] + plan["nodes"]:
         assert {"operations", "bytes"} <= set(forecast["before"]) & set(forecast["after"])
     text = cluster.kvctl("split", table.name, "--at", "k000200", "--dry-run")
-    assert text.returncode == 0 and text.stdout.startswith("plan: cuts shard "), text.stdout
+    assert text.returncode == 0 and text.stdout.startswith("plan: splits shard "), text.stdout
     assert "pause" in text.stdout and "GROUP" in text.stdout
+    twice = cluster.kvctl("split", table.name, "--at", "k000100", "--at", "k000200", "--dry-run")
+    assert "at k000200" in twice.stdout and "only the last --at" in twice.stderr and "--at" not in text.stderr
     cut = cluster.json("split", table.name, "--at", "k000200", "--to", "none", "--dry-run")
     assert cut["bytes"] == 0 and cut["pause"] == "none" and cut["arguments"]["to"] == "none"
     move = cluster.json("move", shard["id"], "--dry-run")

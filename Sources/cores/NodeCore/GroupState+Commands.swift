@@ -65,7 +65,7 @@ extension GroupState {
             throw DatabaseError(.refused, "the split key is not inside shard \(id)")
         }
         if case .hash = held.partitioning, key.count != 2 {
-            throw DatabaseError(.refused, "shard \(id) can be cut between virtual ranges only")
+            throw DatabaseError(.refused, "shard \(id) can be split between virtual ranges only")
         }
         guard right != id, shards[right] == nil, released[right] == nil else {
             throw DatabaseError(.fenced, "shard \(right) exists or existed in this group")

@@ -13,7 +13,7 @@
 //
 // A *store* is one replica's place in the engine of its disk. A snapshot is received into a new
 // store, and the catalog switches to it in one batch. Overhead per record: 8 + 17 bytes, 2 more in
-// HASH tables, within the 30 that DESIGN allows; a deadline takes 8 more.
+// HASH tables; a deadline takes 8 more.
 
 import KVBase
 import ReplicationCore

@@ -259,8 +259,8 @@ struct TableReader {
                 throw FileProblem(
                     line: line, column: column + 1,
                     message:
-                        "the field has ends of lines as the rows have them: whether they were so before the "
-                        + "file was saved is for you to say, by --line-breaks keep or --line-breaks lf"
+                        "the field has ends of lines as the rows have them, which may come from saving the "
+                        + "file: choose --line-breaks keep or --line-breaks lf"
                 )
             }
         }

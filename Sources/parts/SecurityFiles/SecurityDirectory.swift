@@ -119,7 +119,7 @@ public struct SecurityDirectory: Sendable {
                 guard error.fault != .newer else { throw error }
                 throw damage(
                     .state, directory,
-                    "remove it while a controller of this cluster runs, which tells it again")
+                    "remove it while a controller of this cluster runs, which sends it again")
             }
         }
         if let bytes = try bytes(of: .seal, in: directory) {

@@ -18,9 +18,8 @@ extension Command {
         Command(
             path: ["controller", "add"], summary: "make a running, empty controller a member",
             details: """
-                It must run with an empty data directory and with --peers that name it and the members; \
-                it gets the
-                metadata first and votes when it has caught up.
+                It must run with an empty data directory and with --peers that name it and the members;
+                it gets the metadata first and votes when it has caught up.
                 """,
             positionals: [Positional(name: "NAME"), Positional(name: "HOST:PORT")],
             flags: membershipFlags,
@@ -29,9 +28,8 @@ extension Command {
         Command(
             path: ["controller", "remove"], summary: "take a controller out, dead or alive",
             details: """
-                Refused when the others would have no majority that answers. The removed one may come back \
-                with an
-                empty data directory only.
+                Refused when the others would have no majority that answers.
+                The removed one may come back with an empty data directory only.
                 """,
             positionals: [Positional(name: "NAME", kind: .controller)], flags: membershipFlags,
             examples: ["controller remove controller-2 --dir /tmp/rk"], run: removeController),
@@ -98,12 +96,16 @@ extension Command {
         let arguments: JSONValue = [
             "name": .string(name), "address": .string(invocation.positionals[1]),
         ]
-        return try change("controller.add", of: name, arguments, invocation) { controllers in
+        let code = try change("controller.add", of: name, arguments, invocation) { controllers in
             controllers.first { $0["name"].string == name }?["state"].string == "member"
         } wayOut: {
             "when it runs there with an empty data directory it becomes a member yet; to take it out again: "
                 + "kvctl controller remove \(name)"
         }
+        Terminal.say(
+            "kvctl: the setting controllers of every node and router has to name "
+                + "\(invocation.positionals[1]), or they have no controller while \(name) acts")
+        return code
     }
 
     private static func removeController(_ invocation: Invocation) throws(Failure) -> ExitCode {

@@ -234,12 +234,14 @@ enum DataBackupReport {
             : lag < 1_000
                 ? "less than a second"
                 : "the last \(Quantity.duration(seconds: Double(lag) / 1_000))"
+        let oldest = status["oldest"].int ?? 0
+        let reach = oldest > 0 ? "to \(Clock.text(oldest))" : "to no moment yet"
         var lines = [
             "destination  \(status["destination"].text)"
                 + (status["isEncrypted"].bool == true ? ", encrypted" : ", not encrypted"),
             "at risk      " + (lacksAll || lag > 2_000 ? palette.warning(risk) : palette.good(risk))
                 + " of writes, if all nodes were lost now",
-            "goes back    to \(Clock.text(status["oldest"].int)); "
+            "goes back    \(reach); "
                 + "\(Quantity.duration(seconds: Double(status["keepSeconds"].int ?? 0))) are kept",
             "holds        \(Quantity.of(status["objects"].int ?? 0, "object")), "
                 + "\(Quantity.bytes(status["bytes"].int)); catalogue of "

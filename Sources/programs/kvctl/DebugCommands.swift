@@ -53,7 +53,8 @@ extension Command {
         let identity = cluster.controllers.identity
         if invocation.has("header") {
             guard let identity else {
-                throw Failure(.refused, "this cluster was not told who asks: no header is needed")
+                throw Failure(
+                    .refused, "this cluster is used without an identity: no header is needed")
             }
             let page = String(path.prefix { $0 != "?" })
             let proof = identity.proof(of: invocation.has("post") ? "POST" : "GET", page)

@@ -10,7 +10,7 @@ extension Command {
             details: """
                 Rows are ranges of keys, columns are times: of the last hour without --since. Each character
                 of the scale stands for twice as much as the one before it. Letters are decisions, changes
-                of leaders too: below stand the commands that tell more, and that take them back.
+                of leaders too: the commands below show more, and take them back.
                 """,
             positionals: [Positional(name: "TABLE", isRequired: false, kind: .table)],
             flags: [

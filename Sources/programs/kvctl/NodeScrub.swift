@@ -16,7 +16,7 @@ extension Command {
         positionals: [Positional(name: "NODE", kind: .node)],
         flags: [
             .toggle("no-wait", "return when it is under way"),
-            .toggle("status", "start nothing: tell how far it is, or how the newest one ended"),
+            .toggle("status", "start nothing: show how far it is, or how the newest one ended"),
         ],
         examples: [
             "node scrub node-2 --dir /tmp/rk", "node scrub node-2 --status --dir /tmp/rk -o json",

@@ -3,13 +3,17 @@
 import OperatorClient
 
 extension Command {
+    private static let sloppyWarning =
+        "Writes to sloppy tables that only this node has are lost if it has been down for five minutes."
+
     static let operationCommands: [Command] = [
         Command(
             path: ["replace"], summary: "move the replicas of a node to a spare",
             details: """
-                Each group gets a new replica on the spare, waits until it has caught up, and swaps it \
-                with the old
-                one. The node may be dead. Without --with the controller chooses; --dry-run shows what.
+                Each group gets a new replica on the spare, waits until it has caught up, and swaps it
+                with the old one. The node may be dead.
+                Without --with the controller chooses; --dry-run shows what.
+                \(sloppyWarning)
                 """,
             positionals: [Positional(name: "NODE", isRequired: false, kind: .node)],
             flags: [
@@ -65,7 +69,8 @@ extension Command {
             run: releaseGroup),
         Command(
             path: ["drain"], summary: "move every replica off a node and give it none",
-            details: "A drained node is given no replica until: kvctl drain NODE --end",
+            details: "A drained node is given no replica until: kvctl drain NODE --end\n"
+                + sloppyWarning,
             positionals: [Positional(name: "NODE", kind: .node)],
             flags: [.toggle("end", "the node may hold replicas again")] + planFlags,
             examples: ["drain node-2 --wait --dir /tmp/rk", "drain node-2 --end --dir /tmp/rk"],
@@ -108,7 +113,7 @@ extension Command {
             examples: ["ops watch 7 --dir /tmp/rk"],
             run: watchOperation),
         Command(
-            path: ["ops", "cancel"], summary: "stop an operation and take back what it did",
+            path: ["ops", "cancel"], summary: "stop an operation and take back what is unfinished",
             details: "Past the point of no return it ends as done. A proposal is dropped.",
             positionals: [Positional(name: "ID", kind: .operation)], flags: waitFlags,
             examples: ["ops cancel 7 --dir /tmp/rk"], run: cancelOperation),

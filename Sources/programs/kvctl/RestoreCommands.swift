@@ -154,7 +154,7 @@ extension Command {
             let isClosed = recovered.security?.mode == .require
             recovered.note(
                 isClosed ? "incomplete" : "unsure",
-                [isClosed ? lack + "; until then the cluster would take whoever comes" : lack])
+                [isClosed ? lack + "; until then the cluster would admit anybody" : lack])
             recovered.takePlainText()
         }
         let isRefused = recovered.findings.contains { $0.kind == "refused" }
@@ -187,6 +187,8 @@ extension Command {
                 lackOfProof
             } else if isRefused {
                 "the findings above forbid it"
+            } else if census.failures.isEmpty {
+                "something is missing, see above; --incomplete restores without it"
             } else {
                 "something is missing, see above; start the nodes that do not answer and repeat, or say --incomplete"
             }

@@ -41,7 +41,7 @@ extension Command {
             run: requireProof),
         Command(
             path: ["security", "open"],
-            summary: "ask nobody for proof: whoever reaches a port may do everything",
+            summary: "ask nobody for proof: anybody who reaches a port may do everything",
             details: "Certificates stay, and kvctl security accept goes on with them.",
             flags: [.toggle("yes", "do not ask")],
             examples: ["security open --yes --dir /tmp/rk"], run: openConnections),
@@ -171,7 +171,7 @@ extension Command {
     private static func openConnections(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         if !invocation.has("yes") {
-            try confirm("whoever reaches a port may do everything then", word: "open")
+            try confirm("anybody who reaches a port may do everything then", word: "open")
         }
         // Who has not heard yet that plain text is taken would refuse the others.
         _ = try settled("security.status", [:], cluster)
@@ -263,7 +263,7 @@ enum SecurityReport {
         }
         let silent = plan["silentRouters"].elements.map(\.text)
         return (table.rows.isEmpty ? ["nobody would be cut off"] : table.lines(palette))
-            + silent.map { "\($0) does not tell of its clients" } + lackOfDirectory(plan)
+            + silent.map { "\($0) does not report its clients" } + lackOfDirectory(plan)
             + lackOfAdmins(plan)
     }
 }

@@ -18,7 +18,7 @@ extension Command {
             positionals: [Positional(name: "TABLE", kind: .table)],
             flags: [
                 .option("at", "KEY", "key at which the upper half begins"),
-                .option("shard", "ID", "the shard to cut"),
+                .option("shard", "ID", "the shard to split"),
                 .option(
                     "to", "GROUP|new|none",
                     "the group that takes one half; new: one formed for it; none: both stay"),
@@ -72,6 +72,9 @@ extension Command {
         if let key = invocation.string("at") {
             try checkKey(key, invocation)
             arguments["at"] = .string(key)
+            if invocation.strings("at").count > 1 {
+                Terminal.say("kvctl: only the last --at counts: one command splits at one key")
+            }
         }
         if let shard = invocation.string("shard") {
             arguments["shard"] = try number(shard, "--shard", invocation)

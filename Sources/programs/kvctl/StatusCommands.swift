@@ -104,7 +104,7 @@ extension Command {
         let (verdict, reason) =
             census.holdings.contains(where: \.isControlled)
             ? ("unknown", "a controller acts, and has the verdict: name it by --controllers")
-            : ("uncontrolled", "no node hears a controller that acts")
+            : ("uncontrolled", "no node reaches an acting controller")
         guard let nodes = NodesStatus(census, verdict, reason: reason) else {
             let reasons = census.failures.map(\.reason).joined(separator: "; ")
             throw Failure(.unreachable, "no node answers: \(reasons)")

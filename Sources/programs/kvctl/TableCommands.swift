@@ -8,7 +8,7 @@ extension Command {
         Command(
             path: ["table", "create"], summary: "create a table",
             details: """
-                RANGE tables are cut at keys, so that a range of keys lies together; --split pre-cuts \
+                RANGE tables are divided at keys, so that a range of keys lies together; --split pre-splits \
                 them. HASH
                 tables spread their keys evenly over the groups. Bytes of a split key that are no \
                 printable ASCII, and
@@ -39,7 +39,8 @@ extension Command {
                 .option("read", "N", "quorum: replicas that a read asks"),
                 .option(
                     "conflicts", "WHAT", choices: ["last", "keep"],
-                    "quorum: of writes at one time the last one stays (default), or all are kept"),
+                    "quorum: of concurrent writes the last one stays (last, default) or all do (keep)"
+                ),
                 .toggle("sloppy", "quorum: other nodes stand in for replicas that do not answer"),
                 .toggle("weak", "quorum: reads may miss acknowledged writes"),
                 .option(
@@ -77,10 +78,11 @@ extension Command {
         let isHash = partition.map { $0 == "hash" } ?? isQuorum
         let ranges = try invocation.int("vranges", in: 2...Limits.initialShardsMax)
         if isHash, !splits.isEmpty {
-            throw invocation.usage("--split is for range tables; --vranges cuts a hash table")
+            throw invocation.usage("--split is for range tables; --vranges divides a hash table")
         }
         if !isHash, ranges != nil {
-            throw invocation.usage("--vranges is for --partition hash; --split cuts a range table")
+            throw invocation.usage(
+                "--vranges is for --partition hash; --split divides a range table")
         }
         var arguments: [String: JSONValue] = [
             "name": .string(name), "partitioning": isHash ? "HASH" : "RANGE",

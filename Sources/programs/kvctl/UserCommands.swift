@@ -29,7 +29,7 @@ extension Command {
             details: """
                 A role is for kvctl: viewer sees everything but records, operator runs the
                 cluster, admin may also delete and manage users. No role includes records:
-                whoever reads or writes them, by kvctl too, needs rights on tables.
+                a user who reads or writes them, by kvctl too, needs rights on tables.
                 """,
             positionals: [Positional(name: "NAME")],
             flags: [

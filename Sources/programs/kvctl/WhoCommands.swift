@@ -10,7 +10,7 @@ extension Command {
             details: """
                 Figures of the last minute or two, the busiest first. TIME is the share of the time that all
                 routers, or all nodes, worked for requests: an estimate by operations, records and bytes. Errors are failures of
-                the cluster, not wrong commands. The last line, if any, tells of those of the last day.
+                the cluster, not wrong commands. The last line, if any, shows those of the last day.
                 """,
             flags: [.option("limit", "N", "tables and clients shown; default: 10 of each")],
             examples: ["who --dir /tmp/rk", "who --limit 50 --dir /tmp/rk -o json"], run: who),

@@ -35,7 +35,7 @@ public enum CommonSettings {
         Setting(
             "admin.token", .string, secret: true, reloads: true,
             help:
-                "What programs send as `Authorization: Bearer TOKEN` to read what admin.open leaves"
+                "The token that programs send as `Authorization: Bearer TOKEN` to read what admin.open leaves"
                 + " out."),
         Setting(
             "limits.open-files", .integer(256...10_000_000), default: "4096",

@@ -263,7 +263,7 @@ public final class DaemonContext: Sendable {
 
     /// Returns only when it cannot be done.
     private func beginAnew(_ log: ComponentLog) {
-        log.notice("begins anew")
+        log.notice("restarts")
         ServiceManager.handBack()
         // Listeners, locks and connections end here, whoever opened them.
         for descriptor in ProcessFiles.openDescriptors() where descriptor > STDERR_FILENO {
@@ -273,7 +273,7 @@ public final class DaemonContext: Sendable {
         words.append(nil)
         execv("/proc/self/exe", &words)
         log.error(
-            "cannot begin anew", [LogField("reason", String(cString: strerror(errno)))])
+            "cannot restart", [LogField("reason", String(cString: strerror(errno)))])
     }
 
     /// Ends a process whose start-up cannot go on: code 65 (`StartupExitCode.storage`) when a disk is the

@@ -110,7 +110,7 @@ final class HealthMonitor: Sendable {
             "kv_config_last_reload_success_timestamp_seconds",
             "When the settings were last read without error, in seconds since 1970."
         ) { [self] in state.withLock(\.reloadTime) }
-        metrics.gauge("kv_ready", "1 while /readyz says so.") { [self] in
+        metrics.gauge("kv_ready", "1 while /readyz succeeds.") { [self] in
             reasonsNotReady().isEmpty ? 1 : 0
         }
     }

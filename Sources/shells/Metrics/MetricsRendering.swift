@@ -115,7 +115,8 @@ extension MetricsRegistry {
 
     /// Registers the figures of the rendering itself.
     public func registerRendering() {
-        gauge("kv_metrics_render_seconds", "What the previous scrape took to render.") { [self] in
+        gauge("kv_metrics_render_seconds", "Time that the previous scrape took to render.") {
+            [self] in
             Double(renderNanoseconds.load(ordering: .relaxed)) / 1e9
         }
         gauge("kv_metrics_render_bytes", "Bytes of the previous scrape before compression.") {

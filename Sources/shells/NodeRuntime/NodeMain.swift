@@ -29,7 +29,7 @@ public enum NodeMain {
             "listen.rpc", .address, default: "127.0.0.1:7400",
             help:
                 "Address for routers, other nodes and controllers: they must reach it. `:7400` is every"
-                + " interface; others are then told the address from which the controller sees this node."
+                + " interface; others are then given the address from which the controller sees this node."
         ),
         CommonSettings.announcement("rpc", of: "listen.rpc"),
         Setting(

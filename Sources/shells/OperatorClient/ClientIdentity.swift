@@ -69,7 +69,8 @@ public struct ClientIdentity: Sendable {
         }
         guard content.seal != nil else {
             return
-                "\(place) has no certificate: kvctl login makes one, and each controller has one in DATA/security"
+                "\(place) has no certificate: kvctl login makes one, and each controller has one in DATA/security; "
+                + "with an authority of your own, put key.pem and certificate.pem there"
         }
         return content.state?.signing == nil
             ? "\(place) has a seal, but no file state that names an authority: copy it from DATA/security of any node"

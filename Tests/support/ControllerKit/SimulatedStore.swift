@@ -113,7 +113,7 @@ struct SimulatedStore {
         // As long as no decision had to go for newer ones.
         if state.decisions.first?.number ?? 1 == 1 {
             for operation in state.operations where operation.isFinished {
-                let end = "operation \(operation.id) is \(operation.step): "
+                let end = "operation \(operation.id) \(operation.step.predicate): "
                 let told = state.decisions.count {
                     $0.operation == operation.id && $0.text.hasPrefix(end)
                 }

@@ -70,7 +70,7 @@ import Testing
                     table: "long", shard: shard.id, at: Self.key(0x70, 300_000), to: nil)))
         simulation.run(for: .seconds(2))
         let ended = try #require(simulation.store.durable.operations.last)
-        #expect(ended.step == .failed && ended.outcome.hasPrefix("the cut was refused"))
+        #expect(ended.step == .failed && ended.outcome.hasPrefix("the split was refused"))
         #expect(Base.shards(simulation).count == 4)
     }
 

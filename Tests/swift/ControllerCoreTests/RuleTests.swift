@@ -63,7 +63,7 @@ import Testing
         simulation.run(for: .seconds(300))
         #expect(HotShardTests.operations(simulation).count == 2)
         #expect(
-            HotShardTests.why(simulation).contains { $0.contains("it was joined less than 10m") })
+            HotShardTests.why(simulation).contains { $0.contains("it was merged less than 10m") })
         simulation.run(for: .seconds(300))
         #expect(simulation.store.durable.shards.count == 2)
         ControllerSimulationTests.expectConverged(simulation, "cold")

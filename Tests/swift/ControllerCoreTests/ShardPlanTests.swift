@@ -59,11 +59,11 @@ import Testing
         #expect(split("t", nil).contains("give one with: kvctl split t --at KEY"))
         #expect(
             split("h", nil)
-                == "shard 3 is one virtual range of HASH table h and cannot be cut; move it as it is "
+                == "shard 3 is one virtual range of HASH table h and cannot be split; move it as it is "
                 + "with: kvctl move 3")
         #expect(
             split("h", shard: ShardID(4), "key").contains(
-                "is cut between virtual ranges only; shard 4 has the one virtual range 1"))
+                "is split between virtual ranges only; shard 4 has the one virtual range 1"))
         #expect(split("t", "f", to: .group(GroupID(1))).contains("is in group 1 already"))
         #expect(
             move(1, .group(GroupID(9))) == "there is no group 9; groups that fit: 2, or --to new")
@@ -137,7 +137,7 @@ import Testing
         simulation.operate(8, .reverse(OperationID(3)))
         #expect(
             Base.failure(simulation, 8)
-                == "operation 3 moved nothing; join the halves again with: kvctl merge 1")
+                == "operation 3 moved nothing; merge the halves again with: kvctl merge 1")
         simulation.run(for: .seconds(1))
         let refused = simulation.store.durable.decisions.filter { $0.text.hasPrefix("refused") }
         #expect(refused.count == 5)

@@ -158,7 +158,7 @@ groups:
           summary: "A disk of {{ $labels.instance }} has not been checked for long"
           description: >-
             Everything on {{ $labels.disk }} of {{ $labels.instance }} was last found whole {{
-            $value | humanizeDuration }} ago, more than twice scrub.period. What rots there is
+            $value | humanizeDuration }} ago, more than twice scrub.period. Damage there is
             found when it is needed.
           runbook_url: "{{ $externalLabels.runbooks }}/KVScrubStale.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"

@@ -116,10 +116,10 @@ extension Controller {
             if isHash, wanted.count != 2 {
                 throw DatabaseError(
                     .refused,
-                    "table \(table.name) is a HASH table and is cut between virtual ranges only; "
+                    "table \(table.name) is a HASH table and is split between virtual ranges only; "
                         + "shard \(shard.id) has \(rangeText(shard, table))"
                         + (middleVirtualRange(of: shard, table).map {
-                            ", cut it with: \(splitAdvice($0, of: table.id))"
+                            ", split it with: \(splitAdvice($0, of: table.id))"
                         } ?? "; move it as it is with: kvctl move \(shard.id)"))
             }
             guard shard.range.contains(wanted) else {
@@ -160,7 +160,7 @@ extension Controller {
                 throw DatabaseError(
                     .refused,
                     "shard \(shard.id) is one virtual range of HASH table \(table.name) and cannot "
-                        + "be cut; move it as it is with: kvctl move \(shard.id)")
+                        + "be split; move it as it is with: kvctl move \(shard.id)")
             }
             return (key, "the virtual range \(keyText(key, of: table.id)) is the middle one")
         }
@@ -168,7 +168,7 @@ extension Controller {
             throw DatabaseError(
                 .refused,
                 "the key \(keyText(hottest, of: table.id)) alone takes \(load.hottestPercent) % of the "
-                    + "requests to shard \(shard.id); no cut spreads that; give a key with: kvctl split "
+                    + "requests to shard \(shard.id); no split spreads that; give a key with: kvctl split "
                     + "\(table.name) --at KEY")
         }
         throw DatabaseError(
@@ -365,7 +365,7 @@ extension Controller {
         guard group.record.isLed else {
             throw DatabaseError(
                 .refused,
-                "shard \(shard.id) is of a table without a leader: it is neither cut nor moved to another group; "
+                "shard \(shard.id) is of a table without a leader: it is neither split nor moved to another group; "
                     + "to move its replicas: kvctl replace --group \(shard.group) --replica NODE")
         }
         try checkMajority(of: group)

@@ -58,7 +58,7 @@ extension Controller {
         change.record.step = step
         change.record.outcome = outcome
         decide(
-            "operation \(change.record.id) is \(step): \(outcome)",
+            "operation \(change.record.id) \(step.predicate): \(outcome)",
             nodes: [change.record.old.node, change.record.new.node].filter { $0 != .none },
             group: change.record.group, operation: change.record.id,
             shard: change.record.work?.shard ?? .none, now: now, into: &effects)

@@ -15,12 +15,14 @@ extension Controller {
         next.place(
             voters(of: group, after: record).sorted { $0.replica < $1.replica },
             others: next.others.filter { $0.replica != record.new.replica })
+        let origin =
+            record.old.node == record.new.node
+            ? "again, with a new replica" : "from \(name(record.old.node))"
         let outcome =
             (record.kind == .addReplica
                 ? "group \(record.group) has a replica on \(name(record.new.node)) now, "
                     + "\(next.group.placements.count) of \(group.wanted)"
-                : "\(name(record.new.node)) has taken over group \(record.group) from "
-                    + "\(name(record.old.node))")
+                : "\(name(record.new.node)) has taken over group \(record.group) \(origin)")
             + (record.isCancelled ? "; the cancellation came too late" : "")
         finish(
             OperationChange(

@@ -111,7 +111,7 @@ extension Controller {
         guard error.code != .fenced else { return }
         finish(
             OperationChange(record: record), as: record.isCancelled ? .cancelled : .failed,
-            "the cut was refused: \(error.message)", now: now, into: &effects)
+            "the split was refused: \(error.message)", now: now, into: &effects)
     }
 
     /// A group has another leader, or it began to serve: operations that wait for it go on at once.

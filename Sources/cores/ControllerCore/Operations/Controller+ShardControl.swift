@@ -150,7 +150,7 @@ extension Controller {
         guard record.isFinished else { return try cancel(id, request) }
         guard record.step == .done else {
             throw DatabaseError(
-                .refused, "operation \(id) is \(record.step): nothing of it is to be undone")
+                .refused, "operation \(id) \(record.step.predicate): nothing of it is to be undone")
         }
         guard let work = record.work else {
             throw DatabaseError(.refused, "operation \(id) " + adviceToUndo(record))
@@ -162,7 +162,7 @@ extension Controller {
         guard work.moving != .none else {
             throw DatabaseError(
                 .refused,
-                "operation \(id) moved nothing; join the halves again with: kvctl merge "
+                "operation \(id) moved nothing; merge the halves again with: kvctl merge "
                     + "\(work.shard)")
         }
         guard shards[work.moving]?.group == work.target else {

@@ -155,7 +155,7 @@ extension MetadataRecovery {
 
     /// What was made of what.
     var summary: String {
-        "restored from \(origin) and from what \(holdings.count) nodes hold: \(findings.count) findings"
+        "restored from \(origin) and from the reports of \(plural(holdings.count, "node")): \(plural(findings.count, "finding"))"
     }
 
     /// The restore itself, behind what the older state's audit log has.
@@ -181,7 +181,7 @@ extension MetadataRecovery {
             let decision = Decision(
                 number: number, at: clock, nodes: [], group: operation.group,
                 operation: operation.id, shard: operation.work?.shard ?? .none,
-                text: "operation \(operation.id) is \(operation.step): \(operation.outcome)")
+                text: "operation \(operation.id) \(operation.step.predicate): \(operation.outcome)")
             transaction.put(StoreKey.decision(number)) { decision.encode(into: &$0) }
         }
     }

@@ -94,7 +94,7 @@ extension Controller {
             shards.reports[shard.id]?.middle.map { $0.count > ShardLoad.sampledKeyBytesMax }
             ?? false
         guard busiest.load.median != nil || table.partitioning != .range || hasLongKeys else {
-            obstacles.append("too few of its requests were sampled to tell where to cut it")
+            obstacles.append("too few of its requests were sampled to find where to split it")
             return nil
         }
         let half = busiest.load.operations / 2
@@ -124,7 +124,7 @@ extension Controller {
             !isPast(history.joinedAt, by: quiet, now: now)
         else { return false }
         obstacles.append(
-            "it was joined less than \(RuntimeSetting.splitQuiet.write(quiet.count)) ago")
+            "it was merged less than \(RuntimeSetting.splitQuiet.write(quiet.count)) ago")
         return true
     }
 

@@ -55,7 +55,7 @@ extension Controller {
             return refuse(
                 .largeShard, .shard(shard.id),
                 text
-                    + "; it was joined less than \(RuntimeSetting.splitQuiet.write(quiet.count)) ago",
+                    + "; it was merged less than \(RuntimeSetting.splitQuiet.write(quiet.count)) ago",
                 now: now, into: &effects)
         }
         guard report.middle != nil || table.partitioning != .range else {

@@ -126,7 +126,7 @@ extension Controller {
         else { return nil }
         if isGood(index, in: group) { return "\(name(record.old.node)) is back with its replica" }
         return isHeardByLeader(record.old, in: group)
-            ? "the leader of group \(record.group) hears \(name(record.old.node))" : nil
+            ? "the leader of group \(record.group) reaches \(name(record.old.node))" : nil
     }
 
     /// Whether the group's replicas share zones less with the one of `old` on another node.

@@ -216,7 +216,7 @@ extension Controller {
         {
             return DatabaseError(
                 .unavailable,
-                "another process runs as node \(registration.node) and was heard "
+                "another process runs as node \(registration.node) and sent a heartbeat "
                     + "\((now - known.lastHeard).count / 1_000_000) ms ago; repeat")
         }
         return nil

@@ -185,7 +185,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
                 + "part those that share a zone needlessly"
         case .splitHot: "split or move shards of groups with more requests than split.rate"
         case .splitLarge: "split shards with more bytes than split.bytes"
-        case .mergeCold: "join shards that a split made and that nearly nobody uses"
+        case .mergeCold: "merge shards that a split made and that nearly nobody uses"
         case .rebalance: "even out load and bytes of groups, and replicas of nodes"
         case .repairAfter: "how long a node is down before repair begins"
         case .repairLostMax:
@@ -206,8 +206,8 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .splitSustain: "how long a group must be above split.rate, without a break"
         case .splitBytes: "bytes up to which a shard is left whole"
         case .splitQuiet: "how long rules leave a shard where it is after a move or merge"
-        case .mergeBytes: "bytes of two shards together up to which they may be joined"
-        case .mergeQuiet: "how long rules do not join a shard after a split, move or merge of it"
+        case .mergeBytes: "bytes of two shards together up to which they may be merged"
+        case .mergeQuiet: "how long rules do not merge a shard after a split, move or merge of it"
         case .mergeSustain: "how long two shards must be cold, without a break"
         case .movesMax: "moves of shards under way at a time"
         case .movesPerNodeMax: "moves of shards in which a node takes part at a time"
@@ -377,7 +377,7 @@ struct RuntimeSettings: Sendable {
             throw DatabaseError(
                 .refused,
                 "merge.bytes (\(merge.write(next[merge]))) must be at most half of split.bytes "
-                    + "(\(split.write(next[split]))), or shards would be split and joined in turn")
+                    + "(\(split.write(next[split]))), or shards would be split and merged in turn")
         }
         self = next
     }

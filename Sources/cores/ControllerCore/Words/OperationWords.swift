@@ -41,14 +41,17 @@ extension OperationRecord.Step: Worded {
         case .swapping: "swapping replicas"
         case .retracting: "taking the replica out"
         case .forming: "preparing"
-        case .splitting: "cutting"
         case .switching: "handing over"
         case .declining: "undoing the hand-over"
         case .verifying: "comparing replicas"
         case .finishing: "ending the copy"
-        case .merging: "joining"
         case .naming: "taking the name"
-        case .moving, .done, .cancelled, .failed, .proposed, .copying, .writing, .reading: "\(self)"
+        case .splitting, .merging, .moving, .done, .cancelled, .failed, .proposed, .copying,
+            .writing, .reading:
+            "\(self)"
         }
     }
+
+    /// What follows `operation 17`: `is done`, `has failed`.
+    public var predicate: String { self == .failed ? "has failed" : "is \(words)" }
 }

@@ -35,7 +35,7 @@ struct TableExport {
             throw invocation.usage("--continue is for files")
         }
         if let target, !invocation.has("replace"), FileManager.default.fileExists(atPath: target) {
-            throw Failure(.refused, "\(target) exists: --replace gives its name to the new file")
+            throw Failure(.refused, "\(target) exists: --replace overwrites it")
         }
         connection = try TableConnection(invocation.positionals[0], Cluster(invocation))
         note = target.map { NoteFile(path: OutputFile.partial(of: $0) + ".json") }

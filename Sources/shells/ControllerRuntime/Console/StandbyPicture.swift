@@ -23,7 +23,7 @@ struct StandbyPicture: Sendable {
         if let acting {
             page = PlainPage("\(name) knows no address of the console")
             page.paragraph(
-                .text(acting.name), " acts, and has told no admin address. It needs ",
+                .text(acting.name), " acts, and has reported no admin address. It needs ",
                 .code("listen.admin"), " in its settings.")
         } else {
             page = PlainPage("\(name) knows no acting controller")

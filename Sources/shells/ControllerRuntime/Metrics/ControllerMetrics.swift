@@ -65,7 +65,7 @@ struct ControllerMetrics: Sendable {
         leaderChanges = registry.counter(
             "kvcontroller_leader_changes_total", "Leaders of groups that were newly seen.")
         nominations = registry.counter(
-            "kvcontroller_nominations_total", "Replicas told to stand for election.")
+            "kvcontroller_nominations_total", "Replicas nominated to stand for election.")
         tableRequests = registry.counter(
             "kvcontroller_table_requests_total", "Requests to create or drop a table.")
         proceduresInFlight = registry.gauge(

@@ -47,7 +47,7 @@ struct DataBackupMetrics: Sendable {
             shownBy: keeping)
         findings = registry.gauge(
             "kv_data_backup_verify_findings",
-            "What the last verification found damaged or missing.", shownBy: keeping)
+            "Objects that the last verification found damaged or missing.", shownBy: keeping)
         lastDrill = registry.gauge(
             "kv_data_backup_last_drill_timestamp_seconds",
             "When a table was last restored and found the same, in seconds since 1970; 0: not in the list of operations.",

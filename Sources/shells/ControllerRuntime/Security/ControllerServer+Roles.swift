@@ -25,7 +25,7 @@ extension ControllerServer {
         let name = identity.name
         guard let user = keyring.state.user(named: name), user.isEnabled else {
             return DatabaseError(
-                .unauthenticated, "there is no user \(name) any more, or it is off")
+                .unauthenticated, "there is no user \(name), or it is off")
         }
         return DatabaseError(
             .refused,

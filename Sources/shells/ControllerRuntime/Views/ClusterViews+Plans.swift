@@ -221,7 +221,7 @@ extension ClusterViews {
             steps: (lost.isEmpty ? [] : [caution]) + [
                 "the group goes on without what "
                     + (lost.isEmpty ? "it had beyond that" : "only \(lost) had") + ": \(loss)",
-                "shards that were made, cut, joined or moved in what is lost "
+                "shards that were made, split, merged or moved in what is lost "
                     + (controller.level >= .fifth
                         ? "go on with the newest records that any group has of them, or empty"
                         : "do not answer afterwards, below level 5: see Runbooks/lose-a-quorum.md"),

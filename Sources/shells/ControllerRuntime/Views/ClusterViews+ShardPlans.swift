@@ -63,12 +63,12 @@ extension ClusterViews {
         case .split:
             let key = work.cut.map { KeyText.bound($0, of: plan.table.partitioning) } ?? ""
             let half = plan.movesUpper ? "upper" : "lower"
-            return "cuts \(shard) at \(shortened(key))"
+            return "splits \(shard) at \(shortened(key))"
                 + (plan.moves
                     ? " and moves the \(half) half from group \(work.source) to \(target)"
                     : "; both halves stay in group \(work.source)")
         case .merge:
-            return "joins \(shard) with its right neighbour, shard \(work.neighbour)"
+            return "merges \(shard) with its right neighbour, shard \(work.neighbour)"
                 + (plan.moves ? ", which moves from group \(work.source) to \(target) first" : "")
         default: return "moves \(shard) from group \(work.source) to \(target)"
         }
@@ -82,7 +82,7 @@ extension ClusterViews {
             steps.append("a group is formed on \(nodes)")
         }
         if work.cut != nil {
-            steps.append("group \(plan.shard.group) cuts the shard; no record moves")
+            steps.append("group \(plan.shard.group) splits the shard; no record moves")
         }
         if plan.moves {
             let target = plan.formsOn.isEmpty ? "group \(work.target)" : "the new group"
@@ -93,7 +93,7 @@ extension ClusterViews {
                 "group \(work.source) deletes its copy",
             ]
         }
-        if plan.kind == .merge { steps.append("group \(plan.shard.group) joins the two shards") }
+        if plan.kind == .merge { steps.append("group \(plan.shard.group) merges the two shards") }
         return steps
     }
 

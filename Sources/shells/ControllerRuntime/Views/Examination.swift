@@ -197,8 +197,10 @@ extension ClusterViews {
             for disk in node.disks where disk.state == .slow || disk.state == .failed {
                 add(
                     "RK021", "warning",
-                    "disk \(disk.path) of \(node.record.name) is \(disk.state)",
-                    "kvctl replace \(node.record.name), then change the disk")
+                    "disk \(disk.path) of \(node.record.name) "
+                        + (disk.state == .slow ? "is slow" : "has failed"),
+                    (disk.state == .slow ? "find what else uses the device; if nothing does: " : "")
+                        + "kvctl replace \(node.record.name), then change the disk")
             }
             for disk in node.disks
             where disk.state == .full
@@ -445,8 +447,8 @@ extension ClusterViews {
                     text: "group \(record.group) still has the copy of shard \(record.shard) that "
                         + "operation \(record.operation) left there: \(former.note)",
                     advice: former.isDisputed
-                        ? "replace the replica that differs: kvctl replace --group GROUP "
-                            + "--replica NODE; the copy goes once the others agree"
+                        ? "if the replica that differs leads, first: kvctl transfer GROUP OTHER; then replace it: "
+                            + "kvctl replace --group GROUP --replica NODE; the copy goes once the others agree"
                         : "kvctl ops show \(record.operation)"))
         }
         if let first = proposals.first {

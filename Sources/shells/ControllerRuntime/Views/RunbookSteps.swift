@@ -176,7 +176,7 @@ extension ClusterViews {
             return .needless("operation \(id) is not kept any more")
         }
         guard record.isFinished else { return isDue(record) ? .due : standing(whileOpen: record) }
-        return record.step == .done ? .done : .needless("operation \(id) is \(record.step.words)")
+        return record.step == .done ? .done : .needless("operation \(id) \(record.step.predicate)")
     }
 
     /// What moves its replicas away: all of them, or else one.

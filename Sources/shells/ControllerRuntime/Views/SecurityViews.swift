@@ -151,7 +151,7 @@ extension ClusterViews {
         switch state.mode {
         case .open:
             return (
-                "whoever reaches a port may do everything", "kvctl security accept"
+                "anybody who reaches a port may do everything", "kvctl security accept"
             )
         case .require: return ("only those who prove who they are may connect", nil)
         case .accept where obstacles > 0:
@@ -222,7 +222,7 @@ extension ClusterViews {
         if controller.securityInForce.mode == .open {
             add(
                 "RK070", "notice",
-                "the cluster is open: whoever reaches a port of it may do everything",
+                "the cluster is open: anybody who reaches a port of it may do everything",
                 "kvctl security accept")
         }
         for (identity, address) in controller.rivals(now: now) {

@@ -71,7 +71,7 @@ extension NodeServer {
             remove(group, replica, because: reason, waiter)
         case .reform(let group, let replica, let term, let voters):
             log.warning(
-                "a group is formed anew without its majority",
+                "a group is formed again without its majority",
                 [LogField("group", group), LogField("replicas", voters.count)])
             step(group, replica, .reform(voters.map { Member($0) }, term), waiter)
         case .setAside(let group, let replica, let reason):

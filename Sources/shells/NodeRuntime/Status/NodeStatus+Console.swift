@@ -46,13 +46,13 @@ private struct NodePage {
             page = PlainPage("\(name) knows no address of the console")
             page.paragraph(
                 .text(acting.name ?? "\(acting.address)"),
-                " acts, and has told no admin address. It needs ", .code("listen.admin"),
+                " acts, and has reported no admin address. It needs ", .code("listen.admin"),
                 " in its settings.")
         } else {
-            page = PlainPage("\(name) hears no acting controller")
+            page = PlainPage("\(name) reaches no acting controller")
             let heardAt = known.controllers.compactMap(\.heardAt).max()
             page.paragraph(
-                "It has heard none \(PlainPage.since(heardAt)). That may also be the network between them: see whether other nodes do."
+                "It has reached none \(PlainPage.since(heardAt)). That may also be the network between them: see whether other nodes do."
             )
         }
         // The time stays at the origin until the logs are replayed.

@@ -255,7 +255,7 @@ final class NodeStatus: Sendable {
         }
         registry.gauge(
             "kvnode_recovery_duration_seconds",
-            "What opening the disks and replaying the logs took at the start, so far."
+            "Time that opening the disks and replaying the logs took at the start, so far."
         ) { [self] in
             recovery.withLock { recovery in
                 let end = recovery.ended ?? EventLoop.monotonicNow()
@@ -335,11 +335,11 @@ final class NodeStatus: Sendable {
         ) { $0.isFull ? 1 : 0 }
         family(
             "kvnode_disk_log_delay_seconds", .gauge,
-            "What the newest write of the log took, or the age of the one under way."
+            "Duration of the newest write of the log, or the age of the one under way."
         ) { Double($0.logDelay.count) / 1e9 }
         family(
             "kvnode_disk_engine_delay_seconds", .gauge,
-            "What the newest read probe of the engines took, or the age of the one under way."
+            "Duration of the newest read probe of the engines, or the age of the one under way."
         ) { Double($0.engineDelay.count) / 1e9 }
         family("kvnode_disk_size_bytes", .gauge, "Size of the disk's file system.") {
             Double($0.totalBytes)
@@ -369,7 +369,7 @@ final class NodeStatus: Sendable {
         ) { Double($0.engines.unflushedBytes) }
         family(
             "kvnode_compaction_pending_bytes", .gauge,
-            "What the LSM engine still has to compact, by its own estimate."
+            "Bytes that the LSM engine still has to compact, by its own estimate."
         ) { Double($0.engines.compactionPendingBytes) }
         family(
             "kvnode_compactions_running", .gauge, "Compactions of the LSM engine under way."

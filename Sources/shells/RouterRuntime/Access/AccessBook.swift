@@ -65,7 +65,7 @@ struct AccessBook {
     }
 
     static let untold = DatabaseError(
-        .unavailable, "this router has not heard yet which users its cluster has: try again")
+        .unavailable, "this router does not know yet which users its cluster has: try again")
 
     func claim(_ name: String) -> Claim {
         if let user = state.user(named: name) {

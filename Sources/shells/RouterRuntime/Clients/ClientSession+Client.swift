@@ -259,6 +259,6 @@ extension ClientSession {
     fileprivate func refuseTracking() {
         reply(
             DatabaseError(
-                .invalidRequest, "tracking is not supported: clients are not told what changes"))
+                .invalidRequest, "tracking is not supported: clients are not notified of changes"))
     }
 }

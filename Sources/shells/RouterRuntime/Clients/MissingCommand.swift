@@ -36,13 +36,14 @@ enum MissingCommand {
         (
             "PUBLISH SUBSCRIBE PSUBSCRIBE UNSUBSCRIBE PUNSUBSCRIBE PUBSUB SPUBLISH SSUBSCRIBE "
                 + "SUNSUBSCRIBE MONITOR",
-            "clients are not told what others write: have them read on from the last key that they saw "
+            "clients are not notified of others' writes: have them read on from the last key that they saw "
                 + "(KV.LIST), or use a message broker"
         ),
         (
-            "SETBIT GETBIT BITCOUNT BITPOS BITOP BITFIELD BITFIELD_RO PFADD PFCOUNT PFMERGE",
+            "SETBIT GETBIT BITCOUNT BITPOS BITOP BITFIELD BITFIELD_RO",
             "there are no operations on bits: GETRANGE and SETRANGE work on bytes"
         ),
+        ("PFADD PFCOUNT PFMERGE", "there is no HyperLogLog: HSET and HLEN count distinct fields"),
         (
             "FLUSHALL FLUSHDB SWAPDB",
             "nothing deletes all names at once: DEL takes those that SCAN finds"

@@ -190,11 +190,11 @@ enum RouterMetrics {
         }
         registry.counter(
             "kvrouter_unconfirmed_writes_total",
-            "Writes answered when the leader alone had them, of which no majority was heard: they may be lost."
+            "Writes answered when the leader alone had them, which no majority confirmed: they may be lost."
         ) { Double(status.current.core.writesUnconfirmed) }
         registry.counter(
             "kvrouter_late_responses_total",
-            "Answers of nodes that came after the client had been told something else."
+            "Answers of nodes that came after the client had got another answer."
         ) { Double(status.current.core.lateResponses) }
     }
 
@@ -210,7 +210,7 @@ enum RouterMetrics {
         }
         registry.collector(
             "kvrouter_quorum_requests_total", .counter,
-            "What replicas of tables without a leader were to be asked: sent, or not, for want of a connection."
+            "Requests for replicas of tables without a leader: sent, or not, for want of a connection."
         ) {
             let quorum = status.current.quorum
             return [("sent", quorum.requests), ("unsent", quorum.unsent)].map {

@@ -22,7 +22,7 @@ extension Security {
             guard state.mode != .require else {
                 throw DatabaseError(
                     .refused,
-                    "daemons that hear of it first would be refused by the others; first: kvctl security "
+                    "daemons that learn of it first would be refused by the others; first: kvctl security "
                         + "accept")
             }
             try change { ($0.mode, $0.dialsSecurely) = (.open, false) }
