@@ -248,7 +248,7 @@ def test_the_data_plane_serves_without_controllers(controllers):
 
     wait_for(lambda: of_a_node().startswith("unknown: a controller acts"), what="what a node knows")
     controllers.kill(*NAMES)
-    wait_for(lambda: of_a_node().startswith("uncontrolled: no node hears"), what="that nodes miss them")
+    wait_for(lambda: of_a_node().startswith("uncontrolled: no node reaches"), what="that nodes miss them")
     with controllers.redis() as client:
         client.hset("t", "b", "2")
         assert client.hget("t", "a") == b"1"

@@ -220,7 +220,7 @@ def check_that_everything_ended_once(cluster, operator):
     assert max(numbers.values()) == 1, numbers.most_common(3)
     texts = "\n".join(one["text"] for one in decisions)
     ends = Counter(int(number) for number in re.findall(
-        rf"^operation (\d+) is (?:{'|'.join(ENDS)}): ", texts, re.MULTILINE))
+        rf"^operation (\d+) (?:is|has) (?:{'|'.join(ENDS)}): ", texts, re.MULTILINE))
     assert ends == Counter(ids), "an operation without an end, or with two"
     for what in (r"group \d+ owns (shard \d+ with epoch \d+)", r"has deleted its (.*)",
                  r"has taken (shard \d+) over from group \d+( with epoch \d+)"):

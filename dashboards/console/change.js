@@ -48,7 +48,7 @@ export function offer(view, change) {
         } catch (error) {
             // Nobody repeats without a look what may have been done.
             const isUnknown = ['unknownOutcome', 'unreachable'].includes(error.code);
-            Object.assign(state, isUnknown ? {reason: `${error.message}. Story tells whether it was done.`}
+            Object.assign(state, isUnknown ? {reason: `${error.message}. Story shows whether it was done.`}
                 : {reason: error.message, isReady: !isPlanned, isSent: false});
             draw();
             if (isUnknown) view.reload();
@@ -93,7 +93,7 @@ export const changeButton = (view, text, change, kind = 'plain') =>
 export function undoButton(view, {id, undo, group, from}) {
     const [, command, number] = /^kvctl (ops cancel|ops reverse|merge|transfer) (\d+)/.exec(undo) ?? [];
     const change = {
-        'ops cancel': {verb: 'ops.cancel', given: {operation: id}, text: 'It is under way: what it did so far is taken back.'},
+        'ops cancel': {verb: 'ops.cancel', given: {operation: id}, text: 'It is under way: its unfinished part is taken back.'},
         'ops reverse': {verb: 'ops.reverse', given: {operation: id}, text: 'A new operation moves back what this one has moved.'},
         'merge': {verb: 'merge', given: {shard: Number(number)}},
         'transfer': {verb: 'transfer', given: {group, node: from}},

@@ -74,7 +74,7 @@ function details(node, groups, view) {
     const act = (text, verb, title, more = {}) => changeButton(view, text, {verb, given: {node: node.name, ...more.given}, title, ...more.change});
     return h('aside', {class: 'card', 'data-key': `node ${node.name}`, 'aria-label': node.name},
         h('h2', {}, name(node.name), ' ', h('span', {class: kindOf(node)}, node.state)),
-        h('p', {}, `${node.rpc}, weight ${node.weight}, heard ${duration(node.heartbeatAgeMillis)} ago`),
+        h('p', {}, `${node.rpc}, weight ${node.weight}, last heartbeat ${duration(node.heartbeatAgeMillis)} ago`),
         node.maintenanceUntil ? h('p', {}, `in maintenance until ${moment(node.maintenanceUntil)}`) : [],
         h('p', {}, `${bytes(data)} of records, ${bytes(free)} of ${bytes(total)} free on ${several(node.disks.length, 'disk')}`),
         node.disks.filter((disk) => disk.state !== 'healthy').map((disk) => h('p', {class: 'warning'}, `${disk.path}: ${disk.state}`)),

@@ -233,9 +233,9 @@ async function offerSplit(row, busiest, view) {
 /// Whether a cut helps.
 function pattern(shard) {
     if (shard.hottestPercent >= 50) {
-        return [`One key takes ${shard.hottestPercent} % of them: `, name(shard.hottest), '. No cut helps against that.'];
+        return [`One key takes ${shard.hottestPercent} % of them: `, name(shard.hottest), '. No split helps against that.'];
     }
-    return shard.median ? ['They halve at ', name(shard.median), ': a cut there helps.'] : '';
+    return shard.median ? ['They halve at ', name(shard.median), ': a split there helps.'] : '';
 }
 
 const decisions = ({heat, view}) => heat.marks.length ? h('section', {class: 'card'}, h('h2', {}, 'Decided in this time'),

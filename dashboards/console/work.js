@@ -58,7 +58,7 @@ function operation(one, view) {
         h('p', {}, [one.paused ? 'paused' : one.step, `${one.percent} %`, copied, pace, left, one.throttled ? 'rests to keep requests fast' : '', one.note].filter(Boolean).join(', ')),
         h('p', {class: 'ways'},
             one.paused ? act('Resume', 'ops.resume', 'It goes on where it is.') : act('Pause', 'ops.pause', 'It stays where it is, also when another controller acts, until you resume it.'),
-            act('Cancel', 'ops.cancel', 'What it did is taken back. Past the point of no return it ends as done.')));
+            act('Cancel', 'ops.cancel', 'Its unfinished part is taken back. Past the point of no return it ends as done.')));
 }
 
 const past = (one, view) => h('details', {class: 'job', 'data-key': `${one.id}`},

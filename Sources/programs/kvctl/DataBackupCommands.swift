@@ -235,7 +235,7 @@ enum DataBackupReport {
                 ? "less than a second"
                 : "the last \(Quantity.duration(seconds: Double(lag) / 1_000))"
         let oldest = status["oldest"].int ?? 0
-        let reach = oldest > 0 ? "to \(Clock.text(oldest))" : "to no moment yet"
+        let reach = oldest > 0 ? "to \(Clock.text(oldest))" : "not known yet"
         var lines = [
             "destination  \(status["destination"].text)"
                 + (status["isEncrypted"].bool == true ? ", encrypted" : ", not encrypted"),

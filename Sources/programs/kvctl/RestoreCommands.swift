@@ -188,7 +188,7 @@ extension Command {
             } else if isRefused {
                 "the findings above forbid it"
             } else if census.failures.isEmpty {
-                "something is missing, see above; --incomplete restores without it"
+                "something is missing, see above; mend that and repeat, or say --incomplete"
             } else {
                 "something is missing, see above; start the nodes that do not answer and repeat, or say --incomplete"
             }

@@ -19,7 +19,7 @@ public struct RoundTrip: Hashable, Sendable {
 
 /// The newest estimate. Written by the loop, read by any thread.
 public final class ClockOffset: Sendable {
-    /// Clocks of daemons may differ by this much; who differs by `warningBound` of it is told of.
+    /// Clocks of daemons may differ by this much; one that differs by `warningBound` is reported.
     /// docs/internals/clocks.md says what depends on it.
     public static let bound = Nanoseconds.milliseconds(500)
     public static let warningBound = Nanoseconds.milliseconds(300)

@@ -33,7 +33,7 @@ extension Controller {
         case .merging:
             return DatabaseError(
                 .refused,
-                "operation \(record.id) is joining the shards already; once it is done, its outcome "
+                "operation \(record.id) is merging the shards already; once it is done, its outcome "
                     + "says how to split them again: kvctl ops show \(record.id)")
         default: return nil
         }

@@ -46,7 +46,7 @@ struct BackupMetrics: Sendable {
             shownBy: keeping)
         findings = registry.gauge(
             "kvcontroller_backup_verify_findings",
-            "Objects that the last verification found damaged or missing.", shownBy: keeping)
+            "Damage and gaps that the last verification found.", shownBy: keeping)
         failures = Self.reasons.map {
             registry.counter(
                 "kvcontroller_backup_failures_total", "Failed accesses to the backup.",
