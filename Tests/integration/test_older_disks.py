@@ -163,7 +163,9 @@ def test_a_new_owner_that_is_lost_is_not_waited_for(tmp_path):
             return cluster.json("ops", "list")["operations"][-1]
 
         with older_disk(cluster, "node-4"):
-            cluster.json("replace", "--group", group, "--replica", "node-1", "--with", "node-4", "--no-wait")
+            # It stood still while its disk was copied. If that took long, it counts as ill for a while.
+            replace = ("replace", "--group", group, "--replica", "node-1", "--with", "node-4", "--no-wait")
+            wait_for(lambda: cluster.kvctl(*replace).returncode == 0, what="a replacement by node-4")
             wait_for(lambda: operation()["step"] == "catchingUp", what="the copy")
         cluster.start("node-4")
         wait_for(lambda: operation()["step"] == "done", 60, "the end of the replacement")
