@@ -179,6 +179,17 @@ bench: build ## puts and gets beside those of etcd and Redis, as far as they are
 failover: build ## how long clients wait when a leader is killed or stopped; ARGS="--kills 100"
 	scripts/failover.py --binaries .build/release $(ARGS)
 
+MEASURE := RANGEKEEPER_BIN=.build/release .build/venv/bin/python Tests/integration/measure
+.PHONY: figures
+figures: build .build/venv failover scale scale-metadata ## docs/benchmarks.md in one go, except the hour of sustained puts
+	scripts/bench.py --binaries .build/release --seconds 3
+	scripts/bench.py --binaries .build/release --servers rangekeeper-open,rangekeeper-secure --shapes 64x1 --seconds 1 --rounds 80
+	scripts/bench.py --binaries .build/release --servers rangekeeper,rangekeeper-backup --shapes 1x1,64x1 --seconds 1 --rounds 70
+	$(MEASURE)_handshakes.py --rounds 3
+	$(PYTEST) -s Tests/integration/test_stalls.py
+	$(MEASURE)_growth.py
+	$(MEASURE)_operations.py
+
 # Release programs hold the Swift run-time library; they are built beside those of `make build`,
 # which would be built anew otherwise. Debug packages take `make debug` as it is.
 CONFIGURATION ?= release
