@@ -118,7 +118,7 @@ extension ClientSession {
     private static let tableInTheWay = DatabaseError(
         .wrongKind,
         DatabaseError.wrongKind.message
-            + ": it is a table, which this command does not work on")
+            + ": it is a table, which DEL drops with all its records")
 
     static let leavesUnread = DatabaseError(
         .overloaded, "too many replies of this client are unread")
