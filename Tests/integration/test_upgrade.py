@@ -89,8 +89,16 @@ def ask_everything(cluster):
     """The document of each question by its exit code, and the pages of each program."""
     def ask(question):
         result = cluster.kvctl(*question, "-o", "json")
-        # A part of the load's document is there only while enough requests were sampled.
-        return result if question[0] != "top" or "median" in result.stdout else None
+        # Parts of the load's document are there only while enough requests were sampled, and while one key is hot.
+        if question[0] != "top" or ("median" in result.stdout and "hottest" in result.stdout):
+            return result
+        if "median" in result.stdout:
+            shard = next(one for one in json.loads(result.stdout)["shards"] if "median" in one)
+            reads = cluster.redis().pipeline(transaction=False)
+            for _ in range(500):
+                reads.hget(shard["table"], shard["median"])
+            reads.execute()
+        return None
 
     answers = {}
     for question in QUESTIONS:
