@@ -12,7 +12,7 @@ extension LSMStore {
         let defers =
             bytes >= bounds.checkpointBytesMin
             && property("rocksdb.live-sst-files-size") >= bounds.storeBytesMin
-            && !FileSystemSize.lacks(bounds.freeBytesMin, at: path) && !isCacheCrowded
+            && (FileSystemSize(at: path)?.freeBytes ?? 0) >= bounds.freeBytesMin && !isCacheCrowded
         guard defers || defersCompactions.load(ordering: .relaxed) else { return }
         // A compaction ends by the settings that it began with, so the next checkpoint has to set them again.
         let mayBeUndone = property("rocksdb.num-running-compactions") > 0
