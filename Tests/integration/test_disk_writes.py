@@ -1,7 +1,6 @@
 """A node spares its disk: one table file for a checkpoint, and the same files for its log again and again."""
 
 import shutil
-import time
 from pathlib import Path
 
 import pytest
@@ -31,7 +30,6 @@ def load(cluster, records, *flags):
 def test_a_checkpoint_of_small_records_is_one_table_file(single):
     """They take more memory than log. Each further file would bring the next compaction nearer."""
     node = single.daemons["node-1"]
-    began = time.monotonic()
     load(single, 1)
 
     def checkpoints():
@@ -45,9 +43,7 @@ def test_a_checkpoint_of_small_records_is_one_table_file(single):
         found = [path.stat().st_size for path in Path(node["data"][0]).glob("lsm/*.sst")]
         return [size for size in found if size > 10_000]
     wait_for(lambda: sizes() and value(node, "kvnode_unflushed_bytes") < 30 << 20, what="a checkpoint")
-    found = sizes()
-    # There is one every 30 s as well.
-    assert len(found) <= 1 + (time.monotonic() - began) // 25, found
+    assert len(sizes()) == 1, sizes()
 
 
 @pytest.mark.parametrize("goes_back", [False, True], ids=["today", "released"])
