@@ -188,6 +188,7 @@ figures: build .build/venv failover scale scale-metadata ## docs/benchmarks.md i
 	$(MEASURE)_handshakes.py --rounds 3
 	$(PYTEST) -s Tests/integration/test_stalls.py
 	$(MEASURE)_growth.py
+	$(MEASURE)_reads.py
 	$(MEASURE)_operations.py
 
 # Release programs hold the Swift run-time library; they are built beside those of `make build`,

@@ -120,10 +120,12 @@ package.targets += libraries(
         "RecordFiles": ["KVBase"],
         "StorageAPI": ["KVBase"],
         "ReplicatedLog": ["KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore"],
-        "StorageOverlay": ["KVBase", "StorageAPI", "CPrefetch"],
+        "StorageOverlay": ["KVBase", "Threads", "StorageAPI", "CPrefetch"],
         "SecurityFiles": ["KVBase", "StorageAPI", "ReplicatedLog", "SecurityCore", "Cryptography"],
-        "LSMEngine": ["KVBase", "StorageAPI", "StorageOverlay", "CRocksDB", "CRocksDBExtras"],
-        "BTreeEngine": ["KVBase", "Checksum", "StorageAPI", "StorageOverlay", "CLMDB"],
+        "LSMEngine": [
+            "KVBase", "Threads", "StorageAPI", "StorageOverlay", "CRocksDB", "CRocksDBExtras",
+        ],
+        "BTreeEngine": ["KVBase", "Threads", "Checksum", "StorageAPI", "StorageOverlay", "CLMDB"],
         "WireProtocol": ["KVBase", "Checksum", "ReplicationCore", "ShardCore", "SecurityCore"],
         "RESP": ["KVBase"],
         "MetadataStore": [
@@ -250,7 +252,7 @@ package.targets += tests([
     "FleetCoreTests": ["KVBase", "ShardCore", "ControllerCore", "FleetCore"],
     "ReplicatedLogTests": ["KVBase", "Checksum", "ReplicationCore", "ReplicatedLog", "TestKit"],
     "StorageTests": [
-        "KVBase", "StorageAPI", "StorageOverlay", "LSMEngine", "BTreeEngine", "TestKit",
+        "KVBase", "Threads", "StorageAPI", "StorageOverlay", "LSMEngine", "BTreeEngine", "TestKit",
     ],
     "WireProtocolTests": ["KVBase", "ReplicationCore", "ShardCore", "WireProtocol"],
     "RESPTests": ["KVBase", "RESP"],

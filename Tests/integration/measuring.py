@@ -25,10 +25,10 @@ class Work:
 
 
 @contextlib.contextmanager
-def playground(*flags: str) -> Iterator[Cluster]:
+def playground(*flags: str, **environment: str) -> Iterator[Cluster]:
     """A new one, with the rules off."""
     with tempfile.TemporaryDirectory() as directory:
-        cluster = Cluster(pathlib.Path(directory, "cluster"), "--open", *flags)
+        cluster = Cluster(pathlib.Path(directory, "cluster"), "--open", *flags, environment=environment)
         try:
             cluster.up()
             cluster.wait_until_risen()

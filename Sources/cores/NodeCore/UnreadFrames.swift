@@ -11,6 +11,8 @@ public struct UnreadFrames {
     static let bytesMax = 128 << 20
 
     private var frames: [(rest: ArraySlice<UInt8>, label: Label)] = []
+    /// Frames before it are read; cut off when they are half of all.
+    private var head = 0
     public private(set) var byteCount = 0
 
     public init() {}
@@ -28,14 +30,38 @@ public struct UnreadFrames {
         frames.append((Bytes(rest)[...], label))
     }
 
+    /// Has `body` read one request after the other for as long as it accepts them, and returns how many it did. They
+    /// all stay. One that cannot be read is the last and counts, so that whoever reads that many meets the error.
+    public func look(
+        atMost countMax: Int, _ body: (inout ByteReader, Label) throws(DatabaseError) -> Bool
+    ) -> Int {
+        var (count, goesOn) = (0, true)
+        for (frame, label) in frames[head...] {
+            guard goesOn, count < countMax else { break }
+            frame.withUnsafeBytes { bytes in
+                var reader = ByteReader(bytes)
+                while goesOn, count < countMax, !reader.isAtEnd {
+                    let isAccepted = try? body(&reader, label)
+                    if isAccepted != false { count += 1 }
+                    goesOn = isAccepted == true
+                }
+            }
+        }
+        return count
+    }
+
     /// Gives frame after frame to `body`, until that leaves some of one.
     public mutating func read(
         _ body: (inout ByteReader, Label) throws(DatabaseError) -> Void
     ) throws(DatabaseError) {
-        var done = 0
-        defer { frames.removeFirst(done) }
-        while done < frames.count {
-            let (frame, label) = frames[done]
+        defer {
+            if 2 * head >= frames.count {
+                frames.removeFirst(head)
+                head = 0
+            }
+        }
+        while head < frames.count {
+            let (frame, label) = frames[head]
             let left = try frame.withUnsafeBytes { bytes in
                 Result { () throws(DatabaseError) -> Int in
                     var reader = ByteReader(bytes)
@@ -44,9 +70,9 @@ public struct UnreadFrames {
                 }
             }.get()
             byteCount -= frame.count - left
-            frames[done].rest = frame.suffix(left)
+            frames[head].rest = left == 0 ? [] : frame.suffix(left)
             guard left == 0 else { return }
-            done += 1
+            head += 1
         }
     }
 }

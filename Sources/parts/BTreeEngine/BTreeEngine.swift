@@ -8,12 +8,15 @@ import KVBase
 import StorageAPI
 import StorageOverlay
 import Synchronization
+import Threads
 
 public final class BTreeEngine: OverlaidEngine, @unchecked Sendable {
     /// Opens or creates the tree in the directory `path`.
-    public init(path: String, options: BTreeOptions = BTreeOptions()) throws(DatabaseError) {
+    public init(path: String, options: BTreeOptions = BTreeOptions(), readers: Helpers? = nil)
+        throws(DatabaseError)
+    {
         let store = try TreeStore(path: path, options: options)
-        super.init(above: store, OverlayBounds(bytesMax: options.overlayBytesMax))
+        super.init(above: store, OverlayBounds(bytesMax: options.overlayBytesMax), readers: readers)
     }
 }
 
@@ -77,6 +80,12 @@ final class TreeStore: BaseStore, @unchecked Sendable {
 
     func state() throws(DatabaseError) -> any BaseState {
         TreeState(tree, try tree.beginRead())
+    }
+
+    func withOtherReader(_ body: (any BaseReader) -> Void) throws(DatabaseError) {
+        let state = try state()
+        defer { state.release() }
+        body(state)
     }
 
     // MARK: Writing

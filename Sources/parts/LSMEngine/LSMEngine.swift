@@ -4,17 +4,24 @@ import KVBase
 import StorageAPI
 import StorageOverlay
 import Synchronization
+import Threads
 
 public final class LSMEngine: OverlaidEngine, @unchecked Sendable {
     let store: LSMStore
 
     /// Opens or creates the database in the directory `path`.
-    public init(path: String, options: LSMOptions = LSMOptions()) throws(DatabaseError) {
+    public init(path: String, options: LSMOptions = LSMOptions(), readers: Helpers? = nil)
+        throws(DatabaseError)
+    {
         store = try LSMStore(path: path, options: options)
         super.init(
             above: store,
-            OverlayBounds(bytesMax: options.overlayBytesMax, cacheBytes: options.recordCacheBytes))
+            OverlayBounds(bytesMax: options.overlayBytesMax, cacheBytes: options.recordCacheBytes),
+            readers: readers)
     }
+
+    /// What the `readers` came across.
+    public var countsOfReaders: LSMReadCounts { store.countsOfOthers.withLock { $0 } }
 
     /// Recent writes are enough for a table file. Cheap, unlike `statistics`.
     public var hasTableOfWrites: Bool { unflushedBytes >= store.options.tableBytesDue }

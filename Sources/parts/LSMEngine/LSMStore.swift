@@ -30,6 +30,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     let lastRangeDeletion = Atomic<UInt64>(0)
     /// Changed by checkpoints alone.
     let defersCompactions = Atomic<Bool>(false)
+    /// Of threads that have read ahead for the owner.
+    let countsOfOthers = Mutex(LSMReadCounts())
 
     init(path: String, options: LSMOptions) throws(DatabaseError) {
         try EngineDirectory.prepare(
@@ -75,6 +77,17 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     }
 
     func state() -> any BaseState { LSMState(self) }
+
+    func withOtherReader(_ body: (any BaseReader) -> Void) {
+        LSMReadCounts.countOnThisThread()
+        let before = LSMReadCounts.ofThisThread()
+        body(self)
+        let after = LSMReadCounts.ofThisThread()
+        countsOfOthers.withLock { counts in
+            counts.hits += after.hits - before.hits
+            counts.misses += after.misses - before.misses
+        }
+    }
 
     func get<R>(
         _ key: UnsafeRawBufferPointer, _ options: OpaquePointer,

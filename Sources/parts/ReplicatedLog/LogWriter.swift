@@ -67,7 +67,7 @@ final class LogWriter: @unchecked Sendable {
         batchBytesMax = options.batchBytesMax
         spareFreeBytesMin = options.spareFreeBytesMin
         waitsForRoom = options.waitsForRoom
-        pace = LogPace(endedAt: Self.monotonicNow())
+        pace = LogPace(endedAt: Instant.monotonic)
     }
 
     /// The write under way lacks room or descriptors: waits a moment, and says whether to try again.
@@ -106,7 +106,7 @@ final class LogWriter: @unchecked Sendable {
         return try monitor.locked { () throws(DatabaseError) in
             if let failure { throw failure }
             queue.append(submission)
-            queue[queue.count - 1].handed = Self.monotonicNow()
+            queue[queue.count - 1].handed = Instant.monotonic
             statistics.queuedBytes += submission.buffer.count
             let written = segment == durableSegment ? durableOffset : LogFormat.alignment
             return (free.popLast() ?? LogBuffer(), written + statistics.queuedBytes)
@@ -187,7 +187,7 @@ final class LogWriter: @unchecked Sendable {
             }
             taken.append(contentsOf: queue[..<count])
             queue.removeFirst(count)
-            let now = Self.monotonicNow()
+            let now = Instant.monotonic
             statistics.writeStartedAt = now
             pace.startedAt = now
             takenAt = now
@@ -197,7 +197,7 @@ final class LogWriter: @unchecked Sendable {
 
     /// The write under way has ended, for better or worse. Under the monitor.
     private func end() {
-        let now = Self.monotonicNow()
+        let now = Instant.monotonic
         if let startedAt = pace.startedAt { pace.newest = now - startedAt }
         pace.endedAt = now
         pace.startedAt = nil
@@ -215,10 +215,10 @@ final class LogWriter: @unchecked Sendable {
             monitor.locked { statistics.segmentsCreated += 1 }
         }
         let written = try appender.write(taken)
-        let began = Self.monotonicNow()
+        let began = Instant.monotonic
         let waited = takenAt - first.handed
         try appender.synchronize()
-        let took = Self.monotonicNow() - began
+        let took = Instant.monotonic - began
         appender.advance(past: written)
         let (report, tell) = finish(written: written, syncTook: took)
         report?(.success(last.number))
@@ -273,11 +273,5 @@ final class LogWriter: @unchecked Sendable {
             taken.removeAll(keepingCapacity: true)
             return (onDurable, onWritten)
         }
-    }
-
-    private static func monotonicNow() -> Instant {
-        var now = timespec()
-        clock_gettime(CLOCK_MONOTONIC, &now)
-        return Instant(nanoseconds: UInt64(now.tv_sec) * 1_000_000_000 + UInt64(now.tv_nsec))
     }
 }

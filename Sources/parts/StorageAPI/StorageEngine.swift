@@ -41,6 +41,13 @@ public protocol StorageEngine: EngineReader {
     /// Atomically visible when it returns; durable only after a later `checkpoint`.
     func apply(_ batch: EngineBatch) throws(DatabaseError)
 
+    /// Look-ups are so slow at present that it pays to find out beforehand which keys will be read. For the owner.
+    var wantsReadAhead: Bool { get }
+
+    /// May look the keys up together, so that `get` need not wait for one after the other. Changes no result. Returns
+    /// how many it has looked up. For the owner, also with no keys: so the engine learns that gathering them is in vain.
+    func readAhead(_ wanted: WantedKeys) -> Int
+
     /// Makes everything that was applied before the call durable. Blocks for as long as the disk
     /// takes.
     func checkpoint() throws(DatabaseError)
@@ -163,6 +170,9 @@ public struct EngineStatistics: Hashable, Sendable {
 }
 
 extension StorageEngine {
+    public var wantsReadAhead: Bool { false }
+    public func readAhead(_ wanted: WantedKeys) -> Int { 0 }
+
     /// There may be nothing that is given back without room.
     public func discard(
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer

@@ -43,6 +43,9 @@ public protocol BaseStore: BaseReader {
     /// A state for any thread, one at a time.
     func state() throws(DatabaseError) -> any BaseState
 
+    /// Lends the present records to a thread that is not the owner's, for a moment.
+    func withOtherReader(_ body: (any BaseReader) -> Void) throws(DatabaseError)
+
     /// Makes the changes durable, all of them or none. After a fault that passes they may be written again. The
     /// owner does not wait for room.
     func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError)

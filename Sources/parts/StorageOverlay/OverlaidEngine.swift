@@ -8,6 +8,7 @@ import Glibc
 import KVBase
 import StorageAPI
 import Synchronization
+import Threads
 
 /// How much may be in memory.
 public struct OverlayBounds: Sendable {
@@ -24,8 +25,8 @@ public struct OverlayBounds: Sendable {
     }
 }
 
-/// Threads: `apply`, `get`, `scan` and `snapshot` belong to the owner, who alone uses `emptySpans`, `cache` and `view`; `checkpoint` may
-/// run on another thread beside them, `reclaim` and `discard` on a third.
+/// Threads: `apply`, `get`, `scan`, `readAhead` and `snapshot` belong to the owner, who alone uses `emptySpans`, `cache`,
+/// `ahead` and `view`; `checkpoint` may run on another thread beside them, `reclaim` and `discard` on a third.
 open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private typealias Closed = [(writes: RecentWrites, size: RecentSize)]
 
@@ -77,11 +78,14 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private let checkpointing = Mutex(())
     private var emptySpans = EmptySpans()
     private let cache: RecordCache?
+    private let ahead: ReadAhead?
     /// Of the owner's read that is under way.
     @exclusivity(unchecked) private var view: View?
     private let isClosed = Atomic<Bool>(false)
 
-    public init(above base: any BaseStore, _ bounds: OverlayBounds) {
+    /// `readers`: they help the owner to read ahead; without them nothing is.
+    public init(above base: any BaseStore, _ bounds: OverlayBounds, readers: Helpers? = nil) {
+        ahead = readers.map(ReadAhead.init)
         self.base = base
         self.bounds = bounds
         cache = RecordCache(bytes: bounds.cacheBytes)
@@ -108,6 +112,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         emptySpans.apply(batch)
         let memoryBytes = try outcome.get()
         cache?.follow(batch, isLent: view != nil)
+        ahead?.follow(batch)
         if memoryBytes > bounds.bytesMax { try makeRoom() }
     }
 
@@ -226,11 +231,34 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         }
         if let value = cache?.value(of: key) { return body(value) }
         // A read inside of another keeps nothing: that one may be looking at the oldest record of the cache.
-        guard isOuter, let cache else { return try base.get(key, body) }
-        return try base.get(key) { value in
-            if let value { cache.keep(key, value) }
+        let cache = isOuter ? cache : nil
+        func answer(_ value: UnsafeRawBufferPointer?) -> R {
+            if let value { cache?.keep(key, value) }
             return body(value)
         }
+        if let finding = ahead?.take(key) {
+            guard let value = finding.value else { return body(nil) }
+            return value.withUnsafeBytes(answer)
+        }
+        let began = Instant.monotonic
+        return try base.get(key) { value in
+            ahead?.pace.didLookUp(taking: .monotonic - began)
+            return answer(value)
+        }
+    }
+
+    public final var wantsReadAhead: Bool { ahead?.pace.isWanted ?? false }
+
+    public final func readAhead(_ wanted: WantedKeys) -> Int {
+        let view = layers.withLock { $0.view }
+        var seen = Set<Bytes>()
+        let stored = wanted.filter { key in
+            key.withUnsafeBytes { bytes in
+                guard case .unknown = view.find(bytes) else { return false }
+                return cache?.has(bytes) != true && seen.insert(key).inserted
+            }
+        }
+        return ahead?.lookUp(stored, in: base) ?? 0
     }
 
     public final func scan(

@@ -68,6 +68,8 @@ final class RecordCache {
         return UnsafeRawBufferPointer(value)
     }
 
+    func has(_ key: UnsafeRawBufferPointer) -> Bool { find(key) != nil }
+
     private func find(
         _ key: UnsafeRawBufferPointer
     ) -> (place: Int, value: UnsafeMutableRawBufferPointer)? {

@@ -31,7 +31,7 @@ public final class Latch<Value: Sendable>: @unchecked Sendable {
 
     /// Waits for the value, `time` at most; nil when it did not come.
     public func wait(_ time: Nanoseconds) -> Value? {
-        let end = Monitor.end(after: time)
+        let end = Instant.monotonic + time
         return monitor.locked {
             while value == nil, monitor.wait(until: end) {}
             return value

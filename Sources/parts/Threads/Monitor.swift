@@ -41,15 +41,7 @@ public final class Monitor: @unchecked Sendable {
     /// again. Under the lock.
     public func wait() { pthread_cond_wait(condition, mutex) }
 
-    /// When `time` is over, by the clock of `wait`. It stands still while the machine is suspended: instants
-    /// of other clocks mean nothing beside it.
-    static func end(after time: Nanoseconds) -> Instant {
-        var now = timespec()
-        clock_gettime(CLOCK_MONOTONIC, &now)
-        return Instant(nanoseconds: UInt64(now.tv_sec) * 1_000_000_000 + UInt64(now.tv_nsec)) + time
-    }
-
-    /// As `wait`, until an instant that `end` told; false when it has come. Under the lock.
+    /// As `wait`, until an instant of the monotonic clock; false when it has come. Under the lock.
     func wait(until end: Instant) -> Bool {
         var time = timespec()
         time.tv_sec = Int(end.nanoseconds / 1_000_000_000)

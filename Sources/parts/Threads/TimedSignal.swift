@@ -22,7 +22,7 @@ public final class TimedSignal: @unchecked Sendable {
     /// Waits for a signal, `time` at most, and uses it up. Whether there was one.
     @discardableResult
     public func wait(_ time: Nanoseconds) -> Bool {
-        let end = Monitor.end(after: time)
+        let end = Instant.monotonic + time
         return monitor.locked {
             while !isSet, monitor.wait(until: end) {}
             defer { isSet = false }

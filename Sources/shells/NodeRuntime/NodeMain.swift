@@ -64,6 +64,10 @@ public enum NodeMain {
             "cache", .bytes(1 << 20...1 << 40), default: "128MiB",
             help: "Memory for what LSM engines have read, blocks and records, all disks together."),
         Setting(
+            "read.threads", .integer(1...64), default: "16",
+            help: "Most records that are looked up at a time when they are not in the cache. More"
+                + " helps on network disks; with 1 they are looked up one after the other."),
+        Setting(
             "slow.request", .duration(.zero...(.seconds(3_600))), default: "500ms", reloads: true,
             help: "A request that takes longer is logged, with the time of each stage; 0 logs none."
         ),
@@ -152,6 +156,7 @@ extension NodeSettings {
         retainedBytes = settings.integer("log.retain")
         hintsBytes = UInt64(settings.integer("hints.max"))
         cacheBytes = settings.integer("cache")
+        readThreads = settings.integer("read.threads")
         scrubPeriod = settings.duration("scrub.period")
         scrubBytesPerSecond = UInt64(settings.integer("scrub.rate"))
         let backupPlace =

@@ -19,6 +19,7 @@ struct NodeMetrics: Sendable {
     let proposedOperations: Counter
     let appliedEntries: Counter
     let engineBatches: Counter
+    let readsAhead: Counter
     let peerMessages: Counter
     let snapshotsSent: Counter
     let snapshotsNotSent: Counter
@@ -101,6 +102,9 @@ struct NodeMetrics: Sendable {
             "kvnode_applied_entries_total", "Log entries applied to engines.")
         engineBatches = registry.counter(
             "kvnode_engine_batches_total", "Atomic batches written to engines.")
+        readsAhead = registry.counter(
+            "kvnode_engine_reads_ahead_total",
+            "Keys that were looked up on several threads, because look-ups were slow.")
         peerMessages = registry.counter(
             "kvnode_peer_messages_total", "Replication messages received from other nodes.")
         leaderChanges = LeadershipReason.allCases.map { reason in

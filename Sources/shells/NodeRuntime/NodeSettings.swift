@@ -29,6 +29,8 @@ struct NodeSettings: Sendable {
     var hintsBytes: UInt64
     /// Memory for decompressed blocks of all LSM engines of the node together.
     var cacheBytes: Int
+    /// Most look-ups in engines at a time, that of the loop included. Above zero.
+    var readThreads: Int
     /// A request that takes longer is told in the log; zero tells none.
     var slowRequest: Nanoseconds
     /// Between two checks of data at rest; zero for none but those that are asked for.

@@ -26,6 +26,25 @@ import Testing
         #expect(seen == [11, 12, 13, 24, 35, 36])
     }
 
+    @Test(arguments: 0...7) func aLookTakesNothingAndEndsAtWhatCannotBeRead(count: Int) throws {
+        var frames = UnreadFrames()
+        for bytes: Bytes in [[1, 2], [3], [4, 0, 5], [6]] { try append(bytes, 0, to: &frames) }
+        var seen: Bytes = []
+        let looked = frames.look(atMost: count) { (reader, _) throws(DatabaseError) in
+            let byte = try reader.readUInt8()
+            guard byte > 0 else { throw DatabaseError(.malformed, "no request") }
+            seen.append(byte)
+            return true
+        }
+        #expect(seen == Bytes([1, 2, 3, 4].prefix(count)))
+        #expect(looked == min(count, 5))
+        let accepted = frames.look(atMost: count) { (reader, _) throws(DatabaseError) in
+            try reader.readUInt8() != 3
+        }
+        #expect(accepted == min(count, 2))
+        #expect(frames.byteCount == 7)
+    }
+
     @Test func moreThanTheBoundIsRefused() throws {
         var frames = UnreadFrames()
         try append(Bytes(repeating: 0, count: UnreadFrames.bytesMax), 0, to: &frames)

@@ -224,6 +224,7 @@ private final class GatedStore: BaseStore {
         throw DatabaseError(.unavailable, "nobody asks")
     }
 
+    func withOtherReader(_ body: (any BaseReader) -> Void) { body(self) }
     func reclaim(_ ranges: [KeyRange]) {}
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {}
     func scrub(_ pace: any ScrubPace) -> Bool { true }

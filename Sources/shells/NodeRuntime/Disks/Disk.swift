@@ -72,7 +72,7 @@ final class Disk {
     /// the log is.
     init(
         index: Int, path: String, expectExisting: Bool, cache: LSMCache, recordCacheBytes: Int,
-        scrubBytesPerSecond: UInt64, metrics: NodeMetrics,
+        readers: Helpers?, scrubBytesPerSecond: UInt64, metrics: NodeMetrics,
         progress: (_ done: UInt64, _ total: UInt64) -> Void
     ) throws(DatabaseError) {
         self.index = index
@@ -89,10 +89,13 @@ final class Disk {
         lsmOptions.recordCacheBytes = recordCacheBytes
         var btreeOptions = BTreeOptions()
         btreeOptions.expectExisting = expectExisting
-        lsm = try LSMEngine(path: "\(path)/lsm", options: lsmOptions)
+        lsm = try LSMEngine(path: "\(path)/lsm", options: lsmOptions, readers: readers)
         engines = [
             (.lsm, lsm),
-            (.btree, try BTreeEngine(path: "\(path)/btree", options: btreeOptions)),
+            (
+                .btree,
+                try BTreeEngine(path: "\(path)/btree", options: btreeOptions, readers: readers)
+            ),
         ]
         var logOptions = LogOptions()
         logOptions.expectExisting = expectExisting
@@ -126,6 +129,15 @@ final class Disk {
     }
 
     var allEngines: [any StorageEngine] { engines.map(\.engine) }
+
+    var wantsReadAhead: Bool { engines.contains { $0.engine.wantsReadAhead } }
+
+    /// What the loop's own counts lack: records from the cache, and blocks that other threads read ahead.
+    func addReads(to counts: inout LSMReadCounts) {
+        let ahead = lsm.countsOfReaders
+        counts.hits += ahead.hits + engineFigures.cachedReads
+        counts.misses += ahead.misses
+    }
 
     func allocateStore() -> StoreID {
         defer { nextStore = StoreID(nextStore.rawValue + 1) }
@@ -248,9 +260,9 @@ final class Disk {
         run(
             on: worker,
             { () throws(DatabaseError) in
-                let began = Self.monotonicNow()
+                let began = Instant.monotonic
                 for engine in engines { try engine.checkpoint() }
-                duration.observe(Self.monotonicNow() - began)
+                duration.observe(.monotonic - began)
             }, completion: completion)
     }
 
@@ -332,12 +344,6 @@ final class Disk {
     }
 
     private static let retryMicroseconds: useconds_t = 100_000
-
-    private static func monotonicNow() -> Instant {
-        var time = timespec()
-        clock_gettime(CLOCK_MONOTONIC, &time)
-        return Instant(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
-    }
 
     // MARK: Health
 

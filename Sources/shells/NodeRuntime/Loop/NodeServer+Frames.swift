@@ -15,40 +15,59 @@ extension NodeServer {
     static let engineShare = Nanoseconds.milliseconds(20)
 
     /// Writes wait for the end of the turn; reads are answered now. What the turn has no time for is read in the next
-    /// ones, as if it were still on its way: so the order of a connection stays.
+    /// ones, as if it were still on its way: so the order of a connection stays. Where look-ups are slow all
+    /// wait for the end of the turn, so that the records of many frames are read ahead together.
     func receiveRequests(
         _ reader: inout ByteReader, isLed: Bool, _ session: RouterSession
     ) throws(DatabaseError) {
         if isLed { metrics.requestFrames.increment() }
         let frame = (isLed, times.arrival(at: now, busyNanoseconds: loop.busyNanoseconds))
         let isFirst = session.unread.isEmpty
-        if isFirst { try read(&reader, frame, session) }
+        if isFirst, !wantsReadAhead {
+            let end = requestsEnd ?? now + Self.engineShare
+            requestsEnd = end
+            var allowance = Allowance(end: end, requests: .max)
+            try read(&reader, frame, session, &allowance)
+            if !reader.isAtEnd { readLater() }
+        }
         guard !reader.isAtEnd else { return }
         try session.unread.append(try reader.readRaw(reader.remaining), frame)
-        if isFirst { readLater(session) }
+        if isFirst { unreadSessions.append(session) }
+    }
+
+    /// How far the frames of a session are read.
+    private struct Allowance {
+        let end: Instant
+        var requests: Int
+
+        mutating func takeRequest(at now: Instant) -> Bool {
+            guard requests > 0, now <= end else { return false }
+            requests -= 1
+            return true
+        }
     }
 
     private func read(
-        _ reader: inout ByteReader, _ frame: UnreadFrames.Label, _ session: RouterSession
+        _ reader: inout ByteReader, _ frame: UnreadFrames.Label, _ session: RouterSession,
+        _ allowance: inout Allowance
     ) throws(DatabaseError) {
-        let end = requestsEnd ?? now + Self.engineShare
-        requestsEnd = end
-        if frame.isLed { return try readOperations(&reader, frame.received, session, until: end) }
+        if frame.isLed { return try readOperations(&reader, frame.received, session, &allowance) }
         let asker = Waiter(
             slot: session.slot, generation: session.generation, token: 0, received: frame.received)
-        while !reader.isAtEnd, now <= end {
+        while !reader.isAtEnd, allowance.takeRequest(at: now) {
             ask(try QuorumRequest(from: &reader), for: .router(asker))
         }
     }
 
     private func readOperations(
-        _ reader: inout ByteReader, _ received: UInt32, _ session: RouterSession, until end: Instant
+        _ reader: inout ByteReader, _ received: UInt32, _ session: RouterSession,
+        _ allowance: inout Allowance
     ) throws(DatabaseError) {
         var now = now
         let waited = Nanoseconds.microseconds(UInt64(now.microseconds &- received))
         var count: UInt64 = 0
         defer { metrics.loopWait.observe(waited, count: count) }
-        while !reader.isAtEnd, now <= end {
+        while !reader.isAtEnd, allowance.takeRequest(at: now) {
             let token = try reader.readUInt32()
             let operation = try Operation(from: &reader)
             guard !operation.flags.contains(.previousImported) else {
@@ -64,37 +83,46 @@ extension NodeServer {
         }
     }
 
-    /// Behind those that wait already, so that each has its turn.
-    private func readLater(_ session: RouterSession) {
-        if unreadSessions.isEmpty {
-            loop.schedule(after: .milliseconds(1)) { [unowned self] in readOn() }
+    private func readLater() {
+        guard !readsLater else { return }
+        readsLater = true
+        loop.schedule(after: .milliseconds(1)) { [unowned self] in
+            readsLater = false
+            readOn()
         }
-        unreadSessions.append(session)
     }
 
-    /// Has a share of its own: else other work of each turn could use it up before.
-    private func readOn() {
-        requestsEnd = nil
-        var waiting: [RouterSession] = []
-        swap(&waiting, &unreadSessions)
-        var served: [RouterSession] = []
-        for session in waiting where sessions.isOpen(session) {
-            let before = session.unread.byteCount
+    /// Reads frames that wait. Has a share of its own: else other work of each turn could use it up before.
+    func readOn() {
+        let end = now + Self.engineShare
+        repeat { readRound(until: end) } while !unreadSessions.isEmpty && now <= end
+        if !unreadSessions.isEmpty { readLater() }
+    }
+
+    /// Sessions that were served go behind the others, so that each has its turn.
+    private func readRound(until end: Instant) {
+        let chosen = unreadSessions.prefix(readAheadCount)
+        unreadSessions.removeFirst(chosen.count)
+        let open = chosen.filter(sessions.isOpen)
+        let counts = wantsReadAhead ? readAhead(for: open, until: end) : open.map { _ in Int.max }
+        let until = timeToUseReadAhead(before: end)
+        var unserved: [RouterSession] = []
+        for (session, count) in zip(open, counts) where sessions.isOpen(session) {
+            var allowance = Allowance(end: until, requests: count)
             do throws(DatabaseError) {
                 try session.unread.read { (reader, frame) throws(DatabaseError) in
-                    try read(&reader, frame, session)
+                    try read(&reader, frame, session, &allowance)
                 }
             } catch {
                 session.connection.close(error)
                 continue
             }
-            guard !session.unread.isEmpty else { continue }
-            if session.unread.byteCount == before {
-                readLater(session)
-            } else {
-                served.append(session)
+            if allowance.requests == count {
+                unserved.append(session)
+            } else if !session.unread.isEmpty {
+                unreadSessions.append(session)
             }
         }
-        for session in served { readLater(session) }
+        unreadSessions.insert(contentsOf: unserved, at: 0)
     }
 }

@@ -13,6 +13,7 @@ import ReplicationCore
 import ShardCore
 import StorageAPI
 import SystemdSupport
+import Threads
 import Trust
 import WireProtocol
 
@@ -96,6 +97,8 @@ final class NodeServer: LoopService {
     @exclusivity(unchecked) var requestsEnd: Instant?
     /// With frames that are not read to their end, in the order of their turns.
     var unreadSessions: [RouterSession] = []
+    /// A timer is set for them. Otherwise they are read at the end of this turn.
+    var readsLater = false
     var isStopping = false
     /// Leaders take no more requests in: this node is about to end.
     @exclusivity(unchecked) var refusesRequests = false
@@ -121,6 +124,9 @@ final class NodeServer: LoopService {
         cluster = ClusterView(directories.known, diskCount: settings.dataDirectories.count)
         let recordCacheBytes = settings.cacheBytes / 4
         let cache = LSMCache(bytes: settings.cacheBytes - recordCacheBytes)
+        let readers =
+            settings.readThreads > 1
+            ? Helpers(name: "read", countMax: settings.readThreads - 1) : nil
         var opening = directories
         disks = try opening.open {
             (index, path, expectExisting) throws(DatabaseError) in
@@ -128,6 +134,7 @@ final class NodeServer: LoopService {
             return try Disk(
                 index: index, path: path, expectExisting: expectExisting, cache: cache,
                 recordCacheBytes: recordCacheBytes / settings.dataDirectories.count,
+                readers: readers,
                 scrubBytesPerSecond: settings.scrubBytesPerSecond, metrics: metrics
             ) { done, total in
                 status.recovered(
@@ -225,6 +232,7 @@ final class NodeServer: LoopService {
     // MARK: The turn
 
     private func endTurn() {
+        if !unreadSessions.isEmpty, !readsLater { readOn() }
         // Proposing and applying may dirty replicas again (a group of one commits on its own).
         var rounds = 0
         while !dirty.isEmpty || !selfAnswers.isEmpty, rounds < 16 {
@@ -233,10 +241,10 @@ final class NodeServer: LoopService {
             for answer in answers { receive(answer) }
             var batch: [GroupReplica] = []
             swap(&batch, &dirty)
-            for replica in batch {
+            for (place, replica) in batch.enumerated() {
                 replica.isDirty = false
                 replica.propose()
-                replica.applyCommitted()
+                replica.applyCommitted(before: batch[(place + 1)...])
             }
             rounds += 1
         }

@@ -282,7 +282,7 @@ extension NodeServer {
 }
 
 extension QuorumRequest.Content {
-    fileprivate var mayChange: Bool {
+    var mayChange: Bool {
         switch self {
         case .key(_, .ask), .step(.tell), .compare, .kept, .page: false
         case .key, .step, .copies: true

@@ -18,6 +18,8 @@ struct Backlog {
     /// The rest waits for another turn.
     private(set) var isPostponed = false
     private var replay = Replay.toCome
+    /// The last entry whose keys the engine was told.
+    var readAheadThrough = LogIndex(0)
 
     /// There is something to apply in this turn.
     var isDue: Bool { !entries.isEmpty && !isPostponed }
@@ -51,7 +53,8 @@ struct Backlog {
 
     // MARK: Turns
 
-    mutating func postpone() { isPostponed = true }
+    /// By then the engine has read ahead for others.
+    mutating func postpone() { (isPostponed, readAheadThrough) = (true, LogIndex(0)) }
 
     /// As much is applied as one turn may take.
     mutating func endTurn() {

@@ -13,8 +13,8 @@ import WireProtocol
 extension GroupReplica {
     /// Writes everything committed to the engine, as a rule in one atomic batch, and answers. What is
     /// over `applyBytesMax` (a restart has everything since the last checkpoint to apply) or takes
-    /// longer than `engineShare` has to wait for the next turn.
-    func applyCommitted() {
+    /// longer than `engineShare` has to wait for the next turn. `others` apply after it in this one.
+    func applyCommitted(before others: ArraySlice<GroupReplica>) {
         var room = Self.applyBytesMax
         while backlog.isDue, !isFailed, !isInstallingSnapshot {
             // What the engine cannot take without waiting would hold up the loop.
@@ -23,7 +23,7 @@ extension GroupReplica {
                 backlog.endTurn()
                 return node.postpone(self)
             }
-            guard applyBatch(within: &room) else { return }
+            guard applyBatch(within: &room, before: others) else { return }
         }
         // Made durable, once: a process that keeps dying would replay more each time.
         if !isFailed, backlog.endReplay() { node.checkpoint(disk) }
@@ -44,17 +44,27 @@ extension GroupReplica {
     /// A batch ends early behind an entry that asks for digests, so that a view of the engine holds
     /// what that entry left and nothing later, and once it has used up `room`, in bytes of entries or, where
     /// that is more, of what they read and write. False when the replica cannot go on.
-    private func applyBatch(within room: inout Int) -> Bool {
+    private func applyBatch(within room: inout Int, before others: ArraySlice<GroupReplica>) -> Bool
+    {
         let changes = store.changes
         store.begin()
         changes.notesChanges = node.capture != nil
         let before = store.state.applied
         var count = 0
         let began = node.now
+        var end = began + NodeServer.engineShare
         if isAwaited { node.metrics.applyWait.observe(began - backlog.firstCame) }
         do throws(DatabaseError) {
             while count < backlog.entries.count, !changes.asksForDigest, room > 0 {
                 let entry = backlog.entries[count]
+                if entry.index > backlog.readAheadThrough, store.engine.wantsReadAhead {
+                    guard count == 0 || node.now - began <= NodeServer.engineShare else {
+                        room = 0
+                        break
+                    }
+                    node.readAhead(from: count, of: self, then: others)
+                    end = node.timeToUseReadAhead(before: end)
+                }
                 count += 1
                 let workBefore = changes.workBytes
                 let position = LogPosition(index: entry.index, term: entry.term)
@@ -70,7 +80,7 @@ extension GroupReplica {
                     store.endEntry(at: position, last: last)
                 }
                 room -= max(entry.payload.count, changes.workBytes - workBefore)
-                if node.now - began > NodeServer.engineShare { room = 0 }
+                if node.now > end { room = 0 }
             }
             try store.commit()
         } catch {

@@ -485,7 +485,7 @@ extension NodeServer {
         (snapshot.node, snapshot.nodes) = (cluster.node, cluster.nodes)
         snapshot.routers = sessions.count
         snapshot.readCounts = LSMReadCounts.ofThisThread()
-        for disk in disks { snapshot.readCounts.hits += disk.engineFigures.cachedReads }
+        for disk in disks { disk.addReads(to: &snapshot.readCounts) }
         let failures = transport.checksumFailures
         metrics.networkChecksumFailures.increment(
             by: failures - min(failures, metrics.networkChecksumFailures.value))
