@@ -116,7 +116,7 @@ extension Controller {
 
     /// A group has another leader, or it began to serve: operations that wait for it go on at once.
     mutating func touchMoves(of group: GroupID) {
-        for status in operations.elements where !status.record.isFinished {
+        for status in operations.open {
             guard let work = status.record.work,
                 work.source == group || work.target == group
                     || shards[work.shard]?.group == group

@@ -64,6 +64,9 @@ struct Operations: RecordKeeper, Sendable {
 
     /// Those included that were never stored yet.
     private(set) var records = SortedRecords<OperationID, OperationStatus>()
+    /// Those of `records` that have not ended, in order. Heartbeats ask about each group and shard that they tell of, and
+    /// must not pay for the history each time.
+    private var openIDs: [OperationID] = []
     /// The next id.
     private(set) var next: UInt32
     /// Want a look in this step.
@@ -81,12 +84,19 @@ struct Operations: RecordKeeper, Sendable {
             status.isStoring = false
             status.isStored = true
             records.set(status, for: record.id)
+            index(record)
         }
+    }
+
+    private mutating func index(_ record: OperationRecord) {
+        openIDs.removeAll { $0 == record.id }
+        guard !record.isFinished else { return }
+        openIDs.insert(record.id, at: openIDs.firstIndex { $0 > record.id } ?? openIDs.count)
     }
 
     // MARK: Who works on what; those that are only proposed do not count
 
-    var open: [OperationStatus] { elements.filter { !$0.record.isFinished } }
+    var open: [OperationStatus] { openIDs.compactMap { records[$0] } }
 
     /// On shards.
     var onShards: [OperationStatus] { open.filter { $0.record.work != nil && !$0.isProposed } }
@@ -103,7 +113,12 @@ struct Operations: RecordKeeper, Sendable {
     }
 
     private func latest(where matches: (OperationRecord) -> Bool) -> OperationStatus? {
-        elements.last { !$0.record.isFinished && !$0.isProposed && matches($0.record) }
+        for id in openIDs.reversed() {
+            if let status = records[id], !status.isProposed, matches(status.record) {
+                return status
+            }
+        }
+        return nil
     }
 
     /// Whether shards of the group are being worked on, or its members.
@@ -142,6 +157,7 @@ struct Operations: RecordKeeper, Sendable {
         status.mayHaveSent = false
         if let request { status.requests = [request] }
         records.set(status, for: record.id)
+        index(record)
     }
 
     /// A newer record is on its way to the store. Returns the commands of which the outcomes count no more.
@@ -192,6 +208,7 @@ struct Operations: RecordKeeper, Sendable {
             status.marks = nil
             status.reconciliation = nil
         }
+        index(record)
         return requests
     }
 
