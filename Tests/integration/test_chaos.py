@@ -14,9 +14,11 @@ import threading
 import time
 from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from functools import cache
 from itertools import chain, pairwise
+from math import nan
+from pathlib import Path
 
 import pytest
 from conftest import Clock, Cluster, StallableCluster, fill_up, is_alive, preloadable, wait_for
@@ -490,6 +492,26 @@ def create_lasting_tables(cluster):
     return Ledger("ledger"), Ledger("unled-ledger")
 
 
+def lost_seconds():
+    """So far: in which a thread of this machine waited for a processor, and which its host took from the processors."""
+    try:
+        waited = int(Path("/proc/pressure/cpu").read_text().split()[4].removeprefix("total=")) / 1e6
+    except OSError:
+        waited = nan
+    return waited, int(Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
+
+
+@contextmanager
+def telling_of_processors():
+    """A starved cluster misses deadlines without any fault, and its logs do not say why."""
+    began, before = time.monotonic(), lost_seconds()
+    try:
+        yield
+    finally:
+        waited, stolen = (now - then for now, then in zip(lost_seconds(), before, strict=True))
+        print(f"{time.monotonic() - began:.0f} s; threads waited for a processor in {waited:.0f} s, the host took {stolen:.0f} s")
+
+
 def seed_behind(seed):
     return random.Random(seed).randrange(1 << 32)
 
@@ -502,10 +524,11 @@ def test_two_faults_at_once(cluster, record_property):
     while True:
         print(f"--- a round with seed {seed}", flush=True)
         try:
-            one = Round(cluster, seed, *ledgers)
-            for name, seconds in one.play():
-                outages[name].append(seconds)
-            one.check()
+            with telling_of_processors():
+                one = Round(cluster, seed, *ledgers)
+                for name, seconds in one.play():
+                    outages[name].append(seconds)
+                one.check()
         except BaseException:
             show(outages)
             print(f"--- begin with this round: make chaos MINUTES=0 SEED={seed}", flush=True)
