@@ -305,7 +305,8 @@ struct RestoreTarget {
 
     /// What the controller lacks that goes on with the restored metadata; nil when it can give certificates.
     func lack(of state: SecurityState?) -> String? {
-        guard etcd == nil, let signing = state?.signing else { return nil }
+        // An authority of the operator's own has no seal.
+        guard etcd == nil, let signing = state?.signing, signing.number > 0 else { return nil }
         let isKnown = [security, sealCopy].compactMap(\.self).contains { path in
             let seal = try? SecurityDirectory([path]).read().content.seal
             return seal.flatMap { Seal.signer(for: signing, seal: $0) } != nil
