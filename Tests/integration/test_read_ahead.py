@@ -1,5 +1,6 @@
 """A disk whose reads are slow: nodes look keys up on several threads, and clients get the same answers."""
 
+import os
 import random
 import re
 from concurrent.futures import ThreadPoolExecutor
@@ -11,7 +12,7 @@ from test_metrics import value
 from test_node_commands import do
 
 RECORDS = 4_000
-TABLES = {"led": ("--split", "2000"), "leaderless": ("--consistency", "quorum", "--vranges", "2")}
+TABLES = {"led": ("--split", "2000"), "whole": (), "leaderless": ("--consistency", "quorum", "--vranges", "2")}
 
 
 def key(number):
@@ -26,7 +27,7 @@ def content(number):
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     directory = tmp_path_factory.mktemp("slow")
-    cluster = Cluster(directory / "cluster", "--spares", "0", "--routers", "2", environment={"KVNODE_CACHE": "1MiB"})
+    cluster = Cluster(directory / "cluster", "--nodes", "3", "--spares", "0", "--routers", "2", environment={"KVNODE_CACHE": "1MiB"})
     try:
         cluster.up()
         cluster.wait_until_risen()
@@ -36,8 +37,9 @@ def cluster(tmp_path_factory):
                 cluster.redis().hset(table, mapping={key(one): content(one) for one in range(start, start + 200)})
         # So everything is in table files.
         cluster.down()
-        cluster.environment |= {"LD_PRELOAD": str(preloadable("stalled_calls", directory)),
-                                "SLOW_READS_BELOW": str(cluster.directory), "SLOW_READS_MICROSECONDS": "300"}
+        # The thread sanitizer needs a library too.
+        libraries = f"{os.environ.get('LD_PRELOAD', '')} {preloadable('stalled_calls', directory)}"
+        cluster.environment |= {"LD_PRELOAD": libraries, "SLOW_READS_BELOW": str(cluster.directory), "SLOW_READS_MICROSECONDS": "300"}
         cluster.up()
         cluster.wait_until_healthy()
         yield cluster
@@ -49,6 +51,14 @@ def reads_ahead(cluster):
     return [value(node, "kvnode_engine_reads_ahead_total") for node in cluster.info["nodes"]]
 
 
+def wait_for_reads_ahead(cluster, before, count):
+    def check():
+        more = [now - then for now, then in zip(reads_ahead(cluster), before, strict=True)]
+        assert min(more) > count, more
+        return True
+    wait_for(check, what=f"{count} reads ahead on each node")
+
+
 def file_reads(cluster):
     """Calls of `read` and its kind by the nodes' reading threads. A key that is not in the files costs none."""
     tasks = [task for node in cluster.info["nodes"] for task in Path(f"/proc/{node['pid']}/task").iterdir()]
@@ -56,7 +66,7 @@ def file_reads(cluster):
                for task in tasks if (task / "comm").read_text().startswith("read-"))
 
 
-@pytest.mark.parametrize("table", TABLES)
+@pytest.mark.parametrize("table", ["led", "leaderless"])
 def test_gets_are_shared_among_threads(cluster, table):
     numbers = range(0, RECORDS, 8)
     before = file_reads(cluster)
@@ -77,7 +87,17 @@ def test_followers_read_ahead_for_conditions(cluster):
     for one in range(0, RECORDS, 4):
         pipeline.hsetnx("led", key(one), "new")
     assert not any(pipeline.execute())
-    wait_for(lambda: all(now > then + 200 for now, then in zip(reads_ahead(cluster), before, strict=True)), what="reads ahead on all nodes")
+    wait_for_reads_ahead(cluster, before, 200)
+
+
+def test_a_transaction_reads_ahead_beyond_what_a_round_holds(cluster):
+    """Twice the bytes of a round, on every replica."""
+    before = reads_ahead(cluster)
+    pipeline = cluster.redis().pipeline()
+    for one in range(2_000):
+        pipeline.hsetnx("whole", key(one), "new")
+    assert not any(pipeline.execute())
+    wait_for_reads_ahead(cluster, before, 1_500)
 
 
 def test_requests_of_a_connection_keep_their_order(cluster):

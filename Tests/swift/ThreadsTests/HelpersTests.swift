@@ -9,7 +9,8 @@ import Threads
 @Suite struct HelpersTests {
     @Test(arguments: [0, 1, 3, 9]) func theyWorkAtOnceUpToTheirNumber(asked: Int) {
         let helpers = Helpers(name: "helper", countMax: 3)
-        let (began, ended) = (Semaphore(), Mutex(0))
+        let began = Semaphore()
+        let ended = Mutex(0)
         let allBegan = Latch<Bool>()
         helpers.share(with: asked) {
             began.signal()

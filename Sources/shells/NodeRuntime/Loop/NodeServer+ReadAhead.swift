@@ -1,7 +1,6 @@
 // Where look-ups are slow, engines are told beforehand what the next requests and entries will read.
 
 import KVBase
-import Metrics
 import NodeCore
 import QuorumCore
 import ReplicationCore
@@ -11,6 +10,9 @@ import StorageAPI
 extension NodeServer {
     /// Keys in one round: a few for each thread, so that they end at about the same time.
     var readAheadCount: Int { max(64, 4 * settings.readThreads) }
+
+    /// So many bytes count as a step: a large transaction brings no keys, and is decoded all the same.
+    fileprivate static let stepBytes = 4 << 10
 
     var wantsReadAhead: Bool { disks.contains { $0.wantsReadAhead } }
 
@@ -29,10 +31,13 @@ extension NodeServer {
             session.unread.look(atMost: readAheadCount / sessions.count) {
                 (reader, frame) throws(DatabaseError) in
                 guard !budget.isSpent else { return false }
+                let before = reader.remaining
                 guard let (store, keys) = try keysRead(&reader, isLed: frame.isLed) else {
                     return true
                 }
-                guard budget.admit(keys) else { return false }
+                guard budget.admit(keys, steps: (before - reader.remaining) / Self.stepBytes) else {
+                    return false
+                }
                 if !keys.isEmpty,
                     let place = rounds.firstIndex(where: { $0.engine === store.engine })
                 {
@@ -44,7 +49,7 @@ extension NodeServer {
         }
         if let first { rounds.swapAt(0, first) }
         for (engine, wanted) in rounds {
-            metrics.readsAhead.increment(by: UInt64(engine.readAhead(wanted)))
+            changes.readAhead(wanted, in: engine)
             if now > end { break }
         }
         return counts
@@ -79,7 +84,7 @@ extension NodeServer {
         where other.store.engine === engine && other.backlog.isDue {
             other.gather(from: 0, into: &wanted, &budget)
         }
-        metrics.readsAhead.increment(by: UInt64(engine.readAhead(wanted)))
+        changes.readAhead(wanted, in: engine)
     }
 }
 
@@ -97,7 +102,8 @@ extension GroupReplica {
                     steps += 1
                 }
             }
-            guard budget.admit(keys, steps: steps) else { return }
+            guard budget.admit(keys, steps: max(steps, entry.payload.count / NodeServer.stepBytes))
+            else { return }
             wanted.add(keys)
             backlog.readAheadThrough = entry.index
         }

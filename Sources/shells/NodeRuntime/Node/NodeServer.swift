@@ -64,7 +64,7 @@ final class NodeServer: LoopService {
     /// Answers of groups here to groups here; taken in at the end of the turn.
     var selfAnswers: [ShardRecords] = []
     /// Lent to the store of one replica at a time.
-    let changes = EngineChanges()
+    let changes: EngineChanges
     @exclusivity(unchecked) var times: RequestTimes
     /// Nil without a place for backups of the data, and below level 4.
     var capture: ChangeCapture?
@@ -120,6 +120,7 @@ final class NodeServer: LoopService {
         keepers = RangeKeepers(bytesPerSecond: settings.copyBytesPerSecond)
         self.log = log
         self.metrics = metrics
+        changes = EngineChanges(readsAhead: metrics.readsAhead)
         self.status = status
         cluster = ClusterView(directories.known, diskCount: settings.dataDirectories.count)
         let recordCacheBytes = settings.cacheBytes / 4

@@ -2,6 +2,7 @@
 
 import BackupCore
 import KVBase
+import Metrics
 import NodeCore
 import ReplicationCore
 import ShardCore
@@ -81,6 +82,10 @@ final class EngineChanges {
     private var touched = TouchedKeys()
     /// Ranges that the batch deletes before it writes to them.
     private var cleared: [KeyRange] = []
+
+    private let readsAhead: Counter?
+
+    init(readsAhead: Counter? = nil) { self.readsAhead = readsAhead }
 
     func begin(_ contents: StoreContents) {
         self.contents = contents
@@ -193,6 +198,12 @@ final class EngineChanges {
         batch.delete(range)
         touched.noteDeletion(of: range)
         cleared.append(range)
+    }
+
+    /// Tells the engine what will be read, and counts what it looks up.
+    func readAhead(_ wanted: WantedKeys, in engine: any StorageEngine) {
+        let count = engine.readAhead(wanted)
+        readsAhead?.increment(by: UInt64(count))
     }
 
     /// Calls `body` with the key's record as the batch leaves it so far. Throws when that is damaged.

@@ -22,7 +22,9 @@ extension GroupReplica {
         let transaction = try Transaction(from: &reader)
         if !store.imports.isEmpty, try holds(operation, transaction, waiter) { return true }
         var subjects: [RequestQueue.Subject] = []
-        for operation in transaction.operations {
+        for (place, operation) in transaction.operations.enumerated() {
+            store.readAhead(
+                in: transaction, transaction.operations, from: place, keys: store.keys(of:))
             _ = try store.locate(operation)
             subjects.append(try subject(operation))
         }

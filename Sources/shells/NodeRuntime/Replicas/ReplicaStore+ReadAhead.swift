@@ -7,16 +7,14 @@ import KVBase
 import NodeCore
 import QuorumCore
 import ShardCore
+import StorageAPI
 
 extension ReplicaStore {
     /// While it is taken in. Puts and deletes look only when they are applied.
     func keysRead(taking operation: Operation) -> [Bytes] {
         switch operation.code {
-        case .get, .look, .update, .updateName:
-            keys(operation.shard, operation.epoch, operation.key)
-        case .transact:
-            Self.transaction(operation)?.operations.flatMap { keys($0.shard, $0.epoch, $0.key) }
-                ?? []
+        case .get, .look, .update, .updateName: keys(of: operation)
+        case .transact: Self.small(operation)?.operations.flatMap(keys(of:)) ?? []
         case .put, .delete, .list: []
         }
     }
@@ -29,17 +27,15 @@ extension ReplicaStore {
     func keysRead(applying step: LoggedStep, isAwaited: Bool) -> [Bytes] {
         switch step {
         case .write(let operation) where operation.code == .transact:
-            guard let transaction = Self.transaction(operation) else { return [] }
-            return transaction.watched.flatMap { keys($0.shard, $0.epoch, $0.key) }
-                + transaction.operations.filter(\.dependsOnPrevious).flatMap {
-                    keys($0.shard, $0.epoch, $0.key)
-                }
+            guard let transaction = Self.small(operation) else { return [] }
+            return transaction.watched.flatMap(keys(of:))
+                + transaction.operations.filter(\.dependsOnPrevious).flatMap(keys(of:))
         case .write(let operation):
             let onlyTells =
                 (operation.code == .put || operation.code == .delete)
                 && !operation.flags.contains(.conditional)
             guard operation.dependsOnPrevious, isAwaited || !onlyTells else { return [] }
-            return keys(operation.shard, operation.epoch, operation.key)
+            return keys(of: operation)
         case .range(let step):
             guard case .request(let content) = step.action else { return [] }
             return keys(content, in: step.shard)
@@ -48,9 +44,41 @@ extension ReplicaStore {
         }
     }
 
-    private static func transaction(_ operation: Operation) -> Transaction? {
+    // MARK: Transactions
+
+    /// Larger ones read ahead as they go, this many records at a time. They may have more than a round holds, and be the
+    /// first to find that look-ups are slow.
+    private static let piece = 64
+
+    /// To be called before each of `parts` is read. Overwrites `key`.
+    func readAhead<Part>(
+        in transaction: Transaction, _ parts: [Part], from place: Int, keys: (Part) -> [Bytes]
+    ) {
+        guard place % Self.piece == 0, !Self.isSmall(transaction), engine.wantsReadAhead else {
+            return
+        }
+        var wanted = WantedKeys()
+        wanted.add(parts[place...].prefix(Self.piece).flatMap(keys))
+        changes.readAhead(wanted, in: engine)
+    }
+
+    private static func isSmall(_ transaction: Transaction) -> Bool {
+        transaction.watched.count + transaction.operations.count <= piece
+    }
+
+    private static func small(_ operation: Operation) -> Transaction? {
         var reader = ByteReader(operation.value)
-        return try? Transaction(from: &reader)
+        return (try? Transaction(from: &reader)).flatMap { isSmall($0) ? $0 : nil }
+    }
+
+    // MARK: Keys
+
+    func keys(of operation: Operation) -> [Bytes] {
+        keys(operation.shard, operation.epoch, operation.key)
+    }
+
+    func keys(of watched: Transaction.Watched) -> [Bytes] {
+        keys(watched.shard, watched.epoch, watched.key)
     }
 
     private func keys(_ shard: ShardID, _ epoch: Epoch, _ bytes: UnsafeRawBufferPointer) -> [Bytes]

@@ -51,7 +51,8 @@ extension ReplicaStore {
             let error = try objection(operation.shard, operation.epoch, operation.key)
             if let error { return error }
         }
-        for watched in transaction.watched {
+        for (place, watched) in transaction.watched.enumerated() {
+            readAhead(in: transaction, transaction.watched, from: place, keys: keys(of:))
             let error = try objection(watched.shard, watched.epoch, watched.key, watched)
             if let error { return error }
         }
@@ -70,6 +71,9 @@ extension ReplicaStore {
         /// Of operations that were carried out with an earlier one, by their places.
         var early: [Int: Bytes] = [:]
         for (place, var operation) in transaction.operations.enumerated() {
+            readAhead(in: transaction, transaction.operations, from: place) {
+                $0.dependsOnPrevious ? keys(of: $0) : []
+            }
             operation.flags.formUnion(whole.flags.intersection(.previousImported))
             if let updates = joined[place] {
                 early.merge(try carryOut(updates, operation, sequencer)) { $1 }
