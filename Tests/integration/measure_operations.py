@@ -113,7 +113,8 @@ def split() -> None:
             row(*case, "no split", *noticed(bench(cluster, work, workload, "--duration", "5s")))
             with clients(cluster, work, workload) as cells:
                 began = time.monotonic()
-                result = cluster.kvctl("split", "bench", "--wait", timeout=600)
+                # By itself it cuts by the recent requests, of which the ordered load has made most.
+                result = cluster.kvctl("split", "bench", "--at", f"{work.records // 2:016}", "--wait", timeout=600)
                 took = since(began)
             assert result.returncode == 0, result.stdout + result.stderr
             assert len({shard["group"] for shard in cluster.json("shards", "bench")["shards"]}) == 2
@@ -126,10 +127,12 @@ def hot() -> None:
     with playground() as cluster:
         fill(cluster, work, "lsm")
         do(cluster, "config", "set", "split.sustain", "5s")
-        for rule in RULES:
-            do(cluster, "config", "set", rule, "default")
         with clients(cluster, work, "mixed", "--hot", "0.1:0.9") as cells:
-            time.sleep(44)
+            # The rule must not judge by the ordered load: it would refuse, and rest for a minute.
+            time.sleep(15)
+            for rule in RULES:
+                do(cluster, "config", "set", rule, "default")
+            time.sleep(45)
             groups = cluster.json("top", "--once")["groups"]
         rates = sorted((group["reads"] + group["writes"] for group in groups), reverse=True)
         row(sum(group["shards"] for group in groups), "; ".join(f"{rate:,}" for rate in rates), *cells)
