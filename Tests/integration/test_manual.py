@@ -25,6 +25,14 @@ LIMITS = {
     "its split points together": "splitBytesMax", "shards of one group": "groupShardsMax",
     "their bounds together": "groupStateBytesMax", "name of a node or controller": "daemonNameBytesMax",
     "zone, and each address, of a node": "nodeTextBytesMax", "data directories of a node": "dataDirectoriesMax",
+    "frame between daemons": "frameBytesMax", "transaction of the metadata": "transactionBytesMax",
+    "answer to `kvctl`": "answerBytesMax",
+}
+#: The others, by their words there or in docs/redis-protocol.md.
+LIMITS_IN_WORDS = {
+    "valueBytesMax": "| key; value | {} each", "atomicBytesMax": "of each, {} together", "commandBytesMax": ", together {} |",
+    "smallHashBytes": "larger than {} for a second", "listPageDefault": "records (default: {},",
+    "listPageBytesMax": "stops after {}.", "pieceBytesMax": "| map | pieces of {}", "etcdRecordBytesMax": "in etcd | a record {}",
 }
 
 
@@ -193,7 +201,16 @@ def test_limits_are_those_of_the_sources():
     values = {limit: int(number.replace("_", "")) << int(shift or 0) for limit, number, shift in
               re.findall(r"static let (\w+) = ([\d_]+)(?: << (\d+))?$", source, re.MULTILINE)}
     page = (REPOSITORY / "docs/limits.md").read_text()
-    for row, limit in LIMITS.items():
+    assert set(values) == {*LIMITS.values(), *LIMITS_IN_WORDS}
+
+    def written(limit):
         value = values[limit]
-        shown = f"{value >> 20} MiB" if value % (1 << 20) == 0 else f"{value:,}"
+        if value % (1 << 20) == 0:
+            return f"{value >> 20} MiB"
+        return f"{value >> 10} KiB" if "Bytes" in limit and value > 1_024 else f"{value:,}"
+
+    both = page + (REPOSITORY / "docs/redis-protocol.md").read_text()
+    assert not [limit for limit, words in LIMITS_IN_WORDS.items() if words.format(written(limit)) not in both]
+    for row, limit in LIMITS.items():
+        shown = written(limit)
         assert re.search(rf"^\| {re.escape(row)}[^|]* \| {shown}\b", page, re.MULTILINE), (row, shown)

@@ -12,7 +12,7 @@ extension Command {
     private static let condition = Flag.option(
         "if", "SEQUENCER", "only when the record still has this sequencer (0: no record)")
     private static let context = Flag.option(
-        "replaces", "CONTEXT", "in place of the values that get showed with it (--conflicts keep)")
+        "replaces", "CONTEXT", "the context from kvctl get, whose values go (--conflicts keep)")
 
     static let recordCommands: [Command] = [
         Command(
