@@ -175,6 +175,8 @@ public final class EventLoop {
             turnEndBodies[index]()
             index += 1
         }
+        // Else the wait for the next timer would be longer by all that the turn has taken.
+        uv_update_time(uv)
         let elapsed = uv_hrtime() - startTime
         let idle = uv_metrics_idle_time(uv)
         progress.recordTurn(busyNanoseconds: elapsed > idle ? elapsed - idle : 0)

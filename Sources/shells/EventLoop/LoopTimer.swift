@@ -18,10 +18,11 @@ public final class LoopTimer: LoopHandle {
         super.init(loop: loop, byteCount: MemoryLayout<uv_timer_t>.size)
         uv_timer_init(loop.uv, timer)
         activate()
-        // libuv counts from the start of the turn, which may be long ago.
-        uv_update_time(loop.uv)
+        // libuv counts from its last look at the clock, which may be long ago. It must not look now: it runs timers for
+        // as long as any is due, so two that take long and set themselves again would never let the turn end.
+        let passed = max(uv_hrtime() / 1_000_000, uv_now(loop.uv)) - uv_now(loop.uv)
         start(
-            milliseconds: after.millisecondsRoundedUp,
+            milliseconds: after == .zero ? 0 : after.millisecondsRoundedUp + passed,
             repeating: repeating.map { max(1, $0.millisecondsRoundedUp) } ?? 0)
     }
 

@@ -39,6 +39,23 @@ import Threads
         #expect(count == 3)
     }
 
+    @Test func slowTimersThatSetThemselvesAgainLetTurnsEnd() throws {
+        let loop = try EventLoop()
+        var runsPerTurn = [0]
+        func work(left: Int) {
+            loop.schedule(after: .milliseconds(1)) {
+                runsPerTurn[runsPerTurn.count - 1] += 1
+                usleep(5_000)
+                if left > 0 { work(left: left - 1) } else { loop.stop() }
+            }
+        }
+        loop.onTurnEnd { runsPerTurn.append(0) }
+        work(left: 5)
+        work(left: 5)
+        loop.run()
+        #expect(runsPerTurn.reduce(0, +) >= 6 && runsPerTurn.allSatisfy { $0 <= 2 })
+    }
+
     @Test func turnEndFollowsTheCallbacksOfTheTurn() throws {
         let loop = try EventLoop()
         var trace: [String] = []
