@@ -2,6 +2,7 @@
 
 import json
 import signal
+import subprocess
 import struct
 
 import pytest
@@ -151,8 +152,11 @@ def test_a_replica_that_differs_stops_a_move(tree_cluster):
     do(cluster, "ops", "pause", operation)
     node = damage_a_follower(cluster, target)
     do(cluster, "ops", "resume", operation)
-    stopped = wait_for(lambda: (one := shown(cluster, operation))["paused"] and one, 90,
-                       "the end of the comparison")
+    stopped = wait_for(lambda: (one := shown(cluster, operation))["paused"] and one["outcome"].count("digest") == 3 and one,
+                       90, "the digests of all replicas")
+    with pytest.raises(subprocess.TimeoutExpired) as waiting:
+        cluster.kvctl("ops", "watch", operation, timeout=3)
+    assert f"is paused: {stopped['outcome']}" in waiting.value.stderr.decode()
     assert stopped["step"] == "verifying" and "formerCopy" not in stopped, stopped
     assert f"on {node}: {RECORDS + 1} records, digest" in stopped["outcome"], stopped
     found = finding(cluster, "RK042")

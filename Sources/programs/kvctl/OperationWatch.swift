@@ -24,6 +24,7 @@ struct OperationWatch {
     func run() throws(Failure) -> JSONValue {
         let signals = SignalWatch()
         var lastWords = ""
+        var lastCause = ""
         var absentSince: UInt64?
         while true {
             let now = Deadline.now()
@@ -36,6 +37,12 @@ struct OperationWatch {
                     if Terminal.errorIsTTY { Terminal.redrawMessage("") }
                     return operation
                 }
+                // Only there does it pause by itself.
+                let isStopped =
+                    operation["paused"].bool == true && operation["step"].string == "verifying"
+                let cause = isStopped ? operation["outcome"].string ?? "" : ""
+                if !cause.isEmpty, cause != lastCause { tellOfStop(cause) }
+                lastCause = cause
                 if Terminal.errorIsTTY {
                     Terminal.redrawMessage(line(operation))
                 } else if words != lastWords {
@@ -60,6 +67,12 @@ struct OperationWatch {
                     .interrupted, "operation \(id) goes on; to see its end: kvctl ops watch \(id)")
             }
         }
+    }
+
+    private func tellOfStop(_ cause: String) {
+        if Terminal.errorIsTTY { Terminal.redrawMessage("") }
+        Terminal.say("operation \(id) is paused: \(cause)")
+        Terminal.say("it waits for an operator: see kvctl doctor")
     }
 
     /// `operation 7: copying [##########..........] 52 %  1.2 GiB of 2.3 GiB, 80.0 MiB/s, 14 s left`.

@@ -251,6 +251,21 @@ import Testing
         ControllerSimulationTests.expectConverged(simulation, "differ")
     }
 
+    /// Their digests come in any order, and of two that differ either may be the wrong one.
+    @Test(arguments: 0..<3) func namesAllReplicasWhereOneDiffers(bad: Int) throws {
+        let simulation = Self.cluster(seed: 7)
+        let target = try #require(
+            simulation.store.durable.groups.first { $0.group.id == GroupID(2) })
+        simulation.corruptReplica = target.group.placements[bad].replica
+        simulation.operate(1, .move(ShardID(1), to: .any))
+        simulation.run(for: .seconds(20))
+        let record = try #require(simulation.store.durable.operations.first)
+        #expect(record.isPaused)
+        for place in target.group.placements {
+            #expect(record.outcome.contains("replica \(place.replica) on node-"))
+        }
+    }
+
     @Test func goesBackWhereReplicasDiffer() throws {
         let simulation = Self.cluster(seed: 8)
         let target = try #require(

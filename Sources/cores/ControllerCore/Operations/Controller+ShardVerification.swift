@@ -10,7 +10,9 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         let record = status.record
-        guard !operations.isHeldBack(record) else { return }
+        guard !operations.isHeldBack(record) else {
+            return addLateDigests(to: record, shard, in: work.target, now: now, into: &effects)
+        }
         guard status.isConfirmed else {
             if status.progress.verifiedAbove == nil {
                 let above = leaderApplied(of: work.target)
@@ -56,6 +58,19 @@ extension Controller {
                 pump(record.id, now: now, into: &effects)
             }
         }
+    }
+
+    /// An operation stops when two replicas differ. Which of them is wrong shows in the digests that come later.
+    private mutating func addLateDigests(
+        to record: OperationRecord, _ shard: Shard, in group: GroupID, now: Instant,
+        into effects: inout ControllerEffects
+    ) {
+        guard case .differ(let text) = compare(shard, in: group, above: .none),
+            text.utf8.count > record.outcome.utf8.count
+        else { return }
+        var next = record
+        next.outcome = text
+        save(OperationChange(record: next), now: now, into: &effects)
     }
 
     /// The first wait for digests. To ask again ends those under way, so it grows with the shard.

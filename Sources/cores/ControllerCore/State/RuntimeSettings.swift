@@ -214,7 +214,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .movesPerDiskMax: "moves of shards that read from or write to a disk at a time"
         case .releaseAfter: "how long a group keeps its copy of a shard that has moved away"
         case .sparesReserved:
-            "spares that no new group takes, whoever asks for it: they are kept for repair"
+            "spares that are kept for repair: no new group takes them, even on request"
         case .disksReserved:
             "percent of each disk that stay free: no replica or shard goes there that would take from "
                 + "them, unless an operator names the node or the group"
