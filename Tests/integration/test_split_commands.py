@@ -265,7 +265,8 @@ def test_bad_requests_say_what_would_work(cluster, table):
 
 
 def test_dry_runs_of_operations_on_nodes(cluster, table):
-    plan = cluster.json("replace", "node-1", "--dry-run")
+    # One slow sync of this machine makes the only spare ill for a while, and then it takes no replicas.
+    plan = wait_for(lambda: cluster.json("replace", "node-1", "--dry-run"), what="a plan")
     assert plan["verb"] == "replace" and {one["to"] for one in plan["replacements"]} == {"node-4"}
     assert [one["id"] for one in plan["basis"]["groups"]] == [
         one["group"] for one in plan["replacements"]]
