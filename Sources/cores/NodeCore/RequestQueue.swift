@@ -17,7 +17,8 @@ import ShardCore
 public struct RequestQueue: Sendable {
     /// Most operation bytes in one log entry, but for a single larger operation.
     public static let entryBytes = 256 << 10
-    /// Most operations in one. It is applied in one go, and each may have to read from the disk.
+    /// Most operations in one, but for a single larger transaction. It is applied in one go, and each may have to read
+    /// from the disk.
     public static let entryOperationsMax = 256
     /// Most bytes of writes that wait for the end of a turn.
     public static let unloggedBytesMax = 64 << 20
@@ -58,6 +59,8 @@ public struct RequestQueue: Sendable {
         fileprivate var answerBytes = 0
         /// Of records that updates read and write anew, beside what `payload` has.
         fileprivate var recordBytes = 0
+        /// As `count`, with a transaction for as many as it names records.
+        fileprivate var recordCount = 0
         /// Its entry; meaningful once it is logged.
         public fileprivate(set) var position = LogPosition()
         public fileprivate(set) var proposed = Instant.origin
@@ -203,13 +206,14 @@ public struct RequestQueue: Sendable {
     // MARK: Coming
 
     /// Takes a write; `keyHash` is nil for commands, which no read waits for. False: too much waits.
-    /// `recordBytes`: of records that it reads and writes anew.
+    /// `recordBytes`: of records that it reads and writes anew. `recordCount`: that it names.
     public mutating func write(
         _ operation: UnsafeRawBufferPointer, keyHash: UInt64?, _ waiter: Waiter,
-        recordBytes: Int = 0
+        recordBytes: Int = 0, recordCount: Int = 1
     ) -> Bool {
         guard unloggedBytes + operation.count <= Self.unloggedBytesMax else { return false }
-        if !hasUnlogged || batches[batches.count - 1].count >= Self.entryOperationsMax
+        if !hasUnlogged
+            || batches[batches.count - 1].recordCount + recordCount > Self.entryOperationsMax
             || batches[batches.count - 1].workBytes + operation.count + recordBytes
                 > Self.entryBytes
         {
@@ -217,6 +221,7 @@ public struct RequestQueue: Sendable {
         }
         batches[batches.count - 1].append(operation, waiter)
         batches[batches.count - 1].recordBytes += recordBytes
+        batches[batches.count - 1].recordCount += recordCount
         if waiter.acks == .leader {
             batches[batches.count - 1].aloneCount += 1
             aloneCount += 1
@@ -238,7 +243,8 @@ public struct RequestQueue: Sendable {
 
     /// Takes an update or a transaction with the records that it depends on.
     public mutating func update(
-        _ operation: UnsafeRawBufferPointer, _ subjects: [Subject], _ waiter: Waiter
+        _ operation: UnsafeRawBufferPointer, _ subjects: [Subject], _ waiter: Waiter,
+        recordCount: Int = 1
     ) -> UpdatePlace {
         var (recordBytes, answerBytes) = (0, 0)
         for subject in subjects {
@@ -247,7 +253,10 @@ public struct RequestQueue: Sendable {
             if subject.demand.answersValue { answerBytes += size }
         }
         guard answerBytes == 0 || answersUnderWay < Self.answerBytesMax else { return .full }
-        guard write(operation, keyHash: nil, waiter, recordBytes: recordBytes) else {
+        guard
+            write(
+                operation, keyHash: nil, waiter, recordBytes: recordBytes, recordCount: recordCount)
+        else {
             return .refused
         }
         batches[batches.count - 1].answerBytes += answerBytes

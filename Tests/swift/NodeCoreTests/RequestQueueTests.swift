@@ -513,6 +513,16 @@ private struct QueueModel {
         #expect(queue.unlogged.map(\.count) == [256, 256, 1])
     }
 
+    @Test func aTransactionCountsForAllItsRecords() {
+        var queue = RequestQueue()
+        for records in [1, 200, 55, 1, 257, 1, 4_096, 4_096] {
+            _ = Bytes([1]).withUnsafeBytes {
+                queue.update($0, [], Waiter(slot: 0, generation: 1, token: 1), recordCount: records)
+            }
+        }
+        #expect(queue.unlogged.map(\.count) == [3, 1, 1, 1, 1, 1])
+    }
+
     /// Entries of an older term at the same place in the log replace it too.
     @Test func whatAnotherLeadersEntryReplacedMayBeRepeated() {
         var queue = RequestQueue()

@@ -1,6 +1,7 @@
 // What waits to be applied, over the turns of the loop.
 
 import KVBase
+import NodeCore
 import ReplicationCore
 import Testing
 
@@ -11,6 +12,16 @@ import Testing
         indexes.map {
             LogEntry(term: Term(1), index: LogIndex($0), kind: .noop, payload: [])
         }
+    }
+
+    @Test func whatWasFetchedGoesWithItsEntry() {
+        var backlog = Backlog()
+        backlog.append(entries(1...2), at: .origin)
+        backlog.fetched = FetchedRecords(records: [[1]], versions: [], bytesMax: 1)
+        backlog.postpone()
+        #expect(backlog.fetched != nil)
+        backlog.skip(through: LogIndex(1))
+        #expect(backlog.fetched == nil)
     }
 
     /// It ends with a checkpoint, which no later burst of writes is to cause.

@@ -22,8 +22,11 @@ extension GroupReplica {
             return
         }
         let now = node.now
-        expireFetches(now)
-        expirePages(now)
+        if now >= copies.nextExpiry {
+            copies.nextExpiry = now + .milliseconds(5)
+            expireFetches(now)
+            expirePages(now)
+        }
         guard !store.imports.isEmpty || !copies.chunks.isEmpty, disk.lackOfRoom == nil else {
             return
         }
@@ -126,13 +129,11 @@ extension GroupReplica {
         else { return }
         let target = placements[copies.turn % placements.count].node
         if target == node.cluster.node {
-            guard let replica = node.replica(request.source) else {
+            guard node.replica(request.source) != nil else {
                 copies.turn += 1
                 return
             }
-            if request.to == nil, !request.isGentle { node.times.noteDisturbance(at: node.now) }
-            node.selfAnswers.append(replica.answer(request))
-            return
+            return node.receive(ShardRead(request: request, asker: target, came: node.now))
         }
         node.peers.send(.shardRead, to: target) { request.encode(into: &$0) }
     }

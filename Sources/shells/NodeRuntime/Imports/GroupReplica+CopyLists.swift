@@ -54,18 +54,13 @@ extension GroupReplica {
     }
 
     func receivePart(_ answer: ShardRecords) {
-        for place in copies.pages.indices {
-            guard
-                let part = copies.pages[place].parts.firstIndex(where: {
-                    $0.request.token == answer.token
-                })
-            else { continue }
-            guard isSound(answer) else { return }
-            copies.pages[place].take(answer, of: part)
-            if copies.pages[place].unanswered == 0 || copies.pages[place].isTooLarge {
-                finish(copies.pages.remove(at: place))
-            }
-            return
+        // One that was asked for again may come twice.
+        guard let place = copies.pages.firstIndex(where: { $0.unanswered[answer.token] != nil }),
+            isSound(answer)
+        else { return }
+        copies.pages[place].take(answer)
+        if copies.pages[place].unanswered.isEmpty || copies.pages[place].isTooLarge {
+            finish(copies.pages.remove(at: place))
         }
     }
 

@@ -7,9 +7,11 @@ import ReplicationCore
 import ShardCore
 
 extension GroupReplica {
-    /// True when the transaction waits until the former owners told what they hold of its keys.
+    /// True when the transaction waits until the former owners told what they hold of its keys. After `end` they are
+    /// asked without a look at what is here.
     func holds(
-        _ operation: Operation, _ transaction: Transaction, _ waiter: Waiter
+        _ operation: Operation, _ transaction: Transaction, _ waiter: Waiter,
+        lookingUntil end: Instant
     ) throws(DatabaseError) -> Bool {
         guard !operation.flags.contains(.previousImported) else { return false }
         var keys: Set<Bytes> = []
@@ -19,7 +21,9 @@ extension GroupReplica {
         ) throws(DatabaseError) {
             let owned = try store.locate(shard, epoch, key)
             guard case .importing(.group(let source), _, .some) = owned.phase,
-                !owned.isNewest(try store.version(of: store.key.bytes), store.key.routedKey),
+                !owned.isNewest(
+                    node.now <= end ? try store.version(of: store.key.bytes) : nil,
+                    store.key.routedKey),
                 keys.insert(Bytes(store.key.bytes)).inserted
             else { return }
             asked.append(

@@ -57,7 +57,8 @@ struct ShardCopies {
         var waiter: Waiter
         var deadline: Instant
         var parts: [Part]
-        private(set) var unanswered: Int
+        /// Places in `parts`, by their tokens.
+        private(set) var unanswered: [UInt64: Int]
         /// Of the records that came, and the most of them that help.
         private var bytes = 0
         private let bytesMax: Int
@@ -71,16 +72,14 @@ struct ShardCopies {
             self.deadline = deadline
             self.parts = parts
             self.bytesMax = bytesMax
-            unanswered = parts.count
+            unanswered = Dictionary(zip(parts.map(\.request.token), parts.indices)) { $1 }
         }
 
         var isTooLarge: Bool { bytes > bytesMax }
 
-        mutating func take(_ answer: ShardRecords, of part: Int) {
-            // One that was asked for again may come twice.
-            guard parts[part].answer == nil else { return }
+        mutating func take(_ answer: ShardRecords) {
+            guard let part = unanswered.removeValue(forKey: answer.token) else { return }
             parts[part].answer = answer
-            unanswered -= 1
             bytes += answer.records.reduce(0) { $0 + $1.body.count }
         }
     }
@@ -93,6 +92,8 @@ struct ShardCopies {
     var pace: CopyPace
     /// No chunk is asked for before: the copy gives way to requests.
     var notBefore = Instant.origin
+    /// When `pages` and `fetches` are next gone through for what is overdue: thousands of answers may come at once.
+    var nextExpiry = Instant.origin
     var isTimerSet = false
     /// Which replica of the former owner to ask; moves on when one does not answer.
     var turn = 0

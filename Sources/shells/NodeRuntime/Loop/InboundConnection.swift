@@ -64,7 +64,10 @@ final class InboundConnection: RPCConnectionDelegate {
             sender.receive(ack)
         case (.shardRead, .node):
             guard let peer = connection.peer, peer.node != .none else { return }
-            node.receive(try ShardReadRequest(from: &reader), from: peer.node, of: peer.levels)
+            node.receive(
+                ShardRead(
+                    request: try ShardReadRequest(from: &reader), asker: peer.node,
+                    passesAll: peer.levels == .first, came: node.now))
         case (.shardRecords, .node):
             node.receive(try ShardRecords(from: &reader))
         case (.backupProgress, .node):

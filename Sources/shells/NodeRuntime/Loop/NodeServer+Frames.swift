@@ -24,9 +24,7 @@ extension NodeServer {
         let frame = (isLed, times.arrival(at: now, busyNanoseconds: loop.busyNanoseconds))
         let isFirst = session.unread.isEmpty
         if isFirst, !wantsReadAhead {
-            let end = requestsEnd ?? now + Self.engineShare
-            requestsEnd = end
-            var allowance = Allowance(end: end, requests: .max)
+            var allowance = Allowance(end: shares.requests.end(from: now), requests: .max)
             try read(&reader, frame, session, &allowance)
             if !reader.isAtEnd { readLater() }
         }

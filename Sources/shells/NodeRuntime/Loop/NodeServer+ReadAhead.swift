@@ -1,6 +1,7 @@
 // Where look-ups are slow, engines are told beforehand what the next requests and entries will read.
 
 import KVBase
+import Metrics
 import NodeCore
 import QuorumCore
 import ReplicationCore
@@ -18,6 +19,10 @@ extension NodeServer {
 
     /// Until when what was just read ahead may be used, even if that has taken the whole share up to `end`.
     func timeToUseReadAhead(before end: Instant) -> Instant { max(end, now + .milliseconds(2)) }
+
+    func readAhead(_ wanted: WantedKeys, in engine: any StorageEngine) {
+        metrics.readsAhead.increment(by: UInt64(engine.readAhead(wanted)))
+    }
 
     /// For the first unread requests of the sessions, in equal parts. Returns for how many of each. After `end` no
     /// second engine begins.
@@ -49,7 +54,7 @@ extension NodeServer {
         }
         if let first { rounds.swapAt(0, first) }
         for (engine, wanted) in rounds {
-            changes.readAhead(wanted, in: engine)
+            readAhead(wanted, in: engine)
             if now > end { break }
         }
         return counts
@@ -84,7 +89,7 @@ extension NodeServer {
         where other.store.engine === engine && other.backlog.isDue {
             other.gather(from: 0, into: &wanted, &budget)
         }
-        changes.readAhead(wanted, in: engine)
+        readAhead(wanted, in: engine)
     }
 }
 

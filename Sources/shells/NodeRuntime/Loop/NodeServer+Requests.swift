@@ -43,12 +43,18 @@ extension NodeServer {
         isResuming = true
         loop.schedule(after: .milliseconds(1)) { [unowned self] in
             isResuming = false
-            for session in sessions.all { resume(session) }
+            let end = now + Self.engineShare
+            var waiting = sessions.all.filter { !$0.postponed.isEmpty }
+            // In any order, since the first may take all the time.
+            while !waiting.isEmpty {
+                resume(waiting.remove(at: Int(random.below(UInt64(waiting.count)))), until: end)
+            }
         }
     }
 
-    private func resume(_ session: RouterSession) {
+    private func resume(_ session: RouterSession, until end: Instant) {
         while let (bytes, waiter) = session.postponed.first {
+            guard now <= end else { return resumeSoon() }
             let isTaken = bytes.withUnsafeBytes { bytes in
                 var reader = ByteReader(bytes)
                 guard let operation = try? Operation(from: &reader) else { return true }
@@ -70,20 +76,6 @@ extension NodeServer {
         guard refusesRequests else { return replica.take(operation, waiter) }
         replica.answerNotLeader(waiter)
         return true
-    }
-
-    /// Another node's leader reads a shard that moves there.
-    func receive(_ request: ShardReadRequest, from sender: NodeID, of levels: LevelRange) {
-        guard let replica = replicas[request.source] else { return }
-        if request.to == nil, !request.isGentle { times.noteDisturbance(at: now) }
-        let answer = replica.answer(request, passesAll: levels == .first)
-        peers.send(.shardRecords, to: sender) { answer.encode(into: &$0) }
-    }
-
-    func receive(_ answer: ShardRecords) {
-        guard let replica = replicas[answer.target] else { return }
-        replica.receive(answer)
-        replica.continueCopies()
     }
 
     func receive(_ message: PeerMessage, from sender: NodeID) {

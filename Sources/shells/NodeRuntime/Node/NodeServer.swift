@@ -64,7 +64,7 @@ final class NodeServer: LoopService {
     /// Answers of groups here to groups here; taken in at the end of the turn.
     var selfAnswers: [ShardRecords] = []
     /// Lent to the store of one replica at a time.
-    let changes: EngineChanges
+    let changes = EngineChanges()
     @exclusivity(unchecked) var times: RequestTimes
     /// Nil without a place for backups of the data, and below level 4.
     var capture: ChangeCapture?
@@ -93,8 +93,9 @@ final class NodeServer: LoopService {
     var unconfirmed = UnconfirmedAnswers()
     /// Requests that were postponed are tried again soon.
     var isResuming = false
-    /// Until when this turn reads requests; nil before the first one.
-    @exclusivity(unchecked) var requestsEnd: Instant?
+    @exclusivity(unchecked) var shares = TurnShares()
+    /// Those that found no time, the oldest first. A timer is set for them.
+    var shardReads: [ShardRead] = []
     /// With frames that are not read to their end, in the order of their turns.
     var unreadSessions: [RouterSession] = []
     /// A timer is set for them. Otherwise they are read at the end of this turn.
@@ -120,7 +121,6 @@ final class NodeServer: LoopService {
         keepers = RangeKeepers(bytesPerSecond: settings.copyBytesPerSecond)
         self.log = log
         self.metrics = metrics
-        changes = EngineChanges(readsAhead: metrics.readsAhead)
         self.status = status
         cluster = ClusterView(directories.known, diskCount: settings.dataDirectories.count)
         let recordCacheBytes = settings.cacheBytes / 4
@@ -254,7 +254,7 @@ final class NodeServer: LoopService {
             survey.forgetChanges()
             keepers.forgetChanges()
         }
-        requestsEnd = nil
+        shares = TurnShares()
         measureAnswers()
         sessions.flush()
         peers.flush()
@@ -266,6 +266,8 @@ final class NodeServer: LoopService {
             loop.schedule(after: .zero) { [unowned self] in
                 var batch: [GroupReplica] = []
                 swap(&batch, &postponed)
+                // Another one is first each time: that one may use up what they share of the turn.
+                batch.append(batch.removeFirst())
                 for replica in batch { replica.resumeApplying() }
             }
         }
@@ -279,7 +281,7 @@ final class NodeServer: LoopService {
         for replica in replicas.elements {
             if replica.core.deadline <= now { replica.step(.tick) }
             if replica.backlog.isDue { replica.markDirty() }
-            if replica.orphansUntil <= now { replica.failOrphans() }
+            if replica.orphansUntil <= now, replica.backlog.fetched == nil { replica.failOrphans() }
             if replica.isLeader { replica.continueCopies() }
             replica.resumeSnapshot()
         }

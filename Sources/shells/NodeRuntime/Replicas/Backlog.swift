@@ -1,6 +1,7 @@
 // What is committed and not applied yet.
 
 import KVBase
+import NodeCore
 import ReplicationCore
 
 struct Backlog {
@@ -20,6 +21,8 @@ struct Backlog {
     private var replay = Replay.toCome
     /// The last entry whose keys the engine was told.
     var readAheadThrough = LogIndex(0)
+    /// For the first of `entries`.
+    var fetched: FetchedRecords?
 
     /// There is something to apply in this turn.
     var isDue: Bool { !entries.isEmpty && !isPostponed }
@@ -33,6 +36,7 @@ struct Backlog {
 
     mutating func didApply(_ count: Int) {
         let bytes = Self.byteCount(of: entries[..<count])
+        fetched = nil
         byteCount -= bytes
         appliedBytes += bytes
         if count == entries.count {
@@ -45,7 +49,7 @@ struct Backlog {
     /// A snapshot has everything up to `index`.
     mutating func skip(through index: LogIndex) { didApply(entries.count { $0.index <= index }) }
 
-    mutating func removeAll() { (entries, byteCount) = ([], 0) }
+    mutating func removeAll() { (entries, byteCount, fetched) = ([], 0, nil) }
 
     private static func byteCount(of entries: ArraySlice<LogEntry>) -> Int {
         entries.reduce(0) { $0 + $1.payload.count }

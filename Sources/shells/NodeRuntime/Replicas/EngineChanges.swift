@@ -2,7 +2,6 @@
 
 import BackupCore
 import KVBase
-import Metrics
 import NodeCore
 import ReplicationCore
 import ShardCore
@@ -77,15 +76,13 @@ final class EngineChanges {
     /// The highest sequencer that the entries were logged with.
     var mark = Sequencer.zero
 
+    /// While a large transaction is applied, which is the first entry of its batch.
+    @exclusivity(unchecked) var fetched: FetchedRecords?
     /// Of the values that were looked at.
     private var readBytes = 0
     private var touched = TouchedKeys()
     /// Ranges that the batch deletes before it writes to them.
     private var cleared: [KeyRange] = []
-
-    private let readsAhead: Counter?
-
-    init(readsAhead: Counter? = nil) { self.readsAhead = readsAhead }
 
     func begin(_ contents: StoreContents) {
         self.contents = contents
@@ -200,12 +197,6 @@ final class EngineChanges {
         cleared.append(range)
     }
 
-    /// Tells the engine what will be read, and counts what it looks up.
-    func readAhead(_ wanted: WantedKeys, in engine: any StorageEngine) {
-        let count = engine.readAhead(wanted)
-        readsAhead?.increment(by: UInt64(count))
-    }
-
     /// Calls `body` with the key's record as the batch leaves it so far. Throws when that is damaged.
     func withRecord<R>(
         of key: UnsafeRawBufferPointer, hash: UInt64, in engine: any StorageEngine,
@@ -224,7 +215,14 @@ final class EngineChanges {
         case .deleted: result = body(nil)
         // What the batch clears is still in the engine.
         case nil where cleared.contains(where: { $0.contains(key) }): result = body(nil)
-        case nil: result = try engine.get(key) { read($0) }
+        case nil:
+            let finding = fetched?.finding(of: key, hash: hash)
+            if let finding, finding.version == nil { return body(nil) }
+            if let record = finding?.record {
+                result = record.withUnsafeBytes { read($0) }
+            } else {
+                result = try engine.get(key) { read($0) }
+            }
         }
         guard let result else { throw DatabaseError(.malformed, "a record is damaged") }
         return result

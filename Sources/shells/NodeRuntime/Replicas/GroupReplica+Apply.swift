@@ -23,6 +23,10 @@ extension GroupReplica {
                 backlog.endTurn()
                 return node.postpone(self)
             }
+            guard fetchRecords() else {
+                backlog.postpone()
+                return node.postpone(self)
+            }
             guard applyBatch(within: &room, before: others) else { return }
         }
         // Made durable, once: a process that keeps dying would replay more each time.
@@ -43,7 +47,8 @@ extension GroupReplica {
 
     /// A batch ends early behind an entry that asks for digests, so that a view of the engine holds
     /// what that entry left and nothing later, and once it has used up `room`, in bytes of entries or, where
-    /// that is more, of what they read and write. False when the replica cannot go on.
+    /// that is more, of what they read and write. A large transaction begins a batch. False when the replica cannot
+    /// go on.
     private func applyBatch(within room: inout Int, before others: ArraySlice<GroupReplica>) -> Bool
     {
         let changes = store.changes
@@ -57,6 +62,7 @@ extension GroupReplica {
         do throws(DatabaseError) {
             while count < backlog.entries.count, !changes.asksForDigest, room > 0 {
                 let entry = backlog.entries[count]
+                if count > 0, entry.isLargeTransaction { break }
                 if entry.index > backlog.readAheadThrough, store.engine.wantsReadAhead {
                     guard count == 0 || node.now - began <= NodeServer.engineShare else {
                         room = 0
@@ -65,6 +71,8 @@ extension GroupReplica {
                     node.readAhead(from: count, of: self, then: others)
                     end = node.timeToUseReadAhead(before: end)
                 }
+                changes.fetched = backlog.fetched.take()
+                defer { changes.fetched = nil }
                 count += 1
                 let workBefore = changes.workBytes
                 let position = LogPosition(index: entry.index, term: entry.term)

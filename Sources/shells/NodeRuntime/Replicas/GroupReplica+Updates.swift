@@ -20,13 +20,15 @@ extension GroupReplica {
         try checkLevel()
         var reader = ByteReader(operation.value)
         let transaction = try Transaction(from: &reader)
-        if !store.imports.isEmpty, try holds(operation, transaction, waiter) { return true }
+        // Records that there is no time to look up count as the worst that they can be.
+        let end = node.now + NodeServer.engineShare
+        if !store.imports.isEmpty, try holds(operation, transaction, waiter, lookingUntil: end) {
+            return true
+        }
         var subjects: [RequestQueue.Subject] = []
-        for (place, operation) in transaction.operations.enumerated() {
-            store.readAhead(
-                in: transaction, transaction.operations, from: place, keys: store.keys(of:))
+        for operation in transaction.operations {
             _ = try store.locate(operation)
-            subjects.append(try subject(operation))
+            subjects.append(try subject(operation, looks: node.now <= end))
         }
         let updates = subjects.reduce(0) { $0 + $1.demand.updateCount }
         guard updates <= Limits.commandFieldsMax else {
@@ -34,7 +36,9 @@ extension GroupReplica {
                 .tooLarge,
                 "\(updates) fields in one transaction, at most \(Limits.commandFieldsMax)")
         }
-        guard try log(operation, subjects, waiter) else { return false }
+        guard try log(operation, subjects, waiter, recordCount: transaction.recordCount) else {
+            return false
+        }
         for one in transaction.operations { count(one, try store.locate(one)) }
         return true
     }
@@ -51,22 +55,27 @@ extension GroupReplica {
 
     /// The record that the operation depends on, which `store.key` names. Throws when no replica could read the
     /// operation.
-    private func subject(_ operation: Operation) throws(DatabaseError) -> RequestQueue.Subject {
+    private func subject(_ operation: Operation, looks: Bool = true) throws(DatabaseError)
+        -> RequestQueue.Subject
+    {
         let key = store.key.bytes
         return RequestQueue.Subject(
-            keyHash: stableHash(key), presentBytes: try store.engine.get(key) { $0?.count ?? 0 },
+            keyHash: stableHash(key),
+            presentBytes: looks
+                ? try store.engine.get(key) { $0?.count ?? 0 } : Limits.valueBytesMax,
             demand: try operation.demand())
     }
 
     private func log(
-        _ operation: Operation, _ subjects: [RequestQueue.Subject], _ waiter: Waiter
+        _ operation: Operation, _ subjects: [RequestQueue.Subject], _ waiter: Waiter,
+        recordCount: Int = 1
     ) throws(DatabaseError) -> Bool {
         if let lack = disk.lackOfRoom, subjects.contains(where: \.demand.needsRoom) { throw lack }
         let answerBytes = subjects.reduce(0) {
             $0 + ($1.demand.answersValue ? $1.presentBytes : 0)
         }
         guard node.sessions[waiter]?.isBusy(for: answerBytes) != true else { return false }
-        switch requests.update(operation.bytes, subjects, waiter) {
+        switch requests.update(operation.bytes, subjects, waiter, recordCount: recordCount) {
         case .taken: markDirty()
         case .full: return false
         case .refused: throw queueIsFull()

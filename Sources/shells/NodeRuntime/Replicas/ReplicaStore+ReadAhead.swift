@@ -6,8 +6,8 @@
 import KVBase
 import NodeCore
 import QuorumCore
+import ReplicationCore
 import ShardCore
-import StorageAPI
 
 extension ReplicaStore {
     /// While it is taken in. Puts and deletes look only when they are applied.
@@ -27,9 +27,7 @@ extension ReplicaStore {
     func keysRead(applying step: LoggedStep, isAwaited: Bool) -> [Bytes] {
         switch step {
         case .write(let operation) where operation.code == .transact:
-            guard let transaction = Self.small(operation) else { return [] }
-            return transaction.watched.flatMap(keys(of:))
-                + transaction.operations.filter(\.dependsOnPrevious).flatMap(keys(of:))
+            return Self.small(operation).map { recordsRead(by: $0) + versionsRead(by: $0) } ?? []
         case .write(let operation):
             let onlyTells =
                 (operation.code == .put || operation.code == .delete)
@@ -46,39 +44,36 @@ extension ReplicaStore {
 
     // MARK: Transactions
 
-    /// Larger ones read ahead as they go, this many records at a time. They may have more than a round holds, and be the
-    /// first to find that look-ups are slow.
-    private static let piece = 64
-
-    /// To be called before each of `parts` is read. Overwrites `key`.
-    func readAhead<Part>(
-        in transaction: Transaction, _ parts: [Part], from place: Int, keys: (Part) -> [Bytes]
-    ) {
-        guard place % Self.piece == 0, !Self.isSmall(transaction), engine.wantsReadAhead else {
-            return
+    /// Nil unless the entry is a large transaction.
+    func recordsToFetch(for entry: LogEntry) -> FetchedRecords? {
+        entry.withLargeTransaction {
+            FetchedRecords(
+                records: recordsRead(by: $0), versions: versionsRead(by: $0),
+                bytesMax: Self.transactionWorkMax)
         }
-        var wanted = WantedKeys()
-        wanted.add(parts[place...].prefix(Self.piece).flatMap(keys))
-        changes.readAhead(wanted, in: engine)
     }
 
-    private static func isSmall(_ transaction: Transaction) -> Bool {
-        transaction.watched.count + transaction.operations.count <= piece
+    /// In a shard that is being copied here every write looks at its record.
+    private func recordsRead(by transaction: Transaction) -> [Bytes] {
+        transaction.operations.filter { $0.dependsOnPrevious || imports.contains($0.shard) }
+            .flatMap(keys(of:))
+    }
+
+    /// To see whether it may take effect. These count for no limit of bytes.
+    private func versionsRead(by transaction: Transaction) -> [Bytes] {
+        transaction.operations.filter { imports.contains($0.shard) }.flatMap(keys(of:))
+            + transaction.watched.flatMap { keys($0.shard, $0.epoch, $0.key) }
     }
 
     private static func small(_ operation: Operation) -> Transaction? {
         var reader = ByteReader(operation.value)
-        return (try? Transaction(from: &reader)).flatMap { isSmall($0) ? $0 : nil }
+        return (try? Transaction(from: &reader)).flatMap { $0.isLarge ? nil : $0 }
     }
 
     // MARK: Keys
 
-    func keys(of operation: Operation) -> [Bytes] {
+    private func keys(of operation: Operation) -> [Bytes] {
         keys(operation.shard, operation.epoch, operation.key)
-    }
-
-    func keys(of watched: Transaction.Watched) -> [Bytes] {
-        keys(watched.shard, watched.epoch, watched.key)
     }
 
     private func keys(_ shard: ShardID, _ epoch: Epoch, _ bytes: UnsafeRawBufferPointer) -> [Bytes]

@@ -42,7 +42,12 @@ extension ReplicaStore {
             }
             // Reads only what has to be known.
             guard watched != nil || owned.isImporting else { return nil }
-            let version = try versionInBatch(stableHash(key.bytes))
+            let hash = stableHash(key.bytes)
+            // The batch has changed nothing yet where something was fetched.
+            let version =
+                if let finding = changes.fetched?.finding(of: key.bytes, hash: hash) {
+                    finding.version
+                } else { try versionInBatch(hash) }
             return owned.objection(
                 to: whole, sequencer: sequencer, version: version, routedKey: key.routedKey)
                 ?? watched?.objection(to: version?.found(at: time(of: sequencer)) ?? .zero)
@@ -51,8 +56,7 @@ extension ReplicaStore {
             let error = try objection(operation.shard, operation.epoch, operation.key)
             if let error { return error }
         }
-        for (place, watched) in transaction.watched.enumerated() {
-            readAhead(in: transaction, transaction.watched, from: place, keys: keys(of:))
+        for watched in transaction.watched {
             let error = try objection(watched.shard, watched.epoch, watched.key, watched)
             if let error { return error }
         }
@@ -71,9 +75,6 @@ extension ReplicaStore {
         /// Of operations that were carried out with an earlier one, by their places.
         var early: [Int: Bytes] = [:]
         for (place, var operation) in transaction.operations.enumerated() {
-            readAhead(in: transaction, transaction.operations, from: place) {
-                $0.dependsOnPrevious ? keys(of: $0) : []
-            }
             operation.flags.formUnion(whole.flags.intersection(.previousImported))
             if let updates = joined[place] {
                 early.merge(try carryOut(updates, operation, sequencer)) { $1 }

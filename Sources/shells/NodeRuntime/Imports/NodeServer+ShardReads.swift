@@ -1,0 +1,54 @@
+// Leaders read shards that move to them, as far as a turn here has time: one transaction asks for thousands of records.
+
+import EventLoop
+import KVBase
+import NodeCore
+import ShardCore
+import WireProtocol
+
+struct ShardRead {
+    var request: ShardReadRequest
+    /// May be this node.
+    var asker: NodeID
+    /// See `GroupReplica.answer`.
+    var passesAll = false
+    var came: Instant
+}
+
+extension NodeServer {
+    func receive(_ read: ShardRead) {
+        // The copy itself asks for one chunk at a time.
+        guard read.request.to != nil else { return answer(read) }
+        if shardReads.isEmpty {
+            if read.came <= shares.shardReads.end(from: read.came) { return answer(read) }
+            answerShardReadsLater()
+        }
+        shardReads.append(read)
+    }
+
+    func receive(_ answer: ShardRecords) {
+        guard let replica = replicas[answer.target] else { return }
+        replica.receive(answer)
+        replica.continueCopies()
+    }
+
+    private func answerShardReadsLater() {
+        loop.schedule(after: .milliseconds(1)) { [unowned self] in
+            // Another replica has been asked for these.
+            let now = now
+            var left = shardReads.drop { now - $0.came > ShardCopies.answerWait }
+            while self.now <= now + Self.engineShare, let read = left.popFirst() { answer(read) }
+            shardReads = Array(left)
+            if !shardReads.isEmpty { answerShardReadsLater() }
+        }
+    }
+
+    private func answer(_ read: ShardRead) {
+        let request = read.request
+        guard let replica = replicas[request.source] else { return }
+        if request.to == nil, !request.isGentle { times.noteDisturbance(at: now) }
+        let answer = replica.answer(request, passesAll: read.passesAll)
+        guard read.asker != cluster.node else { return selfAnswers.append(answer) }
+        peers.send(.shardRecords, to: read.asker) { answer.encode(into: &$0) }
+    }
+}

@@ -1,0 +1,95 @@
+"""A transaction whose look-ups take longer than a lease, and than the controller's patience, costs no leader."""
+
+import pytest
+import redis
+from conftest import Cluster, preloadable, wait_for
+from test_node_commands import do
+
+RECORDS = 1_200
+KEYS = [f"{number:04}" for number in range(RECORDS)]
+#: Together they are more than a transaction may read, which does not hold for what it watches.
+WATCHED_BYTES = 32 << 10
+
+
+def content(key):
+    """Fills a block."""
+    return key.encode() * 2_100
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    """Each look-up takes a millisecond, and waits for the one before."""
+    directory = tmp_path_factory.mktemp("slow")
+    cluster = Cluster(directory / "cluster", "--nodes", "3", "--spares", "0", environment={
+        "KVNODE_CACHE": "1MiB", "KVNODE_READ_THREADS": "1", "KVNODE_COPY_RATE": "64KiB", "KVROUTER_REQUEST_DEADLINE": "60s"})
+    try:
+        cluster.up()
+        cluster.wait_until_risen()
+        client = cluster.redis()
+        for table in ("resting", "moving"):
+            do(cluster, "table", "create", table)
+        for start in range(0, RECORDS, 100):
+            keys = KEYS[start:start + 100]
+            client.mset({"{one}" + key: bytes(WATCHED_BYTES) for key in keys})
+            for table in ("resting", "moving"):
+                client.hset(table, mapping={key: content(key) for key in keys})
+        # So everything is in table files.
+        cluster.down()
+        cluster.environment |= {"LD_PRELOAD": str(preloadable("stalled_calls", directory)),
+                                "SLOW_READS_BELOW": str(cluster.directory), "SLOW_READS_MICROSECONDS": "1000"}
+        cluster.up()
+        cluster.wait_until_healthy(60)
+        yield cluster
+    finally:
+        cluster.down("--wipe", "--yes")
+
+
+def suspicions(cluster):
+    return (cluster.directory / "logs/controller-1.log").read_text().count("is suspect")
+
+
+def execute(cluster, pipeline):
+    before = suspicions(cluster)
+    answers = pipeline.execute()
+    cluster.wait_until_equal()
+    assert suspicions(cluster) == before
+    return answers
+
+
+def check_conditions(cluster, table):
+    pipeline = cluster.redis(timeout=70).pipeline()
+    pipeline.hget(table, KEYS[0]).hdel(table, KEYS[0])
+    for key in [*KEYS, "absent", "absent"]:
+        pipeline.hsetnx(table, key, "new")
+    pipeline.hget(table, KEYS[0]).hget(table, KEYS[-1])
+    assert execute(cluster, pipeline) == [content(KEYS[0]), 1, 1, *[0] * (RECORDS - 1), 1, 0, b"new", content(KEYS[-1])]
+
+
+def test_conditions(cluster):
+    check_conditions(cluster, "resting")
+
+
+def test_watched_records(cluster):
+    pipeline = cluster.redis(timeout=70).pipeline()
+    pipeline.watch(*("{one}" + key for key in KEYS))
+    pipeline.multi()
+    assert execute(cluster, pipeline.incr("{one}count")) == [1]
+
+
+def test_a_change_of_the_last_watched_record(cluster):
+    pipeline = cluster.redis(timeout=70).pipeline()
+    pipeline.watch(*("{one}" + key for key in KEYS))
+    cluster.redis().set("{one}" + KEYS[-1], "changed")
+    pipeline.multi()
+    with pytest.raises(redis.WatchError, match="variable changed"):
+        pipeline.incr("{one}other").execute()
+
+
+def test_conditions_in_a_shard_that_moves(cluster):
+    [shard] = cluster.json("shards", "moving")["shards"]
+    source = cluster.group_of("moving")
+    target = next(one["id"] for one in cluster.groups() if one["id"] != source["id"] and one["engine"] == source["engine"])
+    operation = cluster.json("move", shard["id"], "--to", target, "--no-wait")["id"]
+    wait_for(lambda: cluster.json("ops", "show", operation)["step"] == "copying", what="the copy")
+    check_conditions(cluster, "moving")
+    assert cluster.json("ops", "show", operation)["step"] == "copying"
