@@ -1,5 +1,8 @@
 """A transaction whose look-ups take longer than a lease, and than the controller's patience, costs no leader."""
 
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 import redis
 from conftest import Cluster, preloadable, wait_for
@@ -93,3 +96,53 @@ def test_conditions_in_a_shard_that_moves(cluster):
     wait_for(lambda: cluster.json("ops", "show", operation)["step"] == "copying", what="the copy")
     check_conditions(cluster, "moving")
     assert cluster.json("ops", "show", operation)["step"] == "copying"
+
+
+@pytest.mark.fault
+def test_replicas_stay_equal_while_leaders_change(cluster):
+    """Each transaction raises two counters, with slow look-ups between them: a stale record would lose a step."""
+    counts, unknown, ended = [], [], threading.Event()
+
+    def work(keys):
+        client = cluster.redis(timeout=70)
+        while not ended.is_set():
+            pipeline = client.pipeline().hincrby("resting", "first")
+            for key in keys:
+                pipeline.hsetnx("resting", key, "new")
+            try:
+                first, *made, last = pipeline.hincrby("resting", "last").execute()
+            except redis.ResponseError as error:
+                assert str(error).startswith("UNKNOWN")
+                unknown.append(error)
+                continue
+            assert first == last and not any(made)
+            counts.append(first)
+
+    def go_on():
+        before = len(counts)
+        wait_for(lambda: len(counts) > before + 5, 60, "more transactions")
+
+    def lead_in_turn():
+        for replica in cluster.group_of("resting")["replicas"]:
+            if (group := cluster.group_of("resting"))["leader"] != replica["node"]:
+                do(cluster, "transfer", group["id"], replica["node"], "--wait")
+            yield
+
+    with ThreadPoolExecutor() as pool:
+        workers = [pool.submit(work, keys) for keys in (KEYS[:300], KEYS[300:600], KEYS[600:601])]
+        try:
+            for _ in lead_in_turn():
+                go_on()
+            leader = cluster.group_of("resting")["leader"]
+            cluster.keep_away(leader)
+            go_on()
+            cluster.start(leader)
+            go_on()
+        finally:
+            ended.set()
+        for worker in workers:
+            worker.result()
+    cluster.wait_until_equal(90)
+    cluster.wait_until_healthy(90)
+    [(first, last)] = {tuple(cluster.redis(timeout=70).hmget("resting", "first", "last")) for _ in lead_in_turn()}
+    assert first == last and len(set(counts)) == len(counts) <= int(first) <= len(counts) + len(unknown)
