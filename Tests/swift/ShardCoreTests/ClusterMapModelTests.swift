@@ -198,7 +198,7 @@ import Testing
         for block in named.index.blocks {
             #expect(1...ShardBlock.entriesMax ~= block.count, comment)
         }
-        for shard in expected {
+        for (place, shard) in expected.enumerated() {
             // The start key itself, and a little below and above it.
             var keys = [shard.range.start, shard.range.start + [0], shard.range.start + [9]]
             if let last = shard.range.start.last {
@@ -208,7 +208,7 @@ import Testing
                 let route = Bytes(named.table.name.utf8).withUnsafeBytes { name in
                     key.withUnsafeBytes { map.route(tableNamed: name, key: $0) }
                 }
-                let home = expected.last { compareBytes($0.range.start, key) <= 0 }
+                let home = home(of: key, in: expected, near: place)
                 guard let home, let route, route.location.shard == home.id,
                     route.location.group == home.group, route.location.epoch == home.epoch
                 else {
@@ -218,6 +218,12 @@ import Testing
                 }
             }
         }
+    }
+
+    /// The last of the sorted shards that does not begin above the key.
+    private func home(of key: Bytes, in shards: [Shard], near place: Int) -> Shard? {
+        let above = shards[place...].firstIndex { compareBytes($0.range.start, key) > 0 }
+        return shards[..<(above ?? shards.count)].last { compareBytes($0.range.start, key) <= 0 }
     }
 
     @Test(arguments: 0..<24 as Range<UInt64>)
