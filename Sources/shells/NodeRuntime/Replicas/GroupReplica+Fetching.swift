@@ -3,17 +3,44 @@
 
 import KVBase
 import NodeCore
+import ReplicationCore
+import ShardCore
 import StorageAPI
 
 extension GroupReplica {
     /// Looks up what the first entry of the backlog needs, as far as the turn has time. False: there is more to do.
     func fetchRecords() -> Bool {
-        guard var fetched = backlog.fetched.take() ?? store.recordsToFetch(for: backlog.entries[0])
-        else { return true }
+        if backlog.fetched == nil {
+            let entry = backlog.entries[0]
+            let hasTime = entry.withLargeTransaction { transaction in
+                guard node.now <= node.shares.fetching.end(from: node.now) else { return false }
+                if !isReadQuickly(transaction) {
+                    backlog.fetched = store.recordsToFetch(for: transaction)
+                }
+                return true
+            }
+            if hasTime == false { return false }
+        }
+        guard var fetched = backlog.fetched.take() else { return true }
         let end = node.shares.fetching.end(from: node.now)
         while !fetched.wanted.isEmpty, node.now <= end { fetchRound(&fetched, until: end) }
         backlog.fetched = fetched
         return fetched.wanted.isEmpty
+    }
+
+    /// Whether all its look-ups fit in a turn, going by a sample: to fetch records that are in memory costs a quarter of
+    /// the throughput.
+    private func isReadQuickly(_ transaction: Transaction) -> Bool {
+        let oneIn: UInt64 = 16
+        var sample = transaction
+        sample.operations = transaction.operations.filter { _ in node.random.chance(1, in: oneIn) }
+        sample.watched = transaction.watched.filter { _ in node.random.chance(1, in: oneIn) }
+        let keys = store.recordsToFetch(for: sample).wanted
+        let end = node.now + Nanoseconds(NodeServer.engineShare.count / oneIn)
+        return keys.allSatisfy { key in
+            _ = try? store.engine.value(of: key)
+            return node.now <= end
+        }
     }
 
     private func fetchRound(_ fetched: inout FetchedRecords, until end: Instant) {

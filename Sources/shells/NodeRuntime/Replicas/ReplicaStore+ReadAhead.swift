@@ -6,7 +6,6 @@
 import KVBase
 import NodeCore
 import QuorumCore
-import ReplicationCore
 import ShardCore
 
 extension ReplicaStore {
@@ -44,13 +43,10 @@ extension ReplicaStore {
 
     // MARK: Transactions
 
-    /// Nil unless the entry is a large transaction.
-    func recordsToFetch(for entry: LogEntry) -> FetchedRecords? {
-        entry.withLargeTransaction {
-            FetchedRecords(
-                records: recordsRead(by: $0), versions: versionsRead(by: $0),
-                bytesMax: Self.transactionWorkMax)
-        }
+    func recordsToFetch(for transaction: Transaction) -> FetchedRecords {
+        FetchedRecords(
+            records: recordsRead(by: transaction), versions: versionsRead(by: transaction),
+            bytesMax: Self.transactionWorkMax)
     }
 
     /// In a shard that is being copied here every write looks at its record.
