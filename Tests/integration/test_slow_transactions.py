@@ -88,6 +88,17 @@ def test_a_change_of_the_last_watched_record(cluster):
         pipeline.incr("{one}other").execute()
 
 
+def test_too_much_is_refused_whatever_is_watched(cluster):
+    """Once it has read too much, a replica goes on with the watched records. It must not mix the two up."""
+    pipeline = cluster.redis(timeout=70).pipeline()
+    pipeline.watch("{one}absent", "{one}" + KEYS[-2])
+    pipeline.multi()
+    for key in KEYS[:600]:
+        pipeline.setnx("{one}" + key, "new")
+    with pytest.raises(redis.ResponseError, match="TOOLARGE"):
+        pipeline.execute()
+
+
 def test_conditions_in_a_shard_that_moves(cluster):
     [shard] = cluster.json("shards", "moving")["shards"]
     source = cluster.group_of("moving")

@@ -52,12 +52,14 @@ public struct FetchedRecords {
         findings.reserveCapacity(wanted.count)
     }
 
-    /// Takes what the engine has of the first of `wanted`.
-    public mutating func didFind(_ record: Bytes?) {
+    /// Looks the first of `wanted` up, after which others may be wanted than before. An error or a damaged record ends
+    /// the fetching: applying meets it too, and knows what to do about it.
+    public mutating func findNext(_ lookUp: (Bytes) throws -> Bytes?) {
         let key = wanted.removeFirst()
+        let record: Bytes?
+        do { record = try lookUp(key) } catch { return want([]) }
         let version = record?.withUnsafeBytes { StoredRecord($0)?.version }
-        // Whoever applies the transaction finds the damage.
-        guard record == nil || version != nil else { return giveUp() }
+        guard record == nil || version != nil else { return want([]) }
         let kept = bytesLeft >= 0 ? record : nil
         findings[Self.hash(key)] = Finding(key: key, version: version, record: kept)
         guard let kept else { return }
@@ -69,8 +71,6 @@ public struct FetchedRecords {
         var seen = Set(findings.keys)
         wanted = keys.filter { seen.insert(Self.hash($0)).inserted }[...]
     }
-
-    public mutating func giveUp() { wanted = [] }
 
     /// `hash`: the `stableHash` of the key.
     public func finding(of key: UnsafeRawBufferPointer, hash: UInt64) -> Finding? {

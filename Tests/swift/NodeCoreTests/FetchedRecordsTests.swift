@@ -18,8 +18,8 @@ import Testing
         var fetched = FetchedRecords(
             records: [[1], [2], [1]], versions: [[2], [3]], bytesMax: 100)
         #expect(fetched.wanted == [[1], [2], [3]])
-        fetched.didFind(record)
-        fetched.didFind(nil)
+        fetched.findNext { _ in record }
+        fetched.findNext { _ in nil }
         #expect(finding(of: [1], in: fetched)?.record == record)
         let absent = try #require(finding(of: [2], in: fetched))
         #expect(absent.version == nil)
@@ -30,18 +30,18 @@ import Testing
     @Test func beyondItsBytesOnlyVersionsAreKept() throws {
         var fetched = FetchedRecords(
             records: [[1], [2], [3], [4]], versions: [[1], [4], [5]], bytesMax: record.count)
-        fetched.didFind(record)
+        fetched.findNext { _ in record }
         #expect(fetched.wanted.count == 4)
-        fetched.didFind(record)
+        fetched.findNext { _ in record }
         #expect(fetched.wanted == [[4], [5]] && finding(of: [2], in: fetched)?.record == record)
-        fetched.didFind(record)
+        fetched.findNext { $0 == [4] ? record : nil }
         let last = try #require(finding(of: [4], in: fetched))
         #expect(last.version != nil && last.record == nil && fetched.wanted == [[5]])
     }
 
     @Test func aDamagedRecordDoesNotCountAsAbsent() {
         var fetched = FetchedRecords(records: [[1], [2]], versions: [], bytesMax: 100)
-        fetched.didFind([7])
+        fetched.findNext { _ in [7] }
         #expect(fetched.wanted.isEmpty && finding(of: [1], in: fetched) == nil)
     }
 }

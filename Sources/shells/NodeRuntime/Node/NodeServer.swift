@@ -268,7 +268,10 @@ final class NodeServer: LoopService {
                 swap(&batch, &postponed)
                 // Another one is first each time: that one may use up what they share of the turn.
                 batch.append(batch.removeFirst())
+                let others = exchange(&dirty, with: [])
+                for replica in others { replica.isDirty = false }
                 for replica in batch { replica.resumeApplying() }
+                for replica in others { replica.markDirty() }
             }
         }
         postponed.append(replica)

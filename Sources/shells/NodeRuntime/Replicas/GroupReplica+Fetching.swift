@@ -50,13 +50,8 @@ extension GroupReplica {
             node.readAhead(wanted, in: store.engine)
         }
         let until = node.timeToUseReadAhead(before: end)
-        for key in fetched.wanted.prefix(node.readAheadCount) {
-            do throws(DatabaseError) {
-                fetched.didFind(try store.engine.value(of: key))
-            } catch {
-                // Applying meets the error too, and knows what to do about it.
-                fetched.giveUp()
-            }
+        for _ in 0..<node.readAheadCount {
+            fetched.findNext { try store.engine.value(of: $0) }
             if fetched.wanted.isEmpty || node.now > until { return }
         }
     }
