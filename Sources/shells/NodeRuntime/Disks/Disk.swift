@@ -44,7 +44,7 @@ final class Disk {
     var didFail: (Disk) -> Void = { _ in }
     /// A store below this was handed out before.
     private(set) var nextStore = StoreID(1)
-    private var schedule = CheckpointSchedule()
+    private(set) var schedule = CheckpointSchedule()
     private var isRelieving = false
     private var reclaims = Reclaims()
 

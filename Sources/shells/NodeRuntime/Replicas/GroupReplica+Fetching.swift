@@ -31,6 +31,8 @@ extension GroupReplica {
     /// Whether all its look-ups fit in a turn, going by a sample: to fetch records that are in memory costs a quarter of
     /// the throughput.
     private func isReadQuickly(_ transaction: Transaction) -> Bool {
+        // Recent writes leave the memory when it ends, which may be right after the sample.
+        guard !disk.schedule.isUnderWay else { return false }
         let oneIn: UInt64 = 16
         var sample = transaction
         sample.operations = transaction.operations.filter { _ in node.random.chance(1, in: oneIn) }
