@@ -2,8 +2,8 @@
 
 import json
 import signal
-import subprocess
 import struct
+import subprocess
 
 import pytest
 from conftest import _running, wait_for

@@ -15,21 +15,23 @@ import WireProtocol
 extension GroupReplica {
     // MARK: The copy
 
-    /// Asks for the next chunk of every shard that is being copied, and again where no answer came.
-    /// Called every tick and after every chunk.
-    func continueCopies() {
-        guard !copies.isIdle || !store.imports.isEmpty, isLeader, core.canPropose, !isFailed else {
-            return
-        }
-        let now = node.now
-        if now >= copies.nextExpiry {
-            copies.nextExpiry = now + .milliseconds(5)
+    /// Only the tick goes through all that waits: thousands of answers may come at once.
+    func tickCopies(_ now: Instant) {
+        if !copies.isIdle, mayCopy {
             expireFetches(now)
             expirePages(now)
         }
-        guard !store.imports.isEmpty || !copies.chunks.isEmpty, disk.lackOfRoom == nil else {
-            return
-        }
+        continueCopies()
+    }
+
+    private var mayCopy: Bool { isLeader && core.canPropose && !isFailed }
+
+    /// Asks for the next chunk of every shard that is being copied, and again where no answer came.
+    /// Called every tick and after every chunk.
+    func continueCopies() {
+        guard !store.imports.isEmpty || !copies.chunks.isEmpty, mayCopy, disk.lackOfRoom == nil
+        else { return }
+        let now = node.now
         for id in store.imports {
             guard let owned = store.state.shards[id],
                 case .importing(let source, _, let cursor) = owned.phase

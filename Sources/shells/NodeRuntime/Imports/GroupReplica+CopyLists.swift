@@ -59,7 +59,7 @@ extension GroupReplica {
             isSound(answer)
         else { return }
         copies.pages[place].take(answer)
-        if copies.pages[place].unanswered.isEmpty || copies.pages[place].isTooLarge {
+        if copies.pages[place].unanswered.isEmpty || copies.pages[place].isOverfull {
             finish(copies.pages.remove(at: place))
         }
     }

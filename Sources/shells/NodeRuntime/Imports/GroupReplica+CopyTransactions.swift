@@ -20,10 +20,10 @@ extension GroupReplica {
             _ shard: ShardID, _ epoch: Epoch, _ key: UnsafeRawBufferPointer
         ) throws(DatabaseError) {
             let owned = try store.locate(shard, epoch, key)
-            guard case .importing(.group(let source), _, .some) = owned.phase,
-                !owned.isNewest(
-                    node.now <= end ? try store.version(of: store.key.bytes) : nil,
-                    store.key.routedKey),
+            guard case .importing(.group(let source), _, .some) = owned.phase else { return }
+            let hasTime = node.now <= end
+            let version = hasTime ? try store.version(of: store.key.bytes) : nil
+            guard !owned.isNewest(version, store.key.routedKey),
                 keys.insert(Bytes(store.key.bytes)).inserted
             else { return }
             asked.append(
@@ -31,7 +31,7 @@ extension GroupReplica {
                     request: ShardReadRequest(
                         of: Bytes(store.key.routedKey), in: owned.shard.id, owned.shard.epoch,
                         from: source, to: group, token: node.random.next()),
-                    asked: node.now))
+                    asked: node.now, isSurelyNeeded: hasTime))
         }
         for one in transaction.operations { try ask(one.shard, one.epoch, one.key) }
         for watched in transaction.watched { try ask(watched.shard, watched.epoch, watched.key) }
@@ -41,7 +41,7 @@ extension GroupReplica {
 
     /// All former owners have spoken, or of more than a transaction may read.
     func finishTransaction(_ page: ShardCopies.Page) throws(DatabaseError) {
-        guard !page.isTooLarge else { throw ReplicaStore.transactionIsTooLarge }
+        if let objection = page.objection { throw objection }
         guard core.canPropose else { return answerNotLeader(page.waiter) }
         for part in page.parts {
             let owned = try store.state.owned(part.request.shard, part.request.epoch)

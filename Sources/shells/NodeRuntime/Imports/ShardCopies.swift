@@ -50,6 +50,8 @@ struct ShardCopies {
         struct Part {
             var request: ShardReadRequest
             var asked: Instant
+            /// False: there was no time to look whether this group has something newer.
+            var isSurelyNeeded = true
             var answer: ShardRecords?
         }
 
@@ -75,12 +77,27 @@ struct ShardCopies {
             unanswered = Dictionary(zip(parts.map(\.request.token), parts.indices)) { $1 }
         }
 
-        var isTooLarge: Bool { bytes > bytesMax }
+        /// No more answers are waited for.
+        var isOverfull: Bool { bytes > bytesMax }
+
+        /// Why a transaction cannot go on with what came, or nil.
+        var objection: DatabaseError? {
+            guard isOverfull else { return nil }
+            let needed = parts.filter(\.isSurelyNeeded).compactMap(\.answer).map(Self.bytes)
+            return needed.reduce(0, +) > bytesMax
+                ? ReplicaStore.transactionIsTooLarge
+                : DatabaseError(
+                    .unavailable, "the transaction needs too much of a shard that is being copied")
+        }
+
+        private static func bytes(of answer: ShardRecords) -> Int {
+            answer.records.reduce(0) { $0 + $1.body.count }
+        }
 
         mutating func take(_ answer: ShardRecords) {
             guard let part = unanswered.removeValue(forKey: answer.token) else { return }
             parts[part].answer = answer
-            bytes += answer.records.reduce(0) { $0 + $1.body.count }
+            bytes += Self.bytes(of: answer)
         }
     }
 
@@ -92,8 +109,6 @@ struct ShardCopies {
     var pace: CopyPace
     /// No chunk is asked for before: the copy gives way to requests.
     var notBefore = Instant.origin
-    /// When `pages` and `fetches` are next gone through for what is overdue: thousands of answers may come at once.
-    var nextExpiry = Instant.origin
     var isTimerSet = false
     /// Which replica of the former owner to ask; moves on when one does not answer.
     var turn = 0

@@ -44,11 +44,9 @@ extension NodeServer {
         loop.schedule(after: .milliseconds(1)) { [unowned self] in
             isResuming = false
             let end = now + Self.engineShare
-            var waiting = sessions.all.filter { !$0.postponed.isEmpty }
+            let waiting = sessions.all.filter { !$0.postponed.isEmpty }
             // In any order, since the first may take all the time.
-            while !waiting.isEmpty {
-                resume(waiting.remove(at: Int(random.below(UInt64(waiting.count)))), until: end)
-            }
+            for session in waiting.shuffled(using: &random) { resume(session, until: end) }
         }
     }
 

@@ -284,8 +284,8 @@ final class NodeServer: LoopService {
         for replica in replicas.elements {
             if replica.core.deadline <= now { replica.step(.tick) }
             if replica.backlog.isDue { replica.markDirty() }
-            if replica.orphansUntil <= now, replica.backlog.fetched == nil { replica.failOrphans() }
-            if replica.isLeader { replica.continueCopies() }
+            if replica.orphansUntil <= now, !replica.isFetching { replica.failOrphans() }
+            if replica.isLeader { replica.tickCopies(now) }
             replica.resumeSnapshot()
         }
         for disk in disks where disk.wantsCheckpoint(loggedBytesMax: settings.checkpointBytes) {

@@ -8,6 +8,11 @@ import ShardCore
 import StorageAPI
 
 extension GroupReplica {
+    /// Look-ups are being made, and come to an end by themselves.
+    var isFetching: Bool {
+        backlog.fetched != nil && !isFailed && !isInstallingSnapshot && !store.engine.isHeldUp
+    }
+
     /// Looks up what the first entry of the backlog needs, as far as the turn has time. False: there is more to do.
     func fetchRecords() -> Bool {
         if backlog.fetched == nil {
