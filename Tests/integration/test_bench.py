@@ -288,7 +288,7 @@ def test_tls_knows_both_sides(bench, tmp_path, monkeypatch):
 
 def test_a_picture_of_the_run(bench, tmp_path):
     picture = tmp_path / "run.svg"
-    bench(lambda key: b"-ERR no\r\n" if key == 5 else None, "--duration", "1s", "--plot", picture, code=1)
+    bench(lambda key: b"-ERR no\r\n" if key == 5 else None, "--duration", "3s", "--plot", picture, code=1)
     names = [element.text for element in ElementTree.parse(picture).iter() if element.tag.endswith("}text")]
     assert {"requests/s", "errors/s", "p50", "p99", "max"} <= set(names)
     curves = [element for element in ElementTree.parse(picture).iter()
