@@ -40,7 +40,7 @@ struct ShardCopiesTests {
 
     @Test func recordsThatMayBeOutdatedDoNotMakeATransactionTooLarge() throws {
         #expect(try objection(surelyNeeded: [true, false]) == nil)
-        #expect(try objection(surelyNeeded: [true, true, false])?.code == .unavailable)
+        #expect(try objection(surelyNeeded: [true, true, false])?.code == .overloaded)
         #expect(try objection(surelyNeeded: [true, true, true])?.code == .tooLarge)
     }
 }

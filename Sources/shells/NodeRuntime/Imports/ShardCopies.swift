@@ -87,7 +87,7 @@ struct ShardCopies {
             return needed.reduce(0, +) > bytesMax
                 ? ReplicaStore.transactionIsTooLarge
                 : DatabaseError(
-                    .unavailable, "the transaction needs too much of a shard that is being copied")
+                    .overloaded, "the transaction needs too much of a shard that is being copied")
         }
 
         private static func bytes(of answer: ShardRecords) -> Int {
