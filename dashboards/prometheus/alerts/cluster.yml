@@ -42,7 +42,7 @@ groups:
           runbook_url: "{{ $externalLabels.runbooks }}/KVShardsUnderReplicated.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVWritesKept
-        # Whoever begins to act counts anew.
+        # A new acting controller starts from zero.
         expr: max without (instance) (max_over_time(kvcontroller_kept_writes_age_seconds[5m])) > 3600
         for: 5m
         labels:

@@ -145,7 +145,7 @@ groups:
           runbook_url: "{{ $externalLabels.runbooks }}/KVOperationFailed.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVSparePoolEmpty
-        # Whoever begins to act has to count first.
+        # A new acting controller has to count first.
         expr: max without (instance) (max_over_time(kvcontroller_replicas_irreplaceable[5m])) > 0
         for: 15m
         labels:

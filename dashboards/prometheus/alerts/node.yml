@@ -18,7 +18,7 @@ groups:
       - alert: KVPeersUnreachable
         expr: |
           # A node that is down, or off for maintenance, is lost to all others, until it is forgotten. Without
-          # an acting controller nobody tells which are: KVControllerNotServing fires, and this is quiet.
+          # an acting controller nobody reports which are: KVControllerNotServing fires, and this is quiet.
           kvnode_peers{state="lost"}
             > scalar(sum without (state) (job:kvcontroller_nodes:max{state=~"down|maintenance"}))
         for: 5m

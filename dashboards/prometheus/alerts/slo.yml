@@ -1,5 +1,5 @@
 # Alerts about what clients see, by burn rate of the error budget: 99.9 % of the requests without error of
-# the service, 99 % within 102.4 ms. A rate below one request in ten seconds tells nothing.
+# the service, 99 % within 102.4 ms. A rate below one request in ten seconds is too low to judge.
 groups:
   - name: rangekeeper-slo
     rules:
