@@ -20,11 +20,12 @@ extension GroupReplica {
         if !copies.isIdle, mayCopy {
             expireFetches(now)
             expirePages(now)
+            expireTransactions(now)
         }
         continueCopies()
     }
 
-    private var mayCopy: Bool { isLeader && core.canPropose && !isFailed }
+    var mayCopy: Bool { isLeader && core.canPropose && !isFailed }
 
     /// Asks for the next chunk of every shard that is being copied, and again where no answer came.
     /// Called every tick and after every chunk.
@@ -44,7 +45,9 @@ extension GroupReplica {
                     && (!chunk.isLogged || backlog.entries.isEmpty)
                 guard chunk.cursor != cursor || isSilent else { continue }
                 if chunk.cursor != cursor { account(for: chunk, of: owned) }
-                if isSilent, !chunk.isLogged, case .group = source { copies.turn += 1 }
+                if isSilent, !chunk.isLogged, case .group = source {
+                    copies.passOverReplica(asked: chunk.asked, now: now)
+                }
                 copies.chunks.remove(at: place)
             }
             guard let cursor, now >= copies.accounts[id]?.heldUntil ?? .origin else { continue }
@@ -132,8 +135,7 @@ extension GroupReplica {
         let target = placements[copies.turn % placements.count].node
         if target == node.cluster.node {
             guard node.replica(request.source) != nil else {
-                copies.turn += 1
-                return
+                return copies.passOverReplica(asked: node.now, now: node.now)
             }
             return node.receive(ShardRead(request: request, asker: target, came: node.now))
         }
@@ -145,24 +147,28 @@ extension GroupReplica {
             install(answer, place)
         } else if let place = copies.fetches.firstIndex(where: { $0.token == answer.token }) {
             resume(answer, place)
+        } else if let place = copies.pages.firstIndex(where: { $0.unanswered[answer.token] != nil })
+        {
+            receivePart(answer, place)
         } else {
-            receivePart(answer)
+            receiveForTransaction(answer)
         }
     }
 
-    func isSound(_ answer: ShardRecords) -> Bool {
+    func isSound(_ answer: ShardRecords, asked: Instant) -> Bool {
         if answer.error == nil, answer.digest == ShardRecords.digest(of: answer.records) {
             return true
         }
         // Asked again, of another replica, once this one counts as silent.
-        copies.turn += 1
+        copies.passOverReplica(asked: asked, now: node.now)
         return false
     }
 
     /// Logs a chunk: its records, then the command that moves the cursor behind them.
     private func install(_ answer: ShardRecords, _ place: Int) {
         var chunk = copies.chunks[place]
-        guard isSound(answer), !chunk.isLogged, let owned = store.state.shards[chunk.shard],
+        guard isSound(answer, asked: chunk.asked), !chunk.isLogged,
+            let owned = store.state.shards[chunk.shard],
             case .importing(_, _, let cursor) = owned.phase, cursor == chunk.cursor
         else { return }
         let advance: Bytes
@@ -236,6 +242,7 @@ extension GroupReplica {
 
     /// The leadership is gone: none of what waits here was logged.
     func abandonCopies() {
+        abandonTransactions()
         let fetches = copies.fetches
         let pages = copies.pages
         copies = ShardCopies(bytesPerSecond: node.settings.copyBytesPerSecond)

@@ -30,50 +30,33 @@ extension GroupReplica {
                         asked: node.now))
             }
         }
-        return try holds(operation, waiter, until: asked)
-    }
-
-    /// True unless nobody is asked. `bytesMax`: of what is asked for; more than that ends the operation.
-    func holds(
-        _ operation: Operation, _ waiter: Waiter, until asked: [ShardCopies.Page.Part],
-        bytesMax: Int = .max
-    ) throws(DatabaseError) -> Bool {
         guard !asked.isEmpty else { return false }
         guard copies.pages.count < ShardCopies.waitingPagesMax else {
             node.metrics.copyQueueFull.increment()
             throw DatabaseError(
                 .overloaded,
-                "too many lists and transactions wait for shards that are being copied")
+                "too many lists wait for shards that are being copied")
         }
         copies.pages.append(
             ShardCopies.Page(
-                operation, waiter, deadline: node.now + ShardCopies.operationWait, parts: asked,
-                bytesMax: bytesMax))
+                operation, waiter, deadline: node.now + ShardCopies.operationWait, parts: asked))
         for part in asked { ask(part.request) }
         return true
     }
 
-    func receivePart(_ answer: ShardRecords) {
-        // One that was asked for again may come twice.
-        guard let place = copies.pages.firstIndex(where: { $0.unanswered[answer.token] != nil }),
-            isSound(answer)
+    func receivePart(_ answer: ShardRecords, _ place: Int) {
+        guard let part = copies.pages[place].unanswered[answer.token],
+            isSound(answer, asked: copies.pages[place].parts[part].asked)
         else { return }
         copies.pages[place].take(answer)
-        if copies.pages[place].unanswered.isEmpty || copies.pages[place].isOverfull {
-            finish(copies.pages.remove(at: place))
-        }
+        if copies.pages[place].unanswered.isEmpty { finish(copies.pages.remove(at: place)) }
     }
 
     private func finish(_ page: ShardCopies.Page) {
         do throws(DatabaseError) {
             try page.operation.withRawBytes { (bytes) throws(DatabaseError) in
                 var reader = ByteReader(bytes)
-                let operation = try Operation(from: &reader)
-                if operation.code == .transact {
-                    try finishTransaction(page)
-                } else {
-                    try finishList(operation, page)
-                }
+                try finishList(try Operation(from: &reader), page)
             }
         } catch {
             refuse(page.waiter, error)
@@ -106,7 +89,7 @@ extension GroupReplica {
             where copies.pages[place].parts[part].answer == nil
                 && now - copies.pages[place].parts[part].asked >= ShardCopies.answerWait
             {
-                copies.turn += 1
+                copies.passOverReplica(asked: copies.pages[place].parts[part].asked, now: now)
                 copies.pages[place].parts[part].asked = now
                 ask(copies.pages[place].parts[part].request)
             }

@@ -2,53 +2,134 @@
 // them, so that all of one takes effect or nothing.
 
 import KVBase
+import Metrics
 import NodeCore
 import ReplicationCore
 import ShardCore
+import ValueCore
 
 extension GroupReplica {
-    /// True when the transaction waits until the former owners told what they hold of its keys. After `end` they are
-    /// asked without a look at what is here.
+    /// True when the transaction waits here, since the former owner may have a newer record of one of its keys.
     func holds(
         _ operation: Operation, _ transaction: Transaction, _ waiter: Waiter,
         lookingUntil end: Instant
     ) throws(DatabaseError) -> Bool {
-        guard !operation.flags.contains(.previousImported) else { return false }
-        var keys: Set<Bytes> = []
-        var asked: [ShardCopies.Page.Part] = []
-        func ask(
-            _ shard: ShardID, _ epoch: Epoch, _ key: UnsafeRawBufferPointer
-        ) throws(DatabaseError) {
-            let owned = try store.locate(shard, epoch, key)
-            guard case .importing(.group(let source), _, .some) = owned.phase else { return }
-            let hasTime = node.now <= end
-            let version = hasTime ? try store.version(of: store.key.bytes) : nil
-            guard !owned.isNewest(version, store.key.routedKey),
-                keys.insert(Bytes(store.key.bytes)).inserted
-            else { return }
-            asked.append(
-                ShardCopies.Page.Part(
-                    request: ShardReadRequest(
-                        of: Bytes(store.key.routedKey), in: owned.shard.id, owned.shard.epoch,
-                        from: source, to: group, token: node.random.next()),
-                    asked: node.now, isSurelyNeeded: hasTime))
+        guard !store.imports.isEmpty, !operation.flags.contains(.previousImported) else {
+            return false
         }
-        for one in transaction.operations { try ask(one.shard, one.epoch, one.key) }
-        for watched in transaction.watched { try ask(watched.shard, watched.epoch, watched.key) }
-        return try holds(
-            operation, waiter, until: asked, bytesMax: ReplicaStore.transactionWorkMax)
+        var needs: [(key: WaitingTransactions.Key, need: WaitingTransactions.Need)] = []
+        func note(_ need: WaitingTransactions.Need, in owned: OwnedShard) throws(DatabaseError) {
+            guard case .importing(.group(let source), _, .some) = owned.phase else { return }
+            // What was written here since need not wait behind questions to a silent former owner.
+            let version = node.now <= end ? try store.version(of: store.key.bytes) : nil
+            guard !owned.isNewest(version, store.key.routedKey) else { return }
+            let key = WaitingTransactions.Key(
+                shard: owned.shard.id, epoch: owned.shard.epoch, source: source,
+                routedKey: Bytes(store.key.routedKey))
+            needs.append((key, need))
+        }
+        for one in transaction.operations {
+            try note(one.dependsOnPrevious ? .value : .nothing, in: store.locate(one))
+        }
+        for watched in transaction.watched {
+            try note(.version, in: store.locate(watched.shard, watched.epoch, watched.key))
+        }
+        guard !needs.isEmpty else { return false }
+        guard
+            copies.transactions.add(
+                Bytes(operation.bytes), waiter, needs: needs,
+                deadline: node.now + ShardCopies.operationWait)
+        else {
+            node.metrics.copyQueueFull.increment()
+            throw DatabaseError(
+                .overloaded, "too many transactions wait for shards that are being copied")
+        }
+        markDirty()
+        return true
     }
 
-    /// All former owners have spoken, or of more than a transaction may read.
-    func finishTransaction(_ page: ShardCopies.Page) throws(DatabaseError) {
-        if let objection = page.objection { throw objection }
-        guard core.canPropose else { return answerNotLeader(page.waiter) }
-        for part in page.parts {
-            let owned = try store.state.owned(part.request.shard, part.request.epoch)
-            // Its copy may be finished: then the record is here.
-            guard owned.isImporting, let record = part.answer?.records.first else { continue }
-            try enqueueImport(record, owned)
+    /// At the end of a turn, and as far as that has time.
+    func continueTransactions() {
+        guard !copies.transactions.isEmpty else { return }
+        guard mayCopy else { return abandonTransactions() }
+        copies.transactions.didApply(through: store.state.applied.index)
+        while node.now <= node.shares.importing.end(from: node.now) {
+            switch copies.transactions.takeOutcome() {
+            case .ready(let operation, let waiter, let deadline):
+                guard node.sessions[waiter] != nil, !node.take(Self.behindImport(operation), waiter)
+                else { continue }
+                // Among the postponed requests of its router it would lose the mark, and begin again.
+                copies.transactions.keepReady(operation, waiter, deadline: deadline)
+            case .tooLarge(let waiter): refuse(waiter, ReplicaStore.transactionIsTooLarge)
+            case .failed(let error, let waiter): refuse(waiter, error)
+            case nil:
+                let token = node.random.next()
+                guard let key = copies.transactions.ask(token: token, at: node.now) else { return }
+                look(for: key, token)
+            }
         }
-        carryOutBehindImport(page.operation, page.waiter)
+        node.postpone(self)
+    }
+
+    /// The former owner is asked unless this group has something newer.
+    private func look(for key: WaitingTransactions.Key, _ token: UInt64) {
+        do throws(DatabaseError) {
+            let owned = try store.state.owned(key.shard, key.epoch)
+            let version = try StorageLayout.key(store.id, owned.shard.table, key.routedKey)
+                .withRawBytes { (stored) throws(DatabaseError) in try store.version(of: stored) }
+            let isHere = key.routedKey.withUnsafeBytes { owned.isNewest(version, $0) }
+            if isHere { copies.transactions.pass(token) } else { ask(for: key, token) }
+        } catch {
+            copies.transactions.fail(token, error)
+        }
+    }
+
+    private func ask(for key: WaitingTransactions.Key, _ token: UInt64) {
+        ask(
+            ShardReadRequest(
+                of: key.routedKey, in: key.shard, key.epoch, from: key.source, to: group,
+                token: token))
+    }
+
+    func receiveForTransaction(_ answer: ShardRecords) {
+        markDirty()
+        let token = answer.token
+        guard let question = copies.transactions.question(token) else {
+            return copies.transactions.pass(token)
+        }
+        guard isSound(answer, asked: question.asked) else { return }
+        do throws(DatabaseError) {
+            let owned = try store.state.owned(question.key.shard, question.key.epoch)
+            // Its copy may be finished: then the record is here.
+            guard owned.isImporting, let record = answer.records.first else {
+                return copies.transactions.pass(token)
+            }
+            // Watched records have no limit of bytes, and could use up the room that deletes need.
+            if question.need == .version, let lack = disk.lackOfRoom { throw lack }
+            guard copies.transactions.hasRoomToLog else {
+                return copies.transactions.putBack(token)
+            }
+            try enqueueImport(record, owned)
+            let entry = LogIndex(core.lastPosition.index.rawValue + UInt64(requests.unlogged.count))
+            let bytes = record.withStored { $0.value.content.count }
+            copies.transactions.didLog(token, bytes: bytes, in: entry)
+        } catch {
+            copies.transactions.fail(token, error)
+        }
+    }
+
+    func expireTransactions(_ now: Instant) {
+        guard !copies.transactions.isEmpty else { return }
+        for (token, question) in copies.transactions.tick(at: now, silence: ShardCopies.answerWait)
+        {
+            copies.passOverReplica(asked: question.asked, now: now)
+            ask(for: question.key, token)
+        }
+        markDirty()
+    }
+
+    /// Records that were queued for them may not reach the log.
+    func abandonTransactions() {
+        for waiter in copies.transactions.removeAll() { answerNotLeader(waiter) }
     }
 }

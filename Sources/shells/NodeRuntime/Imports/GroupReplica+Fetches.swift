@@ -62,7 +62,7 @@ extension GroupReplica {
 
     /// The former owner has spoken: its record is logged in front of the operations.
     func resume(_ answer: ShardRecords, _ place: Int) {
-        guard isSound(answer) else { return }
+        guard isSound(answer, asked: copies.fetches[place].asked) else { return }
         let fetch = copies.fetches.remove(at: place)
         copies.waitingOperations -= fetch.operations.count
         guard core.canPropose, let owned = try? store.state.owned(fetch.shard, fetch.epoch) else {
@@ -78,14 +78,14 @@ extension GroupReplica {
             for (_, waiter) in fetch.operations { node.answer(waiter, error: error) }
             return
         }
-        for (bytes, waiter) in fetch.operations { carryOutBehindImport(bytes, waiter) }
+        for (bytes, waiter) in fetch.operations { node.carryOut(Self.behindImport(bytes), waiter) }
     }
 
-    /// What the former owner has of all that the operation depends on is logged.
-    func carryOutBehindImport(_ operation: Bytes, _ waiter: Waiter) {
+    /// Marks that what the former owner has of all that the operation depends on is logged before it.
+    static func behindImport(_ operation: Bytes) -> Bytes {
         var marked = operation
         marked[Operation.flagsOffset] |= OperationFlags.previousImported.lowByte
-        node.carryOut(marked, waiter)
+        return marked
     }
 
     /// Answers when nothing but reads waits, no write of the key is under way, none newer than the former
@@ -174,9 +174,9 @@ extension GroupReplica {
         }
         for place in copies.fetches.indices
         where now - copies.fetches[place].asked >= ShardCopies.answerWait {
-            copies.fetches[place].asked = now
-            copies.turn += 1
             let fetch = copies.fetches[place]
+            copies.fetches[place].asked = now
+            copies.passOverReplica(asked: fetch.asked, now: now)
             guard case .importing(.group(let source), _, _) = store.state.shards[fetch.shard]?.phase
             else {
                 continue

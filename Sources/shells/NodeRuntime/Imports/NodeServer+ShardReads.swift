@@ -1,4 +1,4 @@
-// Leaders read shards that move to them, as far as a turn here has time: one transaction asks for thousands of records.
+// Leaders read shards that move to them, as far as a turn here has time and the link room: one command asks for thousands of records.
 
 import EventLoop
 import KVBase
@@ -20,7 +20,9 @@ extension NodeServer {
         // The copy itself asks for one chunk at a time.
         guard read.request.to != nil else { return answer(read) }
         if shardReads.isEmpty {
-            if read.came <= shares.shardReads.end(from: read.came) { return answer(read) }
+            if read.came <= shares.shardReads.end(from: read.came), peers.hasRoom(to: read.asker) {
+                return answer(read)
+            }
             answerShardReadsLater()
         }
         shardReads.append(read)
@@ -37,8 +39,11 @@ extension NodeServer {
             // Another replica has been asked for these.
             let now = now
             var left = shardReads.drop { now - $0.came > ShardCopies.answerWait }
-            while self.now <= now + Self.engineShare, let read = left.popFirst() { answer(read) }
-            shardReads = Array(left)
+            shardReads = []
+            while self.now <= now + Self.engineShare, let read = left.popFirst() {
+                if peers.hasRoom(to: read.asker) { answer(read) } else { shardReads.append(read) }
+            }
+            shardReads += left
             if !shardReads.isEmpty { answerShardReadsLater() }
         }
     }

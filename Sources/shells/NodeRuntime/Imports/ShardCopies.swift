@@ -45,13 +45,11 @@ struct ShardCopies {
         var operations: [(bytes: Bytes, waiter: Waiter)]
     }
 
-    /// A page of a list, or a transaction, which waits for what the former owners hold of it.
+    /// A page of a list, which waits for what the former owners hold of it.
     struct Page {
         struct Part {
             var request: ShardReadRequest
             var asked: Instant
-            /// False: there was no time to look whether this group has something newer.
-            var isSurelyNeeded = true
             var answer: ShardRecords?
         }
 
@@ -61,43 +59,18 @@ struct ShardCopies {
         var parts: [Part]
         /// Places in `parts`, by their tokens.
         private(set) var unanswered: [UInt64: Int]
-        /// Of the records that came, and the most of them that help.
-        private var bytes = 0
-        private let bytesMax: Int
 
-        init(
-            _ operation: Operation, _ waiter: Waiter, deadline: Instant, parts: [Part],
-            bytesMax: Int
-        ) {
+        init(_ operation: Operation, _ waiter: Waiter, deadline: Instant, parts: [Part]) {
             self.operation = Bytes(operation.bytes)
             self.waiter = waiter
             self.deadline = deadline
             self.parts = parts
-            self.bytesMax = bytesMax
             unanswered = Dictionary(zip(parts.map(\.request.token), parts.indices)) { $1 }
-        }
-
-        /// No more answers are waited for.
-        var isOverfull: Bool { bytes > bytesMax }
-
-        /// Why a transaction cannot go on with what came, or nil.
-        var objection: DatabaseError? {
-            guard isOverfull else { return nil }
-            let needed = parts.filter(\.isSurelyNeeded).compactMap(\.answer).map(Self.bytes)
-            return needed.reduce(0, +) > bytesMax
-                ? ReplicaStore.transactionIsTooLarge
-                : DatabaseError(
-                    .overloaded, "the transaction needs too much of a shard that is being copied")
-        }
-
-        private static func bytes(of answer: ShardRecords) -> Int {
-            answer.records.reduce(0) { $0 + $1.body.count }
         }
 
         mutating func take(_ answer: ShardRecords) {
             guard let part = unanswered.removeValue(forKey: answer.token) else { return }
             parts[part].answer = answer
-            bytes += Self.bytes(of: answer)
         }
     }
 
@@ -106,14 +79,21 @@ struct ShardCopies {
     var pages: [Page] = []
     var fetches: [Fetch] = []
     var waitingOperations = 0
+    var transactions = WaitingTransactions(valueBytesMax: ReplicaStore.transactionWorkMax)
     var pace: CopyPace
     /// No chunk is asked for before: the copy gives way to requests.
     var notBefore = Instant.origin
     var isTimerSet = false
     /// Which replica of the former owner to ask; moves on when one does not answer.
-    var turn = 0
+    private(set) var turn = 0
+    private var turnBegan = Instant.origin
 
-    var isIdle: Bool { chunks.isEmpty && pages.isEmpty && fetches.isEmpty }
+    var isIdle: Bool { chunks.isEmpty && pages.isEmpty && fetches.isEmpty && transactions.isEmpty }
 
     init(bytesPerSecond: UInt64) { pace = CopyPace(limit: bytesPerSecond) }
+
+    /// What was `asked` then got no answer. All questions to one replica count once, or the turn would come back to it.
+    mutating func passOverReplica(asked: Instant, now: Instant) {
+        if asked >= turnBegan { (turn, turnBegan) = (turn + 1, now) }
+    }
 }

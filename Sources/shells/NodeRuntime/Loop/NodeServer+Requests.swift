@@ -53,13 +53,17 @@ extension NodeServer {
     private func resume(_ session: RouterSession, until end: Instant) {
         while let (bytes, waiter) = session.postponed.first {
             guard now <= end else { return resumeSoon() }
-            let isTaken = bytes.withUnsafeBytes { bytes in
-                var reader = ByteReader(bytes)
-                guard let operation = try? Operation(from: &reader) else { return true }
-                return take(operation, waiter)
-            }
-            guard isTaken else { return resumeSoon() }
+            guard take(bytes, waiter) else { return resumeSoon() }
             session.postponed.removeFirst()
+        }
+    }
+
+    /// For an operation that has waited, and has nothing to wait behind.
+    func take(_ operation: Bytes, _ waiter: Waiter) -> Bool {
+        operation.withUnsafeBytes { bytes in
+            var reader = ByteReader(bytes)
+            guard let operation = try? Operation(from: &reader) else { return true }
+            return take(operation, waiter)
         }
     }
 

@@ -34,6 +34,7 @@ final class PeerLink {
     }
 
     var isOpen: Bool { client?.connection != nil }
+    fileprivate var unsentBytes: Int { output.count + (client?.connection?.pendingBytes ?? 0) }
 
     func append(_ message: PeerMessage) {
         guard let connection = client?.connection,
@@ -141,6 +142,11 @@ final class PeerLinks {
     var lost: [NodeID] { links.keys.sorted().filter { links[$0]?.isLost == true } }
 
     func isOpen(_ node: NodeID) -> Bool { links[node]?.isOpen ?? false }
+
+    /// For frames that can wait, and must not crowd out replication.
+    func hasRoom(to node: NodeID) -> Bool {
+        (links[node]?.unsentBytes ?? 0) < PeerLink.backlogBytesMax / 4
+    }
 
     /// Every other node, in order.
     var pictures: [(node: NodeID, isOpen: Bool, sendFailures: UInt64, pendingBytes: Int)] {

@@ -17,5 +17,7 @@ struct TurnShares {
     var requests = Share()
     /// For large transactions, of all groups together.
     var fetching = Share()
+    /// For transactions on shards that are being copied here.
+    var importing = Share()
     var shardReads = Share()
 }

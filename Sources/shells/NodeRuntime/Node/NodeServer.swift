@@ -94,7 +94,7 @@ final class NodeServer: LoopService {
     /// Requests that were postponed are tried again soon.
     var isResuming = false
     @exclusivity(unchecked) var shares = TurnShares()
-    /// Those that found no time, the oldest first. A timer is set for them.
+    /// Those that found no time or room, the oldest first. A timer is set for them.
     var shardReads: [ShardRead] = []
     /// With frames that are not read to their end, in the order of their turns.
     var unreadSessions: [RouterSession] = []
@@ -246,6 +246,7 @@ final class NodeServer: LoopService {
                 replica.isDirty = false
                 replica.propose()
                 replica.applyCommitted(before: batch[(place + 1)...])
+                replica.continueTransactions()
             }
             rounds += 1
         }
@@ -274,7 +275,7 @@ final class NodeServer: LoopService {
                 for replica in others { replica.markDirty() }
             }
         }
-        postponed.append(replica)
+        if !postponed.contains(where: { $0 === replica }) { postponed.append(replica) }
     }
 
     private func tick() {

@@ -10,7 +10,8 @@ import StorageAPI
 extension GroupReplica {
     /// Look-ups are being made, and come to an end by themselves.
     var isFetching: Bool {
-        backlog.fetched != nil && !isFailed && !isInstallingSnapshot && !store.engine.isHeldUp
+        backlog.entries.contains(where: \.isLargeTransaction) && !isFailed && !isInstallingSnapshot
+            && !store.engine.isHeldUp
     }
 
     /// Looks up what the first entry of the backlog needs, as far as the turn has time. False: there is more to do.
@@ -38,6 +39,8 @@ extension GroupReplica {
     private func isReadQuickly(_ transaction: Transaction) -> Bool {
         // Recent writes leave the memory when it ends, which may be right after the sample.
         guard !disk.schedule.isUnderWay else { return false }
+        // There each operation looks at its record, however often they name the same: the sample has it once.
+        guard store.imports.isEmpty else { return false }
         let oneIn: UInt64 = 16
         var sample = transaction
         sample.operations = transaction.operations.filter { _ in node.random.chance(1, in: oneIn) }

@@ -57,6 +57,7 @@ extension GroupReplica {
     /// None of the queued writes was logged: the router may repeat them.
     func refusePending() {
         for batch in requests.removeUnlogged() { refuse(batch) }
+        abandonTransactions()
     }
 
     /// The batch is applied nowhere.

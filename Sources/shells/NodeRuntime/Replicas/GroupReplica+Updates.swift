@@ -22,9 +22,7 @@ extension GroupReplica {
         let transaction = try Transaction(from: &reader)
         // Records that there is no time to look up count as the worst that they can be.
         let end = node.now + NodeServer.engineShare
-        if !store.imports.isEmpty, try holds(operation, transaction, waiter, lookingUntil: end) {
-            return true
-        }
+        if try holds(operation, transaction, waiter, lookingUntil: end) { return true }
         var subjects: [RequestQueue.Subject] = []
         for operation in transaction.operations {
             _ = try store.locate(operation)

@@ -1,0 +1,236 @@
+// Transactions on shards that are being copied: which of their records the former owners are asked for, and when.
+
+import KVBase
+import ShardCore
+
+/// A transaction may name thousands of records of a megabyte each. So only some are asked for at a time, and each is
+/// logged as it comes: no answer is kept here. The transaction with the fewest keys left goes first.
+public struct WaitingTransactions {
+    /// A record that the copy has not reached.
+    public struct Key: Hashable, Sendable {
+        public var shard: ShardID
+        public var epoch: Epoch
+        /// The former owner.
+        public var source: GroupID
+        public var routedKey: Bytes
+
+        public init(shard: ShardID, epoch: Epoch, source: GroupID, routedKey: Bytes) {
+            self.shard = shard
+            self.epoch = epoch
+            self.source = source
+            self.routedKey = routedKey
+        }
+    }
+
+    /// What an operation, or a `WATCH`, needs of its record. Only values count toward the transaction's limit.
+    public enum Need: Sendable { case nothing, version, value }
+
+    /// A transaction that waits no longer.
+    public enum Outcome {
+        /// All that it depends on is in the log, or queued for it.
+        case ready(operation: Bytes, Waiter, deadline: Instant)
+        case tooLarge(Waiter)
+        case failed(DatabaseError, Waiter)
+    }
+
+    private struct Waiting {
+        let operation: Bytes
+        let waiter: Waiter
+        let deadline: Instant
+        var unasked: ArraySlice<(key: Key, need: Need)>
+        var unansweredCount: Int
+        var valueBytes = 0
+
+        var ready: Outcome { .ready(operation: operation, waiter, deadline: deadline) }
+    }
+
+    public struct Question {
+        fileprivate let transaction: Int
+        public let key: Key
+        public let need: Need
+        public fileprivate(set) var asked: Instant
+    }
+
+    /// About how much may be asked for, or logged and not applied: the group's other writes wait behind it.
+    static let windowBytes = 16 << 20
+    /// Of all transactions that wait.
+    static let waitingBytesMax = 256 << 20
+    /// The least that a question or a transaction counts for, which bounds their numbers: 256 and 4,096.
+    static let weightMin = 64 << 10
+
+    private let valueBytesMax: Int
+    private var waiting: [Int: Waiting] = [:]
+    private var lastNumber = 0
+    private var waitingBytes = 0
+    /// The numbers of those with keys to ask for, the next one last.
+    private var order: [Int] = []
+    /// By their tokens. They outlive their transaction: their answers still take room on the way.
+    private var questions: [UInt64: Question] = [:]
+    /// What the next answer is expected to weigh, going by recent ones.
+    private var expectedBytes = Limits.valueBytesMax
+    private var unapplied: [(entry: LogIndex, bytes: Int)] = []
+    private var unappliedBytes = 0
+    private var outcomes: [Outcome] = []
+
+    /// `valueBytesMax`: the most that one transaction may read.
+    public init(valueBytesMax: Int) { self.valueBytesMax = valueBytesMax }
+
+    public var isEmpty: Bool { waiting.isEmpty && questions.isEmpty && outcomes.isEmpty }
+
+    // MARK: Coming and going
+
+    /// `needs`: of its operations in their order, then of what it watches. False: too much waits.
+    public mutating func add(
+        _ operation: Bytes, _ waiter: Waiter, needs: [(key: Key, need: Need)], deadline: Instant
+    ) -> Bool {
+        guard waitingBytes + Self.weight(operation) <= Self.waitingBytesMax else { return false }
+        let wanted = Self.wanted(of: needs)
+        let number = insert(operation, waiter, wanted, deadline)
+        if wanted.isEmpty { end(number, \.ready) } else { lineUp(number) }
+        // It could fill the window alone, and the answers to others say nothing of its records.
+        if wanted.count * Limits.valueBytesMax > Self.windowBytes {
+            expectedBytes = Limits.valueBytesMax
+        }
+        return true
+    }
+
+    /// The log had no place for it: the next tick makes it ready again.
+    public mutating func keepReady(_ operation: Bytes, _ waiter: Waiter, deadline: Instant) {
+        _ = insert(operation, waiter, [], deadline)
+    }
+
+    private mutating func insert(
+        _ operation: Bytes, _ waiter: Waiter, _ wanted: [(key: Key, need: Need)],
+        _ deadline: Instant
+    ) -> Int {
+        lastNumber += 1
+        waiting[lastNumber] = Waiting(
+            operation: operation, waiter: waiter, deadline: deadline, unasked: wanted[...],
+            unansweredCount: wanted.count)
+        waitingBytes += Self.weight(operation)
+        return lastNumber
+    }
+
+    private mutating func lineUp(_ number: Int) {
+        let count = waiting[number]!.unasked.count
+        let place = order.firstIndex { waiting[$0]!.unasked.count <= count }
+        order.insert(number, at: place ?? order.count)
+    }
+
+    /// Each key once. Behind an operation that overwrites a record, others do not see its old value.
+    private static func wanted(of needs: [(key: Key, need: Need)]) -> [(key: Key, need: Need)] {
+        var (overwritten, taken) = (Set<Key>(), Set<Key>())
+        return needs.filter { key, need in
+            if need == .nothing { overwritten.insert(key) }
+            return (need == .version || !overwritten.contains(key)) && taken.insert(key).inserted
+        }
+    }
+
+    private static func weight(_ operation: Bytes) -> Int { max(operation.count, weightMin) }
+
+    public mutating func takeOutcome() -> Outcome? {
+        outcomes.isEmpty ? nil : outcomes.removeFirst()
+    }
+
+    /// Also those that are ready: what was queued for them may never be logged.
+    public mutating func removeAll() -> [Waiter] {
+        defer { self = Self(valueBytesMax: valueBytesMax) }
+        let ended = outcomes.map { outcome in
+            switch outcome {
+            case .ready(_, let waiter, _), .tooLarge(let waiter), .failed(_, let waiter): waiter
+            }
+        }
+        return ended + waiting.sorted { $0.key < $1.key }.map(\.value.waiter)
+    }
+
+    private mutating func end(_ number: Int, _ outcome: (Waiting) -> Outcome) {
+        guard let ended = waiting.removeValue(forKey: number) else { return }
+        if !ended.unasked.isEmpty { order.removeAll { $0 == number } }
+        waitingBytes -= Self.weight(ended.operation)
+        outcomes.append(outcome(ended))
+    }
+
+    // MARK: Questions
+
+    /// The key to look for now, if there is room. One of `didLog`, `putBack`, `pass` and `fail` settles the question.
+    public mutating func ask(token: UInt64, at now: Instant) -> Key? {
+        guard let number = order.last,
+            questions.count * expectedBytes + unappliedBytes < Self.windowBytes
+        else { return nil }
+        let (key, need) = waiting[number]!.unasked.removeFirst()
+        if waiting[number]!.unasked.isEmpty { order.removeLast() }
+        questions[token] = Question(transaction: number, key: key, need: need, asked: now)
+        return key
+    }
+
+    /// Nil when nobody waits for the answer.
+    public func question(_ token: UInt64) -> Question? {
+        questions[token].flatMap { waiting[$0.transaction] == nil ? nil : $0 }
+    }
+
+    /// The former owner's record, with a value of so many bytes, is going to be in `entry`.
+    public mutating func didLog(_ token: UInt64, bytes: Int, in entry: LogIndex) {
+        if unapplied.last?.entry != entry { unapplied.append((entry, 0)) }
+        unapplied[unapplied.count - 1].bytes += bytes
+        unappliedBytes += bytes
+        settle(token, bytes: bytes)
+    }
+
+    /// False once answers were far larger than expected.
+    public var hasRoomToLog: Bool { unappliedBytes < 2 * Self.windowBytes }
+
+    /// The key is asked for again when there is room.
+    public mutating func putBack(_ token: UInt64) {
+        guard let question = questions.removeValue(forKey: token),
+            waiting[question.transaction] != nil
+        else { return }
+        waiting[question.transaction]!.unasked.append((question.key, question.need))
+        order.removeAll { $0 == question.transaction }
+        lineUp(question.transaction)
+    }
+
+    /// There is nothing to log.
+    public mutating func pass(_ token: UInt64) { settle(token, bytes: 0) }
+
+    public mutating func fail(_ token: UInt64, _ error: DatabaseError) {
+        guard let question = questions.removeValue(forKey: token) else { return }
+        end(question.transaction) { .failed(error, $0.waiter) }
+    }
+
+    private mutating func settle(_ token: UInt64, bytes: Int) {
+        guard let question = questions.removeValue(forKey: token),
+            var transaction = waiting[question.transaction]
+        else { return }
+        expectedBytes = max(bytes, expectedBytes - expectedBytes / 16, Self.weightMin)
+        transaction.unansweredCount -= 1
+        if question.need == .value { transaction.valueBytes += bytes }
+        waiting[question.transaction] = transaction
+        if transaction.valueBytes > valueBytesMax {
+            end(question.transaction) { .tooLarge($0.waiter) }
+        } else if transaction.unansweredCount == 0 {
+            end(question.transaction, \.ready)
+        }
+    }
+
+    public mutating func didApply(through index: LogIndex) {
+        let applied = unapplied.prefix { $0.entry <= index }.map(\.bytes)
+        unappliedBytes -= applied.reduce(0, +)
+        unapplied.removeFirst(applied.count)
+    }
+
+    /// Ends the transactions whose time is over, and returns what has to be asked again after `silence`.
+    public mutating func tick(at now: Instant, silence: Nanoseconds) -> [(UInt64, Question)] {
+        let late = DatabaseError(
+            .unavailable, "the transaction waited too long for a shard that is being copied")
+        let due = waiting.filter { $0.value.deadline <= now || $0.value.unansweredCount == 0 }
+        for number in due.keys.sorted() {
+            end(number) { $0.deadline <= now ? .failed(late, $0.waiter) : $0.ready }
+        }
+        let silent = questions.filter { now - $0.value.asked >= silence }.keys.sorted()
+        return silent.compactMap { token in
+            let open = question(token)
+            if open == nil { pass(token) } else { questions[token]?.asked = now }
+            return open.map { (token, $0) }
+        }
+    }
+}
