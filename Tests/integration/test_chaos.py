@@ -28,6 +28,7 @@ from name_workload import Names
 from redis import Redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
+from tallies import Tallies
 from test_disk_faults import flip_byte
 from test_faults import NetworkHarm, seed_of, wait_for_progress
 from test_metadata_chaos import (
@@ -291,7 +292,7 @@ class Everything(Operator):
         self.ledger, self.restored = ledger, {}
 
     def choices(self):
-        return *super().choices(), self.drain, self.transfer, self.transfer, self.restore, self.scrub
+        return *super().choices(), self.drain, self.transfer, self.transfer, self.restore, self.scrub, *[self.move_tallies] * 2
 
     def note(self, words, result):
         # No operation. What it finds is asked for when the round ends.
@@ -304,6 +305,10 @@ class Everything(Operator):
     def other(self, group):
         """There are more when groups had no room, or were emptied."""
         return self.generator.choice([one["id"] for one in self.cluster.groups() if one["id"] != group])
+
+    def move_tallies(self):
+        [shard] = self.cluster.json("shards", "tallies")["shards"]
+        return ["move", shard["id"], "--to", self.other(shard["group"])]
 
     def drain(self):
         return ["drain", self.replace()[1]]
@@ -382,6 +387,8 @@ class Round:
             self.registers = [Workload(cluster, "unled", threads=2, keys=12, seed=seed, pause=0.01)]
             self.writers += [*self.registers, Bookkeeper(cluster, unled_ledger, seed)]
         self.clients = (self.traffic.workload, self.traffic.inserts, *self.writers)
+        # Too slow to be waited for with the others.
+        self.tallies = Tallies(cluster, "tallies", seed, pause=0.2)
         self.operator = Everything(cluster, seed, ledger)
 
     def play(self):
@@ -389,7 +396,7 @@ class Round:
         spans = []
         with Watch(self.cluster) as watch:
             with ExitStack() as working:
-                for one in (self.traffic, *self.writers):
+                for one in (self.traffic, self.tallies, *self.writers):
                     working.enter_context(one)
                 wait_for_progress(*self.clients)
                 self.operator.start()
@@ -422,7 +429,7 @@ class Round:
         cluster = self.cluster
         check_recovery(cluster, self.operator)
         answers = sum(one.succeeded() for one in self.clients)
-        errors = sum((Counter(one.errors) for one in self.clients if one is not self.names), Counter())
+        errors = sum((Counter(one.errors) for one in self.clients if one is not self.names), Counter(self.tallies.errors))
         errors.update({text: count for text, count in self.names.errors().items() if not text.startswith(OF_NAMES)})
         print(f"{answers} answers; errors: {dict(errors)}; {len(self.operator.started)} operations, "
               f"{len(self.operator.refused)} refused")
@@ -432,6 +439,7 @@ class Round:
         assert not wrong, wrong
         check_every_replica(cluster, "table", self.ledger.table)
         self.traffic.check()
+        self.tallies.check()
         self.names.check()
         self.names.clear()
         for one in self.registers:
@@ -535,7 +543,7 @@ def test_two_faults_at_once(cluster, record_property):
             raise
         if time.monotonic() >= end:
             break
-        for table in ("table", "unled"):
+        for table in ("table", "unled", "tallies"):
             cluster.redis().execute_command("KV.DROP", table)
         seed = seed_behind(seed)
     record_property("outages", show(outages))
