@@ -605,7 +605,7 @@ def test_restored_into_etcd(tmp_path, etcd):
         cluster.fill("late", 0, 50)
         there = {"KVCONTROLLERD_METADATA": "etcd", "KVCONTROLLERD_ETCD_ENDPOINTS": etcd.endpoints}
         for verb, source, prefix in [("restore", ["--from", cluster.place], "one/"),
-                                     ("recover", [], "two/")]:
+                                     ("recover", [], "two")]:
             flags = ["--metadata", "etcd", "--etcd-endpoints", etcd.endpoints,
                      "--etcd-prefix", prefix]
             cluster.lose_controllers("controller-1")
@@ -615,6 +615,7 @@ def test_restored_into_etcd(tmp_path, etcd):
             assert result.returncode == 0 and found["written"], result.stderr
             _, again = cluster.rebuild(verb, *source, *flags)
             assert again.returncode == 7 and f"below {prefix}" in again.stderr, again.stderr
+            assert f"del --prefix {prefix.rstrip('/')}/)" in again.stderr, again.stderr
             cluster.environment = cluster.environment | there | {
                 "KVCONTROLLERD_ETCD_PREFIX": prefix}
             cluster.start("controller-1")

@@ -15,6 +15,11 @@ public struct EtcdTransfer: Sendable {
         prefix = settings.prefix
     }
 
+    /// With the slash that ends the prefix: `prod` alone would take the cluster below `prod2/` with it.
+    public var deleteCommand: String {
+        "etcdctl del --prefix \(String(decoding: layout.prefix, as: UTF8.self))"
+    }
+
     /// Ends a call under way; everything later fails.
     public func close() { gateway.close() }
 
@@ -77,7 +82,7 @@ public struct EtcdTransfer: Sendable {
         let occupied = DatabaseError(
             .refused,
             "there is metadata below \(prefix) in etcd already: name another etcd.prefix, or delete what is "
-                + "there (etcdctl del --prefix \(prefix))")
+                + "there (\(deleteCommand))")
         if let record = found.record {
             switch try? EtcdHead.Mark(record.value) {
             case .incoming(_, cluster, _), .moved(nil): break

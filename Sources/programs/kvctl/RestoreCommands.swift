@@ -338,7 +338,7 @@ struct RestoreTarget {
                     return Failure(
                         .refused,
                         "there is metadata below \(etcd.prefix) in etcd already: name another "
-                            + "--etcd-prefix, or delete it (etcdctl del --prefix \(etcd.prefix))")
+                            + "--etcd-prefix, or delete it (\(etcd.transfer.deleteCommand))")
                 }
             }
         }
