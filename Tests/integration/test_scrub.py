@@ -85,7 +85,9 @@ def test_rot_in_a_table_file_is_found_and_repaired(repaired_cluster):
     assert disk["state"] == "damaged" and str(table) in disk["finding"]
     assert failures(daemon, "engine") == 1 and failures(daemon, "log") == 0
     assert "scrub found damage" in (cluster.directory / "logs" / f"{victim}.log").read_text()
-    assert "RK021" in {finding["code"] for finding in cluster.json("doctor")["findings"]}
+    findings = cluster.json("doctor")["findings"]
+    assert "RK021" in {finding["code"] for finding in findings}
+    assert not any(finding["advice"].startswith("start it") for finding in findings), findings
     check_repaired(cluster, victim, records)
 
 

@@ -13,7 +13,7 @@ enum HelpText {
         \(list(Command.globalFlags))
 
         The cluster is found by --dir, by --controllers, by KVCTL_CONTROLLERS in the environment, or by the context
-        that kvctl login has made. Who you are is told by --identity, KVCTL_IDENTITY or the context.
+        that kvctl login has made. Your identity comes from --identity, KVCTL_IDENTITY or the context.
         Data goes to standard output, messages to standard error.
         Exit codes: 0 ok, 1 failure, 2 usage, 3 unreachable, 4 unauthenticated, 5 unhealthy,
         6 timeout, 7 refused by a precondition, 78 a directory of a later version.

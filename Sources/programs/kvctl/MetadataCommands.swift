@@ -25,7 +25,7 @@ extension Command {
                 etcd.* settings. A controller that is killed meanwhile leaves one valid store: look with kvctl \
                 metadata show, and
                 repeat if it is the old one. Afterwards change the settings of the controllers: until then they follow, \
-                and say so.
+                and report it.
                 """,
             flags: [
                 .option("to", "STORE", choices: ["etcd", "embedded"], "where to"),

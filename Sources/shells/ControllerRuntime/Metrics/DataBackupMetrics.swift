@@ -53,7 +53,8 @@ struct DataBackupMetrics: Sendable {
             "When a table was last restored and found the same, in seconds since 1970; 0: not in the list of operations.",
             shownBy: keeping)
         failures = registry.counter(
-            "kv_data_backup_upkeep_failures_total", "Failed looks at the backup by the controller.")
+            "kv_data_backup_upkeep_failures_total", "Failed checks of the backup by the controller."
+        )
     }
 
     func update(_ controller: Controller, _ summary: DataBackupKeeper.Summary?, now: Instant) {

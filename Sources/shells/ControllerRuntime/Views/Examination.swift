@@ -354,6 +354,7 @@ extension ClusterViews {
     private func lack(in group: GroupStatus) -> FindingView? {
         let id = group.record.id
         var inactive: [String] = []
+        var failed: [String] = []
         var behind: [String] = []
         var lost: [ReplicaID] = group.lacking > 0 ? [.none] : []
         for (report, place) in zip(group.reports, group.record.placements) {
@@ -366,6 +367,7 @@ extension ClusterViews {
                 if !controller.isLagging(place.replica) { behind.append(nodeName(place.node)) }
             default: inactive.append(nodeName(place.node))
             }
+            if state == "failed" { failed.append(nodeName(place.node)) }
             lost.append(place.replica)
         }
         var parts: [String] = []
@@ -382,7 +384,10 @@ extension ClusterViews {
             ? "start another node" + (canReplace ? ", or: kvctl replica add \(id)" : "")
             : inactive.first.map { node in
                 let isShutOut = controller.security.isShutOut(Identity(.node, node))
-                let start = isShutOut ? "let it in again (RK020)" : "start it"
+                let start =
+                    isShutOut
+                    ? "let it in again (RK020)"
+                    : failed.contains(node) ? "check its disk and log" : "start it"
                 return canReplace
                     ? "\(start), or: kvctl replace --group \(id) --replica \(node)"
                     : "\(start): nobody can take over from it now, see: kvctl why group \(id)"
