@@ -181,7 +181,7 @@ failover: build ## how long clients wait when a leader is killed or stopped; ARG
 
 MEASURE := RANGEKEEPER_BIN=.build/release .build/venv/bin/python Tests/integration/measure
 .PHONY: figures
-figures: build .build/venv failover scale scale-metadata ## docs/benchmarks.md in one go, except the hour of sustained puts
+figures: build .build/venv failover scale scale-metadata ## docs/benchmarks.md in one go, as root, except the hour of sustained puts and the restore of 10 GB
 	scripts/bench.py --binaries .build/release --seconds 3
 	scripts/bench.py --binaries .build/release --servers rangekeeper-open,rangekeeper-secure --shapes 64x1 --seconds 1 --rounds 80
 	scripts/bench.py --binaries .build/release --servers rangekeeper,rangekeeper-backup --shapes 1x1,64x1 --seconds 1 --rounds 70
@@ -190,6 +190,9 @@ figures: build .build/venv failover scale scale-metadata ## docs/benchmarks.md i
 	$(MEASURE)_growth.py
 	$(MEASURE)_reads.py
 	$(MEASURE)_operations.py
+	$(MEASURE)_levels.py
+	$(MEASURE)_restore.py --gigabytes 1
+	$(PYTEST) -rP Tests/integration/test_systemd.py
 
 # Release programs hold the Swift run-time library; they are built beside those of `make build`,
 # which would be built anew otherwise. Debug packages take `make debug` as it is.
