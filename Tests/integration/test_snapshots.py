@@ -20,6 +20,8 @@ class Table:
     def __init__(self, cluster, engine, count):
         self.cluster, self.count = cluster, count
         self.random = random.Random(1)
+        # On a fast machine the writes would get the table split.
+        assert cluster.kvctl("config", "set", "split.hot", "off").returncode == 0
         self.client = cluster.redis(timeout=30)
         self.client.execute_command("KV.CREATE", "t", "ENGINE", engine)
         group = cluster.group_of("t")
