@@ -138,6 +138,10 @@ def test_a_killed_acting_controller_is_replaced(controllers):
     result = controllers.kvctl("table", "create", "before")
     assert result.returncode == 0, result.stderr
     first = controllers.acting()
+    follower = next(controllers.daemons[name]["rpc"] for name in NAMES if name != first)
+    for question in (["controller", "list"], ["metadata", "show"]):
+        shown = run("kvctl", *question, "--controllers", follower)
+        assert shown.returncode == 0 and shown.stdout.count(first) == 1, shown.stdout + shown.stderr
     controllers.kill(first)
     result = controllers.kvctl("table", "create", "after")
     assert result.returncode == 0, result.stderr

@@ -12,7 +12,7 @@ extension Command {
             path: ["controller", "list"], summary: "the controllers, who leads and who answers",
             details: """
                 Asks every controller that the flags name, so it answers without a majority too.
-                Exits 5 when none of them acts.
+                If none of these acts, it asks the others that they know of. Exits 5 when none acts.
                 """,
             examples: ["controller list --dir /tmp/rk"], run: listControllers),
         Command(
@@ -38,20 +38,7 @@ extension Command {
     private static func listControllers(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         let timeout = try invocation.requestTimeout()
-        var answers: [JSONValue] = []
-        for address in cluster.controllers.addresses {
-            let answer: JSONValue
-            do throws(ClientError) {
-                let deadline = Deadline(seconds: min(timeout, 2))
-                answer = try ControllerConnection(
-                    address: address, identity: cluster.controllers.identity, deadline: deadline
-                ).call(
-                    "controller.list", deadline: deadline)
-            } catch {
-                answer = ["rpc": .string(address), "error": .string(error.message)]
-            }
-            answers.append(answer)
-        }
+        let answers = cluster.controllers.askEach("controller.list", seconds: min(timeout, 2))
         let acting = answers.filter { $0["acting"].bool == true }
             .max { ($0.actingTerm ?? 0) < ($1.actingTerm ?? 0) }
         // Without an acting one, the view of whoever has heard most.

@@ -41,23 +41,10 @@ extension Command {
             ], run: { (invocation) throws(Failure) in try migrate(invocation) }),
     ]
 
-    private static func homes(of controllers: ControllerClient, seconds: Double) -> [JSONValue] {
-        controllers.addresses.map { address in
-            do throws(ClientError) {
-                let deadline = Deadline(seconds: seconds)
-                let connection = try ControllerConnection(
-                    address: address, identity: controllers.identity, deadline: deadline)
-                return try connection.call("metadata.home", deadline: deadline)
-            } catch {
-                return ["rpc": .string(address), "error": .string(error.message)]
-            }
-        }
-    }
-
     private static func showHomes(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
-        let answers = homes(
-            of: cluster.controllers, seconds: min(2, try invocation.requestTimeout()))
+        let answers = cluster.controllers.askEach(
+            "metadata.home", seconds: min(2, try invocation.requestTimeout()))
         if invocation.wantsJSON {
             let document: JSONValue = ["controllers": .array(answers)]
             Terminal.data(document.encoded(pretty: true))
@@ -165,7 +152,8 @@ extension Command {
         var patience = Deadline(seconds: patienceSeconds)
         while !patience.hasPassed {
             usleep(200_000)
-            for home in homes(of: controllers, seconds: 2) where home["error"].string == nil {
+            for home in controllers.askEach("metadata.home", seconds: 2)
+            where home["error"].string == nil {
                 let migration = home["migration"]
                 if home["acting"].bool == true {
                     if home["form"].text == to, home["move"]["id"].string == id { return home }
