@@ -2,7 +2,7 @@
 
 import pytest
 import redis
-from conftest import Cluster, wait_for
+from conftest import _running, wait_for
 from tallies import Tallies
 from test_backup import metrics
 from test_node_commands import do
@@ -24,14 +24,13 @@ def begin_move(cluster, table):
 
 @pytest.fixture
 def cluster(tmp_path):
-    cluster = Cluster(tmp_path / "cluster", "--nodes", "3", "--spares", "0", environment={
+    yield from _running(tmp_path / "cluster", "--nodes", "3", "--spares", "0", environment={
         "KVNODE_COPY_RATE": "64KiB", "KVROUTER_REQUEST_DEADLINE": "30s"})
-    try:
-        cluster.up()
-        cluster.wait_until_risen()
-        yield cluster
-    finally:
-        cluster.down("--wipe", "--yes")
+
+
+@pytest.fixture(autouse=True)
+def risen(cluster):
+    cluster.wait_until_risen()
 
 
 def dropped_messages(cluster):
@@ -44,6 +43,7 @@ def test_large_records_count_as_in_a_shard_at_rest(cluster):
         client.set(key, LARGE)
     operation = begin_move(cluster, "_keys")
     before = dropped_messages(cluster)
+    assert all(before)
 
     def read(keys):
         pipeline = client.pipeline()
