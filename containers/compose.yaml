@@ -24,7 +24,7 @@ x-daemon: &daemon
     KVROUTER_SECURITY_DIR: /var/lib/rangekeeper/security
     KVCTL_CONTROLLERS: *controllers
 
-# Whether a process gets on, not whether the cluster does: no restart brings a majority back.
+# Whether a process makes progress, not whether the cluster does: no restart brings a majority back.
 x-controller: &controller
   <<: *daemon
   healthcheck: {test: curl --fail --silent http://127.0.0.1:7301/livez, interval: 5s}

@@ -133,7 +133,7 @@ def test_a_rack_is_lost(cluster, operator):
     one.clicks_on(one.page.locator(".verdict").get_by_role("link", name="zone-2"))
     expect(one.page.locator(".zone").filter(has_text="zone-2").locator(".node.bad, .node.warn")).to_have_count(len(lost))
     assert text in one.types("doctor").splitlines()[1]
-    assert "# not now: its whole zone is silent" in cluster.kvctl("runbook", "RK020", "node", holder).stdout
+    assert "# not now: no node of its zone sends heartbeats" in cluster.kvctl("runbook", "RK020", "node", holder).stdout
     for name in lost:
         cluster.start(name)
     cluster.wait_until_healthy()

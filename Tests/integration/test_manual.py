@@ -20,7 +20,7 @@ FILES = re.compile(r"kv|.*\.(conf|d|ini|json|lock|pem|slice|swift|target|yml)$")
 #: By the beginning of their row in docs/limits.md.
 LIMITS = {
     "key; value": "keyBytesMax", "table name": "tableNameBytesMax", "fields of one command": "commandFieldsMax",
-    "operations that take effect at once": "atomicOperationsMax", "`LIMIT` of `KV.LIST`": "listPageMax",
+    "requests that take effect at once": "atomicOperationsMax", "`LIMIT` of `KV.LIST`": "listPageMax",
     "tables of a cluster": "tablesMax", "shards that a table begins with": "initialShardsMax",
     "split points of a new table, together": "splitBytesMax", "shards of one group": "groupShardsMax",
     "bounds of one group's shards, together": "groupStateBytesMax", "name of a node or controller": "daemonNameBytesMax",
@@ -98,6 +98,16 @@ def test_every_page_is_found_from_the_readme():
             found.add(page)
             waiting += [target for target, _ in links(page) if target.suffix == ".md"]
     assert not [name(page) for page in PAGES if page not in found]
+
+
+def test_tables_have_rows_as_wide_as_their_head():
+    wrong = []
+    for page in PAGES:
+        for table in re.findall(r"(?:^\|.*\n)+", prose(page), re.MULTILINE):
+            lines = table.splitlines()
+            if len(lines) < 3 or len({line.replace(r"\|", "").count("|") for line in lines}) > 1:
+                wrong.append(f"{name(page)}: {lines[0]}")
+    assert not wrong
 
 
 def section(page, anchor):

@@ -86,7 +86,7 @@ function slow(requests, view) {
             h('div', {class: 'more'},
                 h('p', {}, `${one.result}, ${bytes(one.bytes)}, by ${one.router}, for `, name([one.client, one.user, one.address].filter(Boolean).join(' '))),
                 stages(one),
-                WHOLE.includes(one.command.toLowerCase()) ? h('p', {}, 'It wants the whole table at once, and others wait meanwhile. HSCAN gives it in pages: tell whoever runs this client.') : [],
+                WHOLE.includes(one.command.toLowerCase()) ? h('p', {}, 'It wants the whole table at once, and others wait meanwhile. HSCAN gives it in pages: have this client use that.') : [],
                 h('p', {class: 'ways'},
                     h('a', {href: address.around('who', one.at, 1, {table: undefined, client: undefined})}, 'what else was slow in that second'),
                     h('a', {href: address.around('story', one.at, 60, {table: undefined})}, 'what happened then'),

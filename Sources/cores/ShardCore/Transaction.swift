@@ -53,7 +53,7 @@ public struct Transaction {
         guard count <= Limits.atomicOperationsMax else {
             throw DatabaseError(
                 .tooLarge,
-                "\(count) operations or watched records at once, at most "
+                "\(count) requests or watched records at once, at most "
                     + "\(Limits.atomicOperationsMax)")
         }
         try reader.expectEnd()

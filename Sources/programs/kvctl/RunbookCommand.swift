@@ -8,8 +8,8 @@ extension Command {
     static let runbook = Command(
         path: ["runbook"], summary: "what to do about a finding or an alert, and whether now",
         details: """
-            Shows its page. The commands of the diagnosis get the names of what is found at present, or
-            the one that is given. Those that only look are run, and their answers stand below them;
+            Shows its page. The commands of the diagnosis get the names from the current finding, or the
+            name that you give. Commands that only read are run, with their answers below them;
             nothing is changed. With -o json none is run. Steps that the cluster shows to be done are
             ticked, and the last line names the next one.
             """,

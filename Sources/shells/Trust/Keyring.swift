@@ -155,7 +155,7 @@ public final class Keyring {
         let figures = figures
         metrics.collector(
             "kv_connections_refused_total", .counter,
-            "Connections of other daemons and of tools that this one ended, by why."
+            "Connections of other daemons and of tools that this one ended, by reason."
         ) {
             let counts = figures.refusals.withLock { $0 }
             return Figures.reasons.map {

@@ -198,7 +198,8 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
                 + "table asks for; repair adds the others"
         case .lagAfter:
             "how long a follower is behind without coming closer before it counts as lagging"
-        case .lagEntries: "log entries that a follower may be behind while it receives"
+        case .lagEntries:
+            "log entries by which a follower that receives the log may be behind without lagging"
         case .groupsEmptyAfter:
             "how long a group has no shards before it is dissolved, where more than groups.initial "
                 + "are left"

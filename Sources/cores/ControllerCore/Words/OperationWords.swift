@@ -20,12 +20,12 @@ extension OperationRecord.Kind: Worded {
         case .replaceNode: "replace node"
         case .addReplica: "add replica"
         case .verifyBackup: "verify"
-        case .revive: "revive group"
         case .reconcile: "reconcile shards"
         case .backupData: "backup of the data"
         case .verifyData: "verify the data"
         case .restoreTable: "restore table"
-        case .drain, .transfer, .split, .move, .merge, .rebalance, .backup, .restore, .drill:
+        case .drain, .transfer, .split, .move, .merge, .rebalance, .backup, .restore, .drill,
+            .revive:
             "\(self)"
         }
     }

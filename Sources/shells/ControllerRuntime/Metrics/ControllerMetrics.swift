@@ -74,10 +74,10 @@ struct ControllerMetrics: Sendable {
         fsyncDuration = registry.histogram(
             "kvcontroller_metadata_fsync_duration_seconds", "Syncs of the metadata log.")
         tickDuration = registry.histogram(
-            "kvcontroller_reconcile_duration_seconds", "Looks at the whole cluster.")
+            "kvcontroller_reconcile_duration_seconds", "Checks of the whole cluster.")
         lastTick = registry.gauge(
             "kvcontroller_reconcile_last_success_timestamp_seconds",
-            "When the cluster was last looked at, in seconds since 1970.", shownBy: acting)
+            "When the cluster was last checked, in seconds since 1970.", shownBy: acting)
         operations = OperationMetrics(registry, shownBy: acting)
         owners = OwnerMetrics(registry, shownBy: acting)
         retiredReplicas = registry.gauge(

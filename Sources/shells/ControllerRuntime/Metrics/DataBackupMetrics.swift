@@ -23,7 +23,7 @@ struct DataBackupMetrics: Sendable {
     init(_ registry: MetricsRegistry) {
         risk = registry.gauge(
             "kv_data_backup_risk_seconds",
-            "Writes that are younger may be lost with all nodes: of the group that is furthest behind.",
+            "Seconds of writes that may be lost if all nodes are lost, in the group that is furthest behind.",
             shownBy: keeping)
         groupsLate = registry.gauge(
             "kv_data_backup_groups_late",
@@ -33,7 +33,7 @@ struct DataBackupMetrics: Sendable {
             shownBy: keeping)
         gap = registry.gauge(
             "kv_data_backup_gap_seconds",
-            "Some table cannot be restored to moments that are younger: changes of it were lost. 0: there is none.",
+            "Age of a gap: changes of some table were lost, so later moments cannot be restored; 0 without one.",
             shownBy: keeping)
         catalogue = registry.gauge(
             "kv_data_backup_catalogue_timestamp_seconds",

@@ -33,7 +33,7 @@ struct EtcdMetrics: Sendable {
             "kvcontroller_etcd_watch_interruptions_total", "Watches that broke.")
         conflicts = registry.counter(
             "kvcontroller_etcd_conflicts_total",
-            "Transactions that another controller's came before.")
+            "Transactions that lost to another controller's.")
     }
 
     func update(

@@ -56,7 +56,7 @@ struct OperationMetrics: Sendable {
                 MetricLabel("kind", "\(kind)"), shownBy: acting)
         }
         paused = registry.gauge(
-            "kvcontroller_operations_paused", "Operations under way that are held.",
+            "kvcontroller_operations_paused", "Operations that are paused.",
             shownBy: acting)
         proposals = Self.kinds.map { kind in
             registry.gauge(
@@ -79,7 +79,7 @@ struct OperationMetrics: Sendable {
             "kvcontroller_copies", "Shards that are being copied.", shownBy: acting)
         copiesThrottled = registry.gauge(
             "kvcontroller_copies_throttled",
-            "Copies that rest because requests on their nodes take too long.", shownBy: acting)
+            "Copies slowed down because requests on their nodes take too long.", shownBy: acting)
         copiedBytes = registry.counter(
             "kvcontroller_copied_bytes_total", "Keys and values copied between groups.")
         copiedRecords = registry.counter(

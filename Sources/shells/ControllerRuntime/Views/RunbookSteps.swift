@@ -150,7 +150,8 @@ extension ClusterViews {
 
     private func ofLost(_ node: NodeStatus) -> RunbookStep.Standing {
         guard silentZones.contains(where: { $0.zone == node.record.zone }) else { return .due }
-        return .needless("its whole zone is silent; look first for what its machines share")
+        return .needless(
+            "no node of its zone sends heartbeats; first check what its machines share")
     }
 
     private func standing(whileOpen record: OperationRecord) -> RunbookStep.Standing {

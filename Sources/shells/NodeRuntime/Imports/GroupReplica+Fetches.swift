@@ -36,7 +36,7 @@ extension GroupReplica {
         guard copies.waitingOperations < ShardCopies.waitingOperationsMax else {
             node.metrics.copyQueueFull.increment()
             throw DatabaseError(
-                .overloaded, "too many operations wait for shard \(operation.shard)")
+                .overloaded, "too many requests wait for shard \(operation.shard)")
         }
         copies.waitingOperations += 1
         if let place {

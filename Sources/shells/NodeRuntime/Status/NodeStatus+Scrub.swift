@@ -8,7 +8,7 @@ extension NodeStatus {
         let period = Double(period.count) / 1e9
         registry.gauge(
             "kvnode_scrub_period_seconds",
-            "Time between two checks of what is on disk; 0 when there are none by themselves."
+            "Time between two checks of what is on disk; 0 when none runs automatically."
         ) { period }
         func family(
             _ name: String, _ type: MetricsRegistry.FamilyType, _ help: String,

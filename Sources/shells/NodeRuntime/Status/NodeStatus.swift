@@ -206,11 +206,11 @@ final class NodeStatus: Sendable {
         }
         registry.gauge(
             "kvnode_apply_lag_entries",
-            "Entries committed and not yet applied, at most over the replicas."
+            "Entries committed and not yet applied: the maximum over the replicas."
         ) { [self] in Double(read().applyLag) }
         registry.gauge(
             "kvnode_replication_lag_entries",
-            "Entries that the slowest follower lacks, at most over the groups led here."
+            "Entries that the slowest follower lacks: the maximum over the groups led here."
         ) { [self] in Double(read().replicationLag) }
         registry.gauge("kvnode_snapshots_in_flight", "Snapshots being sent or received.") {
             [self] in Double(read().snapshotsInFlight)

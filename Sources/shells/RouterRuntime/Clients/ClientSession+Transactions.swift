@@ -138,7 +138,7 @@ extension ClientSession {
 
     private static let tooMuchAtOnce = DatabaseError(
         .tooLarge,
-        "a transaction has at most \(Limits.atomicOperationsMax) operations and "
+        "a transaction has at most \(Limits.atomicOperationsMax) requests and "
             + "\(Limits.atomicBytesMax >> 20) MiB: send less at once, or without MULTI "
             + "(redis-py: pipeline(transaction=False))")
 
@@ -273,7 +273,7 @@ extension ClientSession {
             let parts = try answer.parts()
             guard parts.count == gathered.count else {
                 throw DatabaseError(
-                    .malformed, "\(parts.count) answers to \(gathered.count) operations")
+                    .malformed, "\(parts.count) answers to \(gathered.count) requests")
             }
             transactionDidEnd(parts)
         } catch {

@@ -19,12 +19,12 @@ enum RouterMetrics {
         }
     }
 
-    /// By get, put, delete, list: from taking over an operation to its answer.
+    /// By get, put, delete, list: from accepting a request to its answer.
     static func upstreamDurations(in registry: MetricsRegistry) -> [DurationHistogram] {
         [OperationClass.get, .put, .delete, .list].map { operation in
             registry.histogram(
                 "kvrouter_upstream_duration_seconds",
-                "Time from taking over an operation to a node's answer, retries included.",
+                "Time from accepting a request to a node's answer, retries included.",
                 MetricLabel("op", operation.name))
         }
     }
@@ -60,7 +60,7 @@ enum RouterMetrics {
         }
         registry.collector(
             "kvrouter_requests_shed_total", .counter,
-            "Operations refused: too much unanswered in this router, or by one node."
+            "Requests refused: too much unanswered in this router, or by one node."
         ) {
             let core = status.current.core
             return [("router_full", core.refusedFull), ("node_full", core.refusedNodeFull)].map {
@@ -78,23 +78,23 @@ enum RouterMetrics {
             }
         }
         registry.counter(
-            "kvrouter_operations_total", "Operations taken over from clients, retries not counted."
+            "kvrouter_operations_total", "Requests accepted from clients, retries not counted."
         ) { Double(status.current.core.submitted) }
         registry.counter(
-            "kvrouter_operations_sent_total", "Operations put into frames, retries counted."
+            "kvrouter_operations_sent_total", "Requests put into frames, retries counted."
         ) { Double(status.current.core.sent) }
         registry.counter(
             "kvrouter_frames_total",
-            "Frames of requests sent; operations sent per frame is the quotient."
+            "Frames of requests sent; requests per frame is the quotient."
         ) { Double(status.current.core.frames) }
         registry.counter(
             "kvrouter_turns_total",
-            "Turns of the loop that sent operations or replies; commands per turn is the quotient."
+            "Turns of the loop that sent requests or replies; commands per turn is the quotient."
         ) { Double(status.current.statistics.busyTurns) }
         registry.gauge(
-            "kvrouter_requests_in_flight", "Operations sent or held and not answered."
+            "kvrouter_requests_in_flight", "Requests sent or held and not answered."
         ) { Double(status.current.pendingOperations) }
-        registry.gauge("kvrouter_pending_bytes", "Bytes of the operations in flight.") {
+        registry.gauge("kvrouter_pending_bytes", "Bytes of the requests in flight.") {
             Double(status.current.pendingBytes)
         }
     }
@@ -102,7 +102,7 @@ enum RouterMetrics {
     private static func registerUsage(_ registry: MetricsRegistry, _ status: RouterStatus) {
         registry.collector(
             "kvrouter_table_operations_total", .counter,
-            "Operations of clients, of the 32 tables that took up most."
+            "Requests of clients, of the 32 busiest tables."
         ) {
             status.usage.tableSums.map {
                 MetricSample(
@@ -111,7 +111,7 @@ enum RouterMetrics {
         }
         registry.collector(
             "kvrouter_table_bytes_total", .counter,
-            "Keys and values that went to and came from nodes, of the 32 tables that took up most."
+            "Keys and values that went to and came from nodes, of the 32 busiest tables."
         ) {
             status.usage.tableSums.flatMap {
                 Self.samples(MetricLabel("table", $0.name), $0.usage)
@@ -119,7 +119,7 @@ enum RouterMetrics {
         }
         registry.collector(
             "kvrouter_user_operations_total", .counter,
-            "Operations of clients, of the 32 users that took up most."
+            "Requests of clients, of the 32 busiest users."
         ) {
             status.usage.userSums.map {
                 MetricSample(
@@ -128,7 +128,7 @@ enum RouterMetrics {
         }
         registry.collector(
             "kvrouter_user_bytes_total", .counter,
-            "Keys and values that went to and came from nodes, of the 32 users that took up most."
+            "Keys and values that went to and came from nodes, of the 32 busiest users."
         ) { status.usage.userSums.flatMap { Self.samples(MetricLabel("user", $0.key), $0.usage) } }
     }
 
@@ -142,7 +142,7 @@ enum RouterMetrics {
     private static func registerRouting(_ registry: MetricsRegistry, _ status: RouterStatus) {
         registry.collector(
             "kvrouter_retries_total", .counter,
-            "Operations that were not answered at their first attempt, by reason."
+            "Requests that were not answered at their first attempt, by reason."
         ) {
             let core = status.current.core
             return RetryReason.allCases.map {
@@ -171,7 +171,7 @@ enum RouterMetrics {
             Double(status.current.revision.rawValue)
         }
         registry.counter(
-            "kvrouter_map_updates_total", "Updates of the cluster map taken over."
+            "kvrouter_map_updates_total", "Updates of the cluster map applied."
         ) { Double(status.current.statistics.mapUpdates) }
         registry.gauge(
             "kvrouter_groups_unroutable",
@@ -179,7 +179,7 @@ enum RouterMetrics {
         ) { Double(status.current.groupsUnroutable) }
         registry.collector(
             "kvrouter_level_answers_total", .counter,
-            "Operations answered at another level than the default: reads by any replica (stale), writes that"
+            "Requests answered at another level than the default: reads by any replica (stale), writes that"
                 + " the leader alone had, and writes that all replicas had."
         ) {
             let core = status.current.core
@@ -201,7 +201,7 @@ enum RouterMetrics {
     private static func registerQuorum(_ registry: MetricsRegistry, _ status: RouterStatus) {
         registry.collector(
             "kvrouter_quorum_operations_total", .counter,
-            "Operations on tables without a leader: reads, writes, and pages of lists."
+            "Requests on tables without a leader: reads, writes, and pages of lists."
         ) {
             let quorum = status.current.quorum
             return [("read", quorum.reads), ("write", quorum.writes), ("list", quorum.pages)].map {
@@ -250,7 +250,7 @@ enum RouterMetrics {
             "kvrouter_handshakes_total", "TLS handshakes of clients that were done."
         ) { Double(status.current.statistics.handshakes) }
         registry.collector(
-            "kvrouter_logins_total", .counter, "Clients that have shown who they are, by how."
+            "kvrouter_logins_total", .counter, "Successful logins of clients, by kind of proof."
         ) {
             let statistics = status.current.statistics
             return [
@@ -260,7 +260,7 @@ enum RouterMetrics {
         }
         registry.collector(
             "kvrouter_access_refused_total", .counter,
-            "Clients refused, or what they wanted, for want of a proof or a right."
+            "Clients or commands refused because a proof or a right was missing."
         ) {
             let statistics = status.current.statistics
             return AccessRefusal.allCases.map {
