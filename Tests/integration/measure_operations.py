@@ -12,6 +12,7 @@ import pathlib
 import re
 import statistics
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 
@@ -45,14 +46,17 @@ def noticed(report: dict) -> list[str]:
 def clients(cluster: Cluster, work: Work, workload: str, *flags: object) -> Iterator[list[str]]:
     """They work while the block runs. Afterwards the list has what they noticed."""
     cells: list[str] = []
-    with subprocess.Popen(bench_command(cluster, work, workload, "--duration", "20m", *flags), stdout=subprocess.PIPE) as process:
+    with subprocess.Popen(bench_command(cluster, work, workload, "--duration", "20m", *flags),
+                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
             time.sleep(1)
             yield cells
         finally:
             process.terminate()
-        report = json.loads(process.communicate()[0])
-    cells += noticed(report)
+        report, remarks = process.communicate()
+    # That line would end the table in which it stands.
+    sys.stderr.write(remarks.replace("kvbench: interrupted\n", ""))
+    cells += noticed(json.loads(report))
 
 
 def resident(cluster: Cluster, *names: str) -> str:
