@@ -340,6 +340,17 @@ def have_lead(cluster, group, node):
     wait_for(leads, what=f"group {group} led by {node}")
 
 
+def wait_until_backed_up(cluster):
+    """The first copies take their time, and faults may leave a gap, which the nodes close (docs/data-backup.md)."""
+    def stored():
+        result = cluster.kvctl("data-backup", "now")
+        if "until its copies are taken" not in result.stdout:
+            return result
+        print(result.stdout.strip())
+    result = wait_for(stored, 60, "a backup with copies of all tables")
+    assert result.returncode == 0, result.stdout + result.stderr
+
+
 def check_every_replica(cluster, *tables):
     """Each replica of each group leads once, and all of them have the same records."""
     found = []
@@ -456,14 +467,7 @@ class Round:
 
     def check_restored(self):
         """What was restored among faults, and one table more."""
-        def stored():
-            """Faults may leave a gap, which the nodes close by themselves (docs/data-backup.md)."""
-            result = self.cluster.kvctl("data-backup", "now")
-            if "until its copies are taken" not in result.stdout:
-                return result
-            print(result.stdout.strip())
-        result = wait_for(stored, 60, "the end of a gap in the backup")
-        assert result.returncode == 0, result.stdout + result.stderr
+        wait_until_backed_up(self.cluster)
         result = self.cluster.kvctl(*self.operator.restore(), "--wait")
         assert result.returncode == 0, result.stderr
         present = self.cluster.tables()

@@ -26,6 +26,7 @@ from test_chaos import (
     create_lasting_tables,
     records,
     seed_behind,
+    wait_until_backed_up,
 )
 from test_faults import seed_of, wait_for_progress
 from test_metadata_chaos import Operator, light_traffic
@@ -130,6 +131,8 @@ def test_each_step_of_an_upgrade_meets_two_faults(cluster, number):
     old = fill(cluster.redis(), "old", 1_000)
     try:
         upgrade_amid_faults(cluster, seed)
+        # The backup begins when the level rises: no moment before its first copies can be restored.
+        wait_until_backed_up(cluster)
         moment = meet_a_round(cluster, seed)
         result = cluster.kvctl("restore-table", "old", "--at", moment, "--as", "old-again", "--wait")
         assert result.returncode == 0, result.stderr
