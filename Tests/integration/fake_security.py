@@ -14,6 +14,7 @@ SECURITY = 50
 OPEN, ACCEPT, REQUIRE = 0, 1, 2
 READ, WRITE, CREATE, DROP, ALL = 1, 2, 4, 8, 15
 VIEWER, OPERATOR, ADMIN = 1, 2, 3
+P256 = ("ec", "-pkeyopt", "ec_paramgen_curve:prime256v1")
 
 
 @dataclass
@@ -47,24 +48,28 @@ def openssl(*arguments):
 class Authority:
     """Certificates of an authority of one's own, as files."""
 
-    def __init__(self, directory):
-        self.directory = directory
+    def __init__(self, directory, above=None):
+        """`above`: the authority of which this is an intermediate one."""
+        directory.mkdir(exist_ok=True)
+        self.directory, self.above = directory, above
         self.certificate = directory / "ca.pem"
-        openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
-                "-days", "2", "-subj", "/CN=test", "-keyout", directory / "ca.key", "-out", self.certificate)
+        signer = ("-CA", above.certificate, "-CAkey", above.directory / "ca.key") if above else ()
+        openssl("req", "-x509", "-newkey", *P256, "-nodes", *signer,
+                "-days", "2", "-subj", f"/CN={directory.name}", "-keyout", directory / "ca.key", "-out", self.certificate)
 
-    def issue(self, identity, hosts=""):
+    def issue(self, identity, hosts="", serial=None, days=2, usage="serverAuth,clientAuth", kind=P256):
         """Paths of the certificate and the key of `user/anna`."""
         name = identity.replace("/", "-")
         paths = [self.directory / f"{name}{end}" for end in (".pem", ".key", ".csr", ".names")]
         certificate, key, request, names = paths
-        names.write_text(f"subjectAltName=URI:rangekeeper://{identity}{hosts}\nauthorityKeyIdentifier=keyid\n")
-        openssl("req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-subj", "/O=x",
-                "-keyout", key, "-out", request)
-        # Above 22 drawn bits the serial number has the time of issue.
-        openssl("x509", "-req", "-days", "2", "-in", request, "-CA", self.certificate,
-                "-CAkey", self.directory / "ca.key", "-set_serial", int(time.time() * 1000) << 22,
+        names.write_text(f"subjectAltName=URI:rangekeeper://{identity}{hosts}\nauthorityKeyIdentifier=keyid\n"
+                         f"extendedKeyUsage={usage}\n")
+        openssl("req", "-newkey", *kind, "-nodes", "-subj", "/O=x", "-keyout", key, "-out", request)
+        openssl("x509", "-req", "-days", days, "-in", request, "-CA", self.certificate,
+                "-CAkey", self.directory / "ca.key", "-set_serial", serial or f"0x{os.urandom(19).hex()}",
                 "-extfile", names, "-out", certificate)
+        if self.above:
+            certificate.write_text(certificate.read_text() + self.certificate.read_text())
         return certificate, key
 
     @property

@@ -86,16 +86,15 @@ public struct SecurityState: Hashable, Sendable {
         self.users = users
     }
 
-    public func isRevoked(_ identity: Identity, serial: UInt64) -> Bool {
-        isRevoked(identity, issuedAt: CertificateSerial.issuedAt(serial))
-    }
-
     public func isRevoked(_ identity: Identity, issuedAt: UInt64) -> Bool {
         revocations.contains { $0.identity == identity && issuedAt <= $0.through }
     }
 
     /// The authority whose certificates are issued now.
     public var signing: Authority? { authorities.first { $0.phase == .signing } }
+
+    /// Then the cluster issues nothing, and does not know who has a certificate or until when.
+    public var hasOperatorsAuthority: Bool { signing?.number == 0 }
 
     public func user(named name: String) -> User? { users.first { $0.name == name } }
 

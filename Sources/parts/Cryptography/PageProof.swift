@@ -27,9 +27,10 @@ public enum PageProof {
     }
 
     /// Who asks. Throws `.unauthenticated`, with the cause, unless that one has asked for this page, just now, and has a
-    /// certificate that holds in `state`.
+    /// certificate by one of `issuers` that holds in `state`.
     public static func read(
-        _ field: String, _ method: String, _ path: String, _ state: SecurityState, now: UInt64
+        _ field: String, _ method: String, _ path: String, _ state: SecurityState,
+        issuers: [Certificate], now: UInt64
     ) throws(DatabaseError) -> Identity {
         func refuse(_ why: String) -> DatabaseError { DatabaseError(.unauthenticated, why) }
         guard field.hasPrefix(scheme),
@@ -45,16 +46,16 @@ public enum PageProof {
             throw refuse(
                 "the proof is of another minute: make a new one, or set the clocks")
         }
-        let isKnown = state.authorities.contains {
-            Certificate(der: $0.certificate).map(certificate.isSigned) ?? false
-        }
-        guard isKnown else {
-            throw refuse("the certificate of \(identity) is of another authority")
+        let valid = issuers.filter { $0.validity.contains(Int64(now)) }
+        guard valid.contains(where: certificate.isSigned) else {
+            throw refuse(
+                "the certificate of \(identity) is of another authority, or of an intermediate one that "
+                    + "security.authorities lacks")
         }
         guard certificate.validity.contains(Int64(now)) else {
             throw refuse("the certificate of \(identity) has ended, or is not valid yet")
         }
-        guard !state.isRevoked(identity, serial: certificate.serial) else {
+        guard !state.isRevoked(identity, issuedAt: certificate.issuedAt) else {
             throw refuse("the certificate of \(identity) was revoked")
         }
         guard certificate.verifies(signature, of: message(method, path, time)) else {

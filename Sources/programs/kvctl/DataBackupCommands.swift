@@ -67,8 +67,9 @@ extension Command {
         Command(
             path: ["data-backup", "key"], summary: "draw a key that the backup is encrypted with",
             details: """
-                Goes into the file of data-backup.key, the same on all nodes and controllers. To exchange it, add the new \
-                line below the old one on every machine first.
+                Goes into the file of data-backup.key, the same on all nodes and controllers. The last line encrypts. \
+                To exchange it, put the new line above the old ones everywhere and restart each daemon; \
+                then make it the last line, and restart again.
                 """,
             examples: ["data-backup key > backup.key"],
             run: { _ in

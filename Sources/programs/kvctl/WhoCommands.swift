@@ -9,7 +9,7 @@ extension Command {
             path: ["who"], summary: "who takes up the cluster's time: tables and clients",
             details: """
                 Figures of the last minute or two, the busiest first. TIME is the share of the time that all
-                routers, or all nodes, worked for requests: an estimate by operations, records and bytes. Errors are failures of
+                routers, or all nodes, worked for requests: an estimate by requests, records and bytes. Errors are failures of
                 the cluster, not wrong commands. The last line, if any, shows those of the last day.
                 """,
             flags: [.option("limit", "N", "tables and clients shown; default: 10 of each")],

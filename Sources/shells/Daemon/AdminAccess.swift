@@ -21,6 +21,8 @@ struct AdminAccess: Sendable {
     private static let targets = "targets/"
 
     var state = SecurityState()
+    /// Whose certificates count.
+    var issuers: [Certificate] = []
     /// Of `openable`: for everybody who reaches the address.
     var open: Set<String> = []
     /// Whoever says it may see all of `openable`, and send alerts.
@@ -55,7 +57,7 @@ struct AdminAccess: Sendable {
         }
         do throws(DatabaseError) {
             let identity = try PageProof.read(
-                field, isAction ? "POST" : "GET", request.path, state, now: now)
+                field, isAction ? "POST" : "GET", request.path, state, issuers: issuers, now: now)
             guard let role = state.role(of: identity), role >= wanted else {
                 return .text("\(identity) has not the role \(wanted.name)\n", status: 403)
             }
@@ -77,6 +79,7 @@ extension DaemonContext {
         }
         state.withLock {
             $0.security = credentials.state
+            $0.issuers = credentials.issuers.current
             $0.adminCertificate = certificate ?? $0.adminCertificate
         }
         showAdminCertificate()
@@ -113,9 +116,11 @@ extension DaemonContext {
 
     /// As `AdminAccess` has it, now.
     func refusal(of request: AdminRequest, showing shown: String? = nil) -> AdminResponse? {
-        let (security, settings) = state.withLock { ($0.security, $0.settings) }
+        let (security, issuers, settings) = state.withLock {
+            ($0.security, $0.issuers, $0.settings)
+        }
         let access = AdminAccess(
-            state: security, open: Set(settings.list("admin.open")),
+            state: security, issuers: issuers, open: Set(settings.list("admin.open")),
             token: settings.optionalString("admin.token").map { Bytes($0.utf8) })
         let now = EventLoop.wallClockNanoseconds() / 1_000_000_000
         return access.refusal(of: request, showing: shown, now: now)

@@ -3,6 +3,7 @@
 import AdminHTTP
 import BuildInfo
 import Configuration
+import Cryptography
 import EventLoop
 import Glibc
 import KVBase
@@ -44,6 +45,7 @@ public final class DaemonContext: Sendable {
         /// Of controllers: what `POST /alerts` does.
         var alerts: (@Sendable (AdminRequest) -> AdminResponse)?
         var security = SecurityState()
+        var issuers: [Certificate] = []
         var adminCertificate: AdminCertificate?
         var isStopping = false
         /// The id of the thread that `serve` made.

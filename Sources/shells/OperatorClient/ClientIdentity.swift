@@ -31,8 +31,11 @@ public struct ClientIdentity: Sendable {
         try self.init(content, from: directory)
     }
 
-    /// The same of what a daemon has read already. `place`: what to call it.
-    public init(_ content: SecurityDirectory.Content, from place: String) throws(ClientError) {
+    /// The same of what a daemon has read already. `place`: what to call it. `trusted`: in the place of the
+    /// authorities that `content` names.
+    public init(
+        _ content: SecurityDirectory.Content, from place: String, trusted: [Certificate]? = nil
+    ) throws(ClientError) {
         do throws(DatabaseError) {
             let now = Int64(time(nil))
             let key = content.key ?? PrivateKey()
@@ -53,7 +56,7 @@ public struct ClientIdentity: Sendable {
             }
             context = try TLSContext(
                 .dials, chain: chain, key: key,
-                authorities: known.isEmpty ? Array(chain.dropFirst()) : known)
+                authorities: trusted ?? (known.isEmpty ? Array(chain.dropFirst()) : known))
         } catch {
             throw Self.failure(error)
         }

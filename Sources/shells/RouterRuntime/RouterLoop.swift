@@ -507,7 +507,7 @@ final class RouterLoop: LoopService {
         quorum.setRequestDeadline(options.tuning.requestDeadline)
         core.setSlowBound(options.slowRequest)
         longestDeadline = max(longestDeadline, options.tuning.requestDeadline)
-        take(AccessBook(access.state, ownPasswords: options.ownPasswords))
+        renewAccess()
     }
 
     // MARK: Stopping

@@ -17,6 +17,8 @@ public struct Credentials: Sendable {
     public internal(set) var state: SecurityState
     /// Those of `settings.files`, trusted beside the authorities of `state`.
     var roots: [Certificate] = []
+    /// Follows `trusted` and the own chain, by `noteIssuers`.
+    public private(set) var issuers = Issuers()
     /// By which this daemon may join; nil when there is none.
     var token: Result<JoinToken, DatabaseError>?
     /// For a person.
@@ -54,6 +56,7 @@ public struct Credentials: Sendable {
         if let neighbour = Self.neighbour(settings) {
             join(neighbour, at: EventLoop.wallClockNanoseconds() / 1_000_000)
         }
+        noteIssuers()
     }
 
     /// A daemon with a new name is another one to everybody: it joins anew, with a key of its own.
@@ -126,6 +129,21 @@ public struct Credentials: Sendable {
             throw refuse(files.key, "is not the key of \(files.certificate)")
         }
         return (key, chain, try certificates(files.authorities))
+    }
+
+    /// Why a daemon with the same authorities would not take it now; nil when it would.
+    static func objection(to shown: Shown) -> String? {
+        guard shown.chain[0].isForBothSides else {
+            return "it is not for both serverAuth and clientAuth"
+        }
+        do throws(DatabaseError) {
+            return try TLSContext(
+                .dials, chain: shown.chain, key: shown.key, authorities: shown.roots
+            )
+            .objection(to: shown.chain)
+        } catch {
+            return error.message
+        }
     }
 
     /// Whether something is new.
@@ -258,7 +276,7 @@ extension Credentials {
     /// It has no certificate, or one that counts no more, whatever its end is.
     var isVoid: Bool {
         certificate.map {
-            dismissal != nil || state.isRevoked(identity, serial: $0.serial)
+            dismissal != nil || state.isRevoked(identity, issuedAt: $0.issuedAt)
         } ?? true
     }
 
@@ -428,10 +446,19 @@ extension Credentials {
     // MARK: For TLS
 
     /// Whose certificates are taken. Of an authority of the operator's own the files know best which ones there are.
-    var trusted: [Certificate] {
+    public var trusted: [Certificate] {
         roots
             + state.authorities.filter { roots.isEmpty || $0.number > 0 }
             .compactMap { Certificate(der: $0.certificate) }
+    }
+
+    /// What the files have now, where `state` names the operator's own authorities as they were at the founding.
+    public var operatorsAuthorities: [Authority]? {
+        state.hasOperatorsAuthority && !roots.isEmpty ? Self.authorities(roots[...]) : nil
+    }
+
+    mutating func noteIssuers() {
+        issuers.update(trusted: trusted, intermediates: Array(content.chain.dropFirst()))
     }
 
     /// Of the authority that signs.

@@ -38,8 +38,6 @@ public final class Keyring {
     private var contexts = Contexts()
     private var observers: [() -> Void] = []
     private var whenReady: [() -> Void] = []
-    /// Authorities that were trusted once: connections by their certificates end, also those that were half made then.
-    private var left: [Certificate] = []
     private var isReviewDue = false
 
     /// On their way to the disk.
@@ -165,7 +163,7 @@ public final class Keyring {
         }
         metrics.collector(
             "kv_security_certificate_expiry_timestamp_seconds", .gauge,
-            "When this daemon's own certificate ends, in seconds since 1970."
+            "When this daemon's own certificate ends, or an authority above it, in seconds since 1970."
         ) {
             let end = figures.end.load(ordering: .relaxed)
             return end == 0 ? [] : [MetricSample(labels: [], value: Double(end))]
@@ -220,7 +218,7 @@ public final class Keyring {
         } else {
             nextStep = loop.now
         }
-        didChange(since: before)
+        didChange()
         if loop.now >= nextStep { step() }
     }
 
@@ -233,13 +231,9 @@ public final class Keyring {
         step()
     }
 
-    private func didChange(since before: Credentials) {
+    private func didChange() {
+        credentials.noteIssuers()
         makeContexts()
-        let trusted = Set(credentials.trusted.map(\.publicKey))
-        // One between is still good while the one above it is trusted.
-        left = (left + before.trusted).filter {
-            !trusted.contains($0.publicKey) && contexts.dialling?.objection(to: [$0]) != nil
-        }
         save()
         reviewSoon()
         for observer in observers { observer() }
@@ -281,7 +275,7 @@ public final class Keyring {
             content.chain.isEmpty ? nil : context(.accepts(asks: true), content.chain)
         contexts.clients =
             content.hostChain.isEmpty ? nil : context(.accepts(asks: true), content.hostChain)
-        figures.end.store(certificate?.validity.upperBound ?? 0, ordering: .relaxed)
+        figures.end.store(certificate.map(credentials.issuers.end) ?? 0, ordering: .relaxed)
     }
 
     // MARK: Files
@@ -328,15 +322,13 @@ public final class Keyring {
         let now = clock()
         switch credentials.step(at: now) {
         case .rest:
-            problem = nil
-            if credentials.settings.files != nil { readFiles() }
+            if credentials.settings.files != nil { readFiles() } else { problem = nil }
             lookAround()
         case .sign:
-            let before = credentials
             credentials.sign(at: now)
             credentials.unsaved.formUnion([.key, .certificate, .host])
             problem = nil
-            didChange(since: before)
+            didChange()
         case .stuck(let why):
             wait(for: why, Self.retryInterval)
             readToken()
@@ -351,7 +343,8 @@ public final class Keyring {
 
     private func wait(for why: String, _ time: Nanoseconds) {
         nextStep = loop.now + time
-        guard problem != why, credentials.isInNeed(at: clock()) else { return }
+        guard problem != why, credentials.settings.files != nil || credentials.isInNeed(at: clock())
+        else { return }
         problem = why
         let isAdmitted = credentials.isGood(at: clock())
         log.warning(
@@ -401,7 +394,7 @@ public final class Keyring {
             log.notice(
                 before.certificate == nil ? "has a certificate" : "has a new certificate",
                 [LogField("identity", identity)], event: .certificateRenewed)
-            didChange(since: before)
+            didChange()
             nextStep = loop.now + Self.restInterval
         case .refused(let error):
             let goesOn = credentials.failed(claim, error, isAnswered: true)
@@ -436,12 +429,11 @@ public final class Keyring {
             Credentials.neighbour(settings)
         } _: { [weak self] result in
             guard let self, case .success(let neighbour?) = result else { return }
-            let before = credentials
             guard credentials.join(neighbour, at: clock()) else { return }
             problem = nil
             log.notice(
                 "has a certificate", [LogField("identity", identity)], event: .certificateRenewed)
-            didChange(since: before)
+            didChange()
         }
     }
 
@@ -455,12 +447,21 @@ public final class Keyring {
             guard let self else { return }
             switch result {
             case .failure(let error): wait(for: error.message, Self.restInterval)
-            case .success(let shown):
-                problem = nil
-                let before = credentials
+            case .success(var shown):
+                // The authorities count all the same: one of them may have been taken out for a reason.
+                if let objection = Credentials.objection(to: shown), let own,
+                    Credentials.objection(to: (own.key, own.chain, shown.roots)) == nil
+                {
+                    (shown.key, shown.chain) = (own.key, own.chain)
+                    wait(
+                        for: "\(files.certificate) would be refused: \(objection)",
+                        Self.restInterval)
+                } else {
+                    problem = nil
+                }
                 guard credentials.take(shown) else { return }
                 log.notice("has a new certificate", event: .certificateRenewed)
-                didChange(since: before)
+                didChange()
             }
         }
     }
@@ -503,13 +504,14 @@ extension Keyring: ConnectionSecurity {
         func refuse(_ why: String) -> DatabaseError {
             DatabaseError(.unauthenticated, "the certificate of \(identity) \(why)")
         }
-        guard !state.isRevoked(identity, serial: certificate.serial) else {
+        guard !state.isRevoked(identity, issuedAt: certificate.issuedAt) else {
             return refuse("was revoked")
         }
         guard certificate.validity.contains(Int64(clock() / 1_000)) else {
             return refuse("does not count at this time, by the clock of \(self.identity)")
         }
-        guard !left.contains(where: { certificate.isSigned(by: $0) }) else {
+        // Also of connections that were half made when it was dropped.
+        guard !credentials.issuers.former.contains(where: certificate.isSigned) else {
             return refuse("is of an authority that is trusted no more")
         }
         guard hello.isProven(by: identity) else {

@@ -500,6 +500,11 @@ private let node2 = Identity(.node, "node-2")
         let renewal = CertificateRequest.Proof.renewal(issuedAt: 5)
         #expect(bench.objection(node1, "a", renewal)?.contains("operator's own") == true)
         #expect(bench.refusal(.exchange(SecurityBench.authority(1)))?.contains("own") == true)
+        // Its certificates may last for decades.
+        try bench.ask(.revoke(node1))
+        bench.bench.now = bench.bench.now + .seconds(410 * 86_400)
+        bench.settle([node2])
+        #expect(bench.state.isRevoked(node1, issuedAt: 5))
         // The way back needs no authority of the cluster's.
         try bench.ask(.accept(nil))
         #expect(bench.state.mode == .accept && bench.state.authorities == [own])

@@ -9,11 +9,7 @@ struct PageProofTests {
     private let anna = Identity(.user, "anna")
     private let now: UInt64 = 1_800_000_000
 
-    private var state: SecurityState {
-        SecurityState(
-            number: 1, mode: .accept,
-            authorities: [Authority(number: 1, .signing, certificate: signer.certificate.der)])
-    }
+    private let state = SecurityState(number: 1, mode: .accept)
 
     private func certificate(_ signer: Signer, _ validity: ClosedRange<Int64>) -> Certificate {
         signer.sign(
@@ -30,7 +26,8 @@ struct PageProofTests {
         _ proof: String, _ method: String = "GET", _ path: String = "/debug/log",
         _ state: SecurityState? = nil
     ) throws -> Identity {
-        try PageProof.read(proof, method, path, state ?? self.state, now: now)
+        try PageProof.read(
+            proof, method, path, state ?? self.state, issuers: [signer.certificate], now: now)
     }
 
     @Test func saysWhoAsks() throws {

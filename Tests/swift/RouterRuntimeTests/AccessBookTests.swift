@@ -114,7 +114,7 @@ import Testing
         later = state(.require, users)
         let next = Signer(seal: Bytes(repeating: 3, count: 32), number: 2)
         later.authorities = [Authority(number: 2, .signing, certificate: next.certificate.der)]
-        book = AccessBook(later, after: book.state)
+        book = AccessBook(later, formerAuthorities: [signer.certificate])
         #expect(throws: DatabaseError.self) { try book.account(of: app) }
         #expect(try book.account(of: certificate(Identity(.user, "app"), next))?.name == "app")
     }

@@ -145,11 +145,11 @@ struct SecurityStateTests {
 
     @Test func revokesWhatWasIssuedBefore() {
         let node = Identity(.node, "node-2")
-        func serial(_ time: UInt64) -> UInt64 {
-            CertificateSerial.make(at: time, drawn: .max)
+        func readBack(_ time: UInt64) -> UInt64 {
+            CertificateSerial.issuedAt(CertificateSerial.make(at: time, drawn: .max))
         }
-        #expect(state.isRevoked(node, serial: serial(1_000)))
-        #expect(!state.isRevoked(node, serial: serial(1_001)))
-        #expect(!state.isRevoked(Identity(.router, "node-2"), serial: serial(5)))
+        #expect(state.isRevoked(node, issuedAt: readBack(1_000)))
+        #expect(!state.isRevoked(node, issuedAt: readBack(1_001)))
+        #expect(!state.isRevoked(Identity(.router, "node-2"), issuedAt: readBack(5)))
     }
 }

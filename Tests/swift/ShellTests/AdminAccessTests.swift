@@ -15,15 +15,12 @@ import Testing
         AdminAccess(
             state: SecurityState(
                 number: 1, mode: mode,
-                authorities: [
-                    Authority(
-                        number: 1, .signing, certificate: authority.signer.certificate.der)
-                ],
                 users: [
                     User(name: "vera", role: .viewer), User(name: "otto", role: .operator),
                     User(name: "app"), User(name: "off", isEnabled: false, role: .admin),
                 ]),
-            open: ["livez", "readyz"], token: Bytes("secret".utf8))
+            issuers: [authority.signer.certificate], open: ["livez", "readyz"],
+            token: Bytes("secret".utf8))
     }
 
     private func status(

@@ -257,7 +257,8 @@ private final class FullAtFirst: Sendable {
 
         // After a restart, and without controllers.
         let anew = try Credentials(places[0].settings(Identity(.node, "node-1")))
-        #expect(anew.state.isRevoked(Identity(.node, "node-2"), serial: other.certificate!.serial))
+        #expect(
+            anew.state.isRevoked(Identity(.node, "node-2"), issuedAt: other.certificate!.issuedAt))
     }
 
     @Test func whoWasSentAwayHearsWhyAndGoesByItsTokenWithAnotherKey() throws {

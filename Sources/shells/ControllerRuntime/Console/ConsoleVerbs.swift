@@ -140,7 +140,9 @@ extension ControllerServer {
 
     /// Nil as long as there is no certificate: then nobody asks for one.
     var identityForPages: ClientIdentity? {
-        try? ClientIdentity(keyring.credentials.content, from: "this controller")
+        try? ClientIdentity(
+            keyring.credentials.content, from: "this controller",
+            trusted: keyring.credentials.trusted)
     }
 }
 

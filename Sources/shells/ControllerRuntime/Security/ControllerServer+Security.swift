@@ -172,7 +172,7 @@ extension ControllerServer {
     private func news(
         _ certificate: Certificate, of identity: Identity, _ state: SecurityState
     ) -> CertificateHolder? {
-        let issuedAt = CertificateSerial.issuedAt(certificate.serial)
+        let issuedAt = certificate.issuedAt
         guard issuedAt > controller?.security.certificate(of: identity)?.issuedAt ?? 0,
             let authority = state.authorities.first(where: { authority in
                 authority.number > 0
@@ -189,12 +189,11 @@ extension ControllerServer {
     private func dial(_ identity: Identity, _ state: SecurityState, _ controller: Controller) {
         guard identity.kind == .node, look.dialling.count < Self.dialsMax,
             look.mayDial(identity, now: loop.now),
-            controller.security.certificate(of: identity) != nil,
+            state.hasOperatorsAuthority || controller.security.certificate(of: identity) != nil,
             let node = controller.nodes.elements.first(where: { $0.record.name == identity.name }),
             let address = try? SocketAddress.parse(node.record.rpcAddress),
             let context = try? TLSContext(
-                .dials, chain: [], key: nil,
-                authorities: state.authorities.compactMap { Certificate(der: $0.certificate) })
+                .dials, chain: [], key: nil, authorities: keyring.credentials.trusted)
         else { return }
         look.dialling.insert(identity)
         TLSProbe.dial(address, context, loop: loop) { [weak self] shown in

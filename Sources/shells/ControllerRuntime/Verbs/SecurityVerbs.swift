@@ -10,10 +10,15 @@ import Trust
 extension ControllerServer {
     func showSecurity(_ call: AdminCall) throws(DatabaseError) {
         var view = try views().security(strangers: strangers())
+        view.authorities = operatorsAuthorities ?? view.authorities
         if signer != nil, view.authorities.count == 1 {
             view.nextAuthority = AuthorityView(try authority(.coming, acting().security))
         }
         call.succeed(view)
+    }
+
+    private var operatorsAuthorities: [AuthorityView]? {
+        keyring.credentials.operatorsAuthorities?.map(AuthorityView.init)
     }
 
     private func strangers() -> [StrangerView] {
@@ -74,7 +79,9 @@ extension ControllerServer {
     // MARK: Certificates
 
     func listCertificates(_ call: AdminCall) throws(DatabaseError) {
-        call.succeed(try views().certificates())
+        var view = try views().certificates()
+        view.authorities = operatorsAuthorities ?? view.authorities
+        call.succeed(view)
     }
 
     /// The token's secret stays with who made it.

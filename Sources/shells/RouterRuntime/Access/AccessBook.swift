@@ -20,22 +20,18 @@ struct AccessBook {
     /// `auth.password`, as it is meant and as the first release read it; empty when it is not set.
     private let ownPasswords: [Bytes]
     private let accounts: [String: Account]
-    /// Trusted until this state came: whose certificate is of one of them is nobody any more.
-    private let formerAuthorities: [Certificate]
+    /// Trusted once: whose certificate is of one of them is nobody any more.
+    let formerAuthorities: [Certificate]
     /// Where the cluster has no user `default`: its rights are those that everybody had before there were users.
     private let everybody = Account(free: User.defaultName)
 
     init(
         _ state: SecurityState = SecurityState(), ownPasswords: [Bytes] = [],
-        after former: SecurityState? = nil
+        formerAuthorities: [Certificate] = []
     ) {
         self.state = state
         self.ownPasswords = ownPasswords
-        let authorities = [former ?? state, state].map {
-            $0.authorities.compactMap { Certificate(der: $0.certificate) }
-        }
-        let trusted = Set(authorities[1].map(\.publicKey))
-        formerAuthorities = authorities[0].filter { !trusted.contains($0.publicKey) }
+        self.formerAuthorities = formerAuthorities
         accounts = Dictionary(
             state.users.filter(\.isEnabled).map { ($0.name, Account($0)) }, uniquingKeysWith: { $1 }
         )
@@ -94,7 +90,7 @@ struct AccessBook {
         func refuse(_ why: String) -> DatabaseError {
             DatabaseError(.unauthenticated, "the certificate of \(identity) is void: \(why)")
         }
-        guard !state.isRevoked(identity, serial: certificate.serial) else {
+        guard !state.isRevoked(identity, issuedAt: certificate.issuedAt) else {
             throw refuse("it was revoked")
         }
         guard !formerAuthorities.contains(where: certificate.isSigned) else {

@@ -12,17 +12,21 @@ extension RouterLoop {
     /// Certificates that end, and clients that `require` would cut off, are looked for so often.
     static let surveyInterval = Nanoseconds.seconds(10)
 
-    /// Takes over what a controller said of users and modes.
+    /// Takes over what a controller said of users and modes, and which authorities have gone.
     func followKeyring() {
-        guard keyring.state != access.state else { return }
-        take(
-            AccessBook(
-                keyring.state, ownPasswords: options.ownPasswords, after: access.state))
+        let former = keyring.credentials.issuers.former
+        guard
+            keyring.state != access.state
+                || former.map(\.der) != access.formerAuthorities.map(\.der)
+        else { return }
+        renewAccess()
     }
 
     /// Requests under way keep their rights.
-    func take(_ access: AccessBook) {
-        self.access = access
+    func renewAccess() {
+        access = AccessBook(
+            keyring.state, ownPasswords: options.ownPasswords,
+            formerAuthorities: keyring.credentials.issuers.former)
         for session in sessions { session?.accessDidChange() }
     }
 

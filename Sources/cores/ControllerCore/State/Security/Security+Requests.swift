@@ -31,7 +31,7 @@ extension Security {
         case .revoke(let identity):
             // Whoever else has the name of a controller is nobody that could be taken out.
             let isMember = members.contains { $0.identity == identity }
-            guard identity.kind != .controller || !isMember else { throw Self.holdsSeal(identity) }
+            guard identity.kind != .controller || !isMember else { throw stillMember(identity) }
             revoke(identity, at: clock)
         case .exchange(let authority, let lost): try begin(authority, lost)
         case .endExchange: try endExchange()
@@ -121,18 +121,22 @@ extension Security {
         set(grant)
     }
 
-    private static func holdsSeal(_ identity: Identity) -> DatabaseError {
-        DatabaseError(
+    private func stillMember(_ identity: Identity) -> DatabaseError {
+        let steps =
+            "Take it out (kvctl controller remove \(identity.name); if it is the only one, add another first) "
+            + "and repeat this"
+        return DatabaseError(
             .refused,
-            "\(identity) has the seal, by which it can sign for anybody. Take it out (kvctl controller "
-                + "remove \(identity.name)), repeat this, then exchange the seal: kvctl certs rotate --new-seal"
-        )
+            state.hasOperatorsAuthority
+                ? "\(identity) is still a member. \(steps)"
+                : "\(identity) has the seal, by which it can sign for anybody. \(steps), then exchange the seal: "
+                    + "kvctl certs rotate --new-seal")
     }
 
     /// All its certificates are void from now on, and nothing is renewed.
     mutating func revoke(_ identity: Identity, at clock: UInt64) {
         let holder = certificate(of: identity)
-        let through = max(clock, holder?.issuedAt ?? 0)
+        let through = max(clock, holder?.issuedAt ?? 0, revokedThrough(identity))
         if var holder {
             holder.revokedThrough = through
             set(holder)

@@ -20,7 +20,9 @@ extension Security {
         let isProven = !member.isPlain || member.identity.kind == .node && member.takesTLS
         if member.identity.kind == .controller {
             if !member.hasSeal { return "has no seal yet" }
-        } else if !isProven, certificate(of: member.identity)?.isValid(at: clock) != true {
+        } else if !isProven, !state.hasOperatorsAuthority,
+            certificate(of: member.identity)?.isValid(at: clock) != true
+        {
             return "has no certificate yet"
         }
         if member.taken < state.number { return "has not got the last change yet" }

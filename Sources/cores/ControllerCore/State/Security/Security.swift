@@ -13,7 +13,7 @@ public struct Security: Sendable {
     /// After its end a token is remembered for so long, to say that it ended.
     static let tokenMemory: UInt64 = 7 * 86_400_000
     /// Certificates that ended longer ago are not renewed: a cluster may be off for a year. Revocations stay as long: a clock
-    /// that is weeks ahead for a while lets nobody in again, nor does a certificate of an authority that gives longer ones.
+    /// that is weeks ahead for a while lets nobody in again.
     static let holderMemory: UInt64 = 400 * 86_400_000
     /// Of the state, which is one record, in etcd too: the rest of what fits is for revocations.
     static let bytesMax = Limits.etcdRecordBytesMax - 256 << 10
@@ -138,7 +138,10 @@ public struct Security: Sendable {
         let isOver = { (revocation: Revocation) in
             revocation.through < clock - min(clock, Self.holderMemory)
         }
-        guard state.revocations.contains(where: isOver) else { return }
+        // Nobody here knows when the certificates of an operator's own authority end.
+        guard !state.hasOperatorsAuthority, state.revocations.contains(where: isOver) else {
+            return
+        }
         state.revocations.removeAll(where: isOver)
         isStateChanged = true
     }
