@@ -214,6 +214,9 @@ def test_without_any_backup_the_nodes_give_the_metadata_back(restored):
     cluster.check_everything_is_there()
     assert {(s["table"], s["start"], s["end"], s["group"], s["epoch"])
             for s in cluster.json("shards")["shards"]} == shards
+    # The default would delete what the operator had wanted to keep for longer.
+    assert cluster.kvctl("config", "get", "data-backup.keep").stdout.strip() == "3650d"
+    assert any("data-backup.keep" in finding["text"] for finding in found["findings"])
 
 
 def test_what_is_missing_is_said_and_not_restored_unasked(restored):

@@ -46,6 +46,9 @@ extension MetadataRecovery {
         for holder in revoked {
             transaction.put(StoreKey.identity(holder.identity)) { holder.encode(into: &$0) }
         }
+        transaction.changes += settings.map {
+            .put(key: StoreKey.setting($0.name), value: Bytes($0.text.utf8), lease: .none)
+        }
         putDecisions(into: &transaction)
         putAudit(into: &transaction)
         var records = transaction.changes.compactMap { change -> MetadataRecord? in
@@ -67,6 +70,17 @@ extension MetadataRecovery {
             shards: shards.count,
             moves: operations.count { $0.origin == "restore" && !$0.isFinished },
             security: security)
+    }
+
+    /// No node knows how long it was to be kept. By the default the first controller would at once delete what is older.
+    mutating func keepDataBackup() {
+        guard level >= .fourth else { return }
+        let (name, longest) = (RuntimeSetting.dataBackupKeep.name, "3650d")
+        settings.append((name, longest))
+        note(
+            "changed",
+            "\(name) is \(longest), so that nothing is deleted from a backup of the data. Set it again: "
+                + "kvctl config set \(name) TIME")
     }
 
     /// The older state may be from before the level rose.

@@ -120,6 +120,8 @@ public struct MetadataRecovery {
     var tables = SortedRecords<TableID, Table>()
     var shards = SortedRecords<ShardID, Shard>()
     var operations: [OperationRecord] = []
+    /// Beside those of the older state.
+    var settings: [(name: String, text: String)] = []
     /// Those that the restore ends.
     var ended: [OperationID] = []
     /// Nodes that these held.
@@ -150,6 +152,7 @@ public struct MetadataRecovery {
         recovery.findSecurity()
         recovery.settleOperations()
         recovery.retireLeftovers()
+        if older.isEmpty { recovery.keepDataBackup() }
         recovery.noteRestore()
         return recovery.result(cluster, older, Revision(revision.rawValue + Self.revisionJump))
     }
