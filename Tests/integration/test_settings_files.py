@@ -2,9 +2,10 @@
 error says where the mistake is and which. What the first release ran with goes on, with a warning."""
 
 import re
+import subprocess
 
 import pytest
-from conftest import run
+from conftest import BINARIES, run
 
 CLEAN = {
     "kvnode": """\
@@ -506,3 +507,20 @@ def test_directories_of_the_first_release_stay(path, warning, tmp_path):
     (tmp_path / path).mkdir(parents=True)
     values, said = check("kvnode", NODE.replace("/srv/disk1", path).encode(), tmp_path)
     assert values and f"2: {warning}" in said
+
+
+@pytest.mark.parametrize("flags, is_secret", [
+    (["--backup-to=s3://bucket/?endpoint=http://127.0.0.1:9"], True),
+    (["--security-certificate=/c.pem", "--security-authorities=/a.pem"], True),
+    (["--etcd-user=root"], True),
+    (["--etcd-cert=/c.pem"], True),
+    (["--security-certificate=/c.pem"], False),
+    (["--backup-to=s3://"], False),
+])
+def test_only_the_check_before_a_reload_does_without_secrets(flags, is_secret, tmp_path):
+    def check(**environment):
+        return subprocess.run([BINARIES / "kvcontrollerd", "--name=c", f"--data={tmp_path}", "--check-config", *flags],
+                              env=environment, capture_output=True, check=False).returncode
+
+    assert check() == 78
+    assert check(MAINPID="1") == (0 if is_secret else 78)

@@ -6,7 +6,7 @@ import KVBase
 
 public enum ObjectStoreLocation {
     /// Opens the store that `text` names. Keys of S3 come from the file `credentials`, or from
-    /// where `S3Keys` finds them.
+    /// where `S3Keys` finds them; without any it throws `.unauthenticated`.
     ///
     /// A directory is made when it is first used, with `creates`, if its parent exists.
     public static func open(

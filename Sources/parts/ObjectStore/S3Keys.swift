@@ -35,7 +35,7 @@ public struct S3Keys: Hashable, Sendable {
             if let keys = try? read(file, profile: section, isOwn: false) { return keys }
         }
         throw DatabaseError(
-            .invalidRequest,
+            .unauthenticated,
             "no keys for S3: name a file of them by kvctl's --credentials or a daemon's "
                 + "backup.credentials and data-backup.credentials, or give $CREDENTIALS_DIRECTORY/backup, AWS_ACCESS_KEY_ID and "
                 + "AWS_SECRET_ACCESS_KEY in the environment, or ~/.aws/credentials")

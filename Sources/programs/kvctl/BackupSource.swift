@@ -40,9 +40,15 @@ struct BackupSource {
     init?(_ invocation: Invocation) throws(Failure) {
         guard let place = invocation.string("from") else { return nil }
         archive = try failing { () throws(DatabaseError) in
-            BackupArchive(
-                try ObjectStoreLocation.open(
-                    place, credentials: invocation.string("credentials")))
+            do throws(DatabaseError) {
+                return BackupArchive(
+                    try ObjectStoreLocation.open(
+                        place, credentials: invocation.string("credentials")))
+            } catch {
+                // Nobody has refused anything yet: the command lacks keys.
+                throw error.code == .unauthenticated
+                    ? DatabaseError(.invalidRequest, error.message) : error
+            }
         }
     }
 

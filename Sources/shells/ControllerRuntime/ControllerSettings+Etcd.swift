@@ -82,7 +82,9 @@ extension ControllerServerSettings {
             throw DatabaseError(.invalidRequest, "etcd.prefix has 1 to 256 bytes")
         }
         guard (certificate == nil) == (key == nil) else {
-            throw DatabaseError(.invalidRequest, "etcd.cert and etcd.key go together")
+            throw DatabaseError(
+                key == nil ? .unauthenticated : .invalidRequest,
+                "etcd.cert and etcd.key go together")
         }
         for file in [authority, certificate, key] {
             if let file, access(file, R_OK) != 0 {
@@ -95,7 +97,8 @@ extension ControllerServerSettings {
         let passwordFile = settings.optionalString("etcd.password.file")
         guard (etcd.user == nil) == (passwordFile == nil) else {
             throw DatabaseError(
-                .invalidRequest, "etcd.user and etcd.password.file go together")
+                passwordFile == nil ? .unauthenticated : .invalidRequest,
+                "etcd.user and etcd.password.file go together")
         }
         if let passwordFile { etcd.password = try password(in: passwordFile) }
         return EtcdNode.Settings(

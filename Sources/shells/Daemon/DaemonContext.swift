@@ -69,7 +69,8 @@ public final class DaemonContext: Sendable {
     /// SIGPIPE, and raises the limit of open files. On wrong settings, `--help`, `--version` and
     /// `--check-config` it prints what there is to say and ends the process: 0, 2 (command line) or
     /// 78 (configuration). Beside `settings` every daemon has those of `CommonSettings`. `validate`
-    /// looks at the settings as a whole, whenever they are read.
+    /// looks at the settings as a whole, whenever they are read; it throws `.unauthenticated` when a secret
+    /// is missing.
     public static func start(
         name: String, summary: String, settings: [Setting], validate: @escaping Validation,
         arguments: [String] = CommandLine.arguments
@@ -84,7 +85,9 @@ public final class DaemonContext: Sendable {
                 writeAll(STDOUT_FILENO, text)
                 exit(0)
             case .check(let settings):
-                let warnings = try check(settings, validate)
+                // systemd 252 hides the credentials from ExecReload=, which gets MAINPID.
+                let warnings = try check(
+                    settings, validate, seesSecrets: environment["MAINPID"] == nil)
                 // A reload has them checked first: that they are right is no news.
                 if Log.isJournal(STDOUT_FILENO) { exit(0) }
                 writeAll(STDOUT_FILENO, settings.report())
@@ -107,12 +110,14 @@ public final class DaemonContext: Sendable {
     }
 
     private static func check(
-        _ settings: Settings, _ validate: Validation
+        _ settings: Settings, _ validate: Validation, seesSecrets: Bool = true
     ) throws(ConfigurationError) -> [String] {
         do throws(DatabaseError) {
             try CommonSettings.check(settings)
             return try settings.warnings + validate(settings)
         } catch {
+            // The daemon has them, and checks everything again before it follows.
+            if error.code == .unauthenticated, !seesSecrets { return [error.message] }
             // Some settings are looked up in what is stored.
             throw ConfigurationError(
                 [error.message], exitCode: error.fault == .damaged ? .storage : .configuration)

@@ -128,7 +128,7 @@ public struct KeyringSettings: Sendable {
             files = Files(certificate: certificate, key: key, authorities: authorities)
         } else if let missing = paths.firstIndex(of: nil), paths.contains(where: { $0 != nil }) {
             throw DatabaseError(
-                .invalidRequest,
+                paths[0] != nil && paths[2] != nil ? .unauthenticated : .invalidRequest,
                 "\(names[missing]) is missing: \(names.joined(separator: ", ")) go together")
         }
     }

@@ -376,6 +376,23 @@ def a_good_file_is_reloaded():
 
 
 @check
+def a_file_that_needs_a_credential_is_reloaded():
+    unit, file, keys = "kvnode@node-1", ETC / "node-1.ini", Path("/etc/credstore/kvnode.backup")
+    good = file.read_text()
+    keys.write_text("[default]\naws_access_key_id = a\naws_secret_access_key = b\n")
+    systemctl("restart", unit)
+    file.write_text(good + "[data-backup]\nto = s3://bucket/data?endpoint=http://127.0.0.1:9\n")
+    try:
+        systemctl("reload", unit)
+        wait_for(lambda: status(unit).endswith("(needs a restart for: data-backup.to)"), "the reload")
+    finally:
+        file.write_text(good)
+        keys.unlink()
+        systemctl("restart", unit)
+    wait_for(healthy, "a healthy cluster")
+
+
+@check
 def a_bad_file_is_refused_and_nothing_changes():
     for unit, file in (("kvnode@node-1", "node-1"), ("kvrouter", "router"),
                        ("kvcontrollerd", "controller")):
