@@ -93,6 +93,7 @@ def test_a_bucket_that_is_busy_slow_and_lets_nothing_go(tmp_path):
 
         cluster.load(seed, ["dropped"], 2)
         cluster.work("data-backup", "now")
+        assert "its keys" in cluster.kvctl("data-backup", "kit").stdout
         old = changes()
         cluster.work("table", "drop", "dropped", "--yes")
         dropped = time.monotonic()

@@ -17,6 +17,7 @@ import redis
 
 from conftest import free_port, is_alive, run, wait_for
 from etcd_gateway import EtcdGateway
+from fake_security import Authority
 from test_controllers import Controllers, Creator
 from test_metrics import documented, scrape, value
 
@@ -430,6 +431,19 @@ def test_tls_and_users(tmp_path):
     finally:
         close(cluster)
         etcd.close()
+
+
+def test_an_unknown_authority_of_etcd_is_named(cluster, tmp_path):
+    """Also when the time runs out in the middle of the last attempt."""
+    certificate, key = Authority(tmp_path / "pki").issue("node/etcd", ",IP:127.0.0.1")
+    port = free_port()
+    with subprocess.Popen(["openssl", "s_server", "-quiet", "-www", "-accept", f"127.0.0.1:{port}", "-cert", certificate,
+                           "-key", key], stderr=subprocess.DEVNULL) as server:
+        try:
+            said = cluster.kvctl("metadata", "migrate", "--to", "etcd", "--etcd-endpoints", f"https://127.0.0.1:{port}", "--dry-run")
+        finally:
+            server.kill()
+    assert said.returncode != 0 and "certificate" in said.stdout + said.stderr, said
 
 
 def test_an_etcd_that_was_restarted_knows_no_token(tmp_path):

@@ -232,7 +232,7 @@ public enum MetadataPlace: Hashable, Sendable {
                 + ", etcd.prefix = \(move.prefix), and no peers; if listen.rpc names no host, announce.rpc too"
         case .embedded:
             return
-                "the metadata was moved out of etcd: set metadata = embedded, and no etcd.endpoints"
+                "the metadata was moved out of etcd: set metadata = embedded, peers if there are several controllers, and no etcd.endpoints"
         }
     }
 }

@@ -44,6 +44,7 @@ final class EtcdGateway: Sendable {
     ) throws(EtcdFailure) -> JSONTree {
         let end = monotonicNow() + nanoseconds(patience ?? settings.patience)
         var round = 0
+        var earlier: EtcdFailure?
         while true {
             let endpoint = state.withLock { $0.endpoint }
             let failure: EtcdFailure
@@ -60,8 +61,10 @@ final class EtcdGateway: Sendable {
             let pause: UInt64 =
                 isHere || round % settings.endpoints.count == 0 ? 100_000_000 : 0
             guard !ending.isAborted, monotonicNow() + Nanoseconds(pause) < end else {
-                throw failure
+                // An attempt that the end cut short does not know the cause.
+                throw monotonicNow() + .milliseconds(5) < end ? failure : earlier ?? failure
             }
+            earlier = failure
             if pause > 0 { usleep(useconds_t(pause / 1_000)) }
         }
     }

@@ -358,10 +358,12 @@ enum DataBackupReport {
             "To restore this cluster when all its machines are gone, keep outside of it:",
             "  the place      \(status["destination"].text)",
         ]
-        if status["destination"].string?.hasPrefix("s3://") == true {
-            lines.append(
-                "  its keys       the file of data-backup.credentials, or other keys that may read there"
-            )
+        // A bucket is shown by its endpoint.
+        if ["http://", "https://"].contains(where: status["destination"].text.hasPrefix) {
+            lines += [
+                "  its URL        s3://..., as data-backup.to has it",
+                "  its keys       those that the daemons have for S3, or others that may read there",
+            ]
         }
         if status["isEncrypted"].bool == true {
             lines.append(
