@@ -509,11 +509,14 @@ def test_directories_of_the_first_release_stay(path, warning, tmp_path):
     assert values and f"2: {warning}" in said
 
 
+IN_ETCD = ("--metadata=etcd", "--etcd-endpoints=https://127.0.0.1:9")
+
+
 @pytest.mark.parametrize("flags, is_secret", [
     (["--backup-to=s3://bucket/?endpoint=http://127.0.0.1:9"], True),
     (["--security-certificate=/c.pem", "--security-authorities=/a.pem"], True),
-    (["--etcd-user=root"], True),
-    (["--etcd-cert=/c.pem"], True),
+    ([*IN_ETCD, "--etcd-user=root"], True),
+    ([*IN_ETCD, "--etcd-cert=/c.pem"], True),
     (["--security-certificate=/c.pem"], False),
     (["--backup-to=s3://"], False),
 ])
