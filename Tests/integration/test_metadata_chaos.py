@@ -249,9 +249,9 @@ def check_that_places_are_unique(cluster):
         assert len(nodes) == len(group["replicas"]) == 3, group
     cluster.kill(*NAMES)
     found = cluster.known_to_nodes()
-    # That it would not be written beside the metadata that is there, and who its users are, say nothing of the map.
+    # That it would not be written beside the metadata that is there, and its users and settings, say nothing of the map.
     findings = [finding for finding in found["findings"] if finding["kind"] != "refused"
-                and not finding["text"].startswith("users and revocations")]
+                and not finding["text"].startswith(("users and revocations", "data-backup.keep"))]
     assert not findings and not found["unconfirmed"], found
     assert (found["shards"], found["moves"], found["tables"]) == (
         len(known), 0, len(tables)), found

@@ -303,7 +303,13 @@ extension ControllerServerSettings {
         etcd = try Self.etcd(settings, place, data, address, admin)
         if etcd != nil { core.recordBytesMax = Limits.etcdRecordBytesMax }
         etcdAt = { (endpoints, prefix) throws(DatabaseError) in
-            try Self.etcd(settings, endpoints, prefix, data, address, admin)
+            do throws(DatabaseError) {
+                return try Self.etcd(settings, endpoints, prefix, data, address, admin)
+            } catch {
+                // The settings lack a secret, not the caller.
+                throw error.code == .unauthenticated
+                    ? DatabaseError(.invalidRequest, error.message) : error
+            }
         }
         if case .embedded = place { quorum.mayFound = false }
     }

@@ -448,11 +448,12 @@ public final class Keyring {
             switch result {
             case .failure(let error): wait(for: error.message, Self.restInterval)
             case .success(var shown):
-                // The authorities count all the same: one of them may have been taken out for a reason.
-                if let objection = Credentials.objection(to: shown), let own,
-                    Credentials.objection(to: (own.key, own.chain, shown.roots)) == nil
-                {
-                    (shown.key, shown.chain) = (own.key, own.chain)
+                if let objection = Credentials.objection(to: shown) {
+                    // The authorities count all the same: one of them may have been taken out for a reason.
+                    if let own, Credentials.objection(to: (own.key, own.chain, shown.roots)) == nil
+                    {
+                        (shown.key, shown.chain) = (own.key, own.chain)
+                    }
                     wait(
                         for: "\(files.certificate) would be refused: \(objection)",
                         Self.restInterval)

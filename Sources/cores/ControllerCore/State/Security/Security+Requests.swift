@@ -123,7 +123,7 @@ extension Security {
 
     private func stillMember(_ identity: Identity) -> DatabaseError {
         let steps =
-            "Take it out (kvctl controller remove \(identity.name); if it is the only one, add another first) "
+            "Take it out (kvctl controller remove \(identity.name); if it is the only one, see Runbooks/stolen-key.md) "
             + "and repeat this"
         return DatabaseError(
             .refused,
