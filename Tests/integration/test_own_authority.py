@@ -106,7 +106,7 @@ def test_a_restore_needs_no_seal_and_leaves_the_cluster_closed(site, tmp_path):
     assert run("kvctl", "shards", "kept", "--controllers", site.address, "--request-timeout", "1s").returncode != 0
 
 
-def test_a_revocation_voids_earlier_certificates_whatever_their_serial_numbers(site):
+def test_a_revocation_voids_earlier_certificates_whatever_their_serial_numbers(site, tmp_path):
     def certificates():
         return [site.certify("user/anna", serial=serial) for serial in (1, 2**63 - 1, 2**64 - 1, 2**150)]
 
@@ -117,11 +117,31 @@ def test_a_revocation_voids_earlier_certificates_whatever_their_serial_numbers(s
     site.start_node()
     site.add_user("anna")
     earlier = certificates()
-    assert taken(earlier) == [True] * 4
+    # Named like the cluster's own, whose serial numbers hold the time of issue.
+    site.signer = Authority(tmp_path / "Rangekeeper authority 1", site.root)
+    earlier += certificates()
+    assert taken(earlier) == [True] * 8
     site.ask("certs", "revoke", "user", "anna", "--yes")
     # Certificates begin at whole seconds.
     time.sleep(1.1)
-    assert taken(earlier + certificates()) == [False] * 4 + [True] * 4
+    assert taken(earlier + certificates()) == [False] * 8 + [True] * 4
+
+
+def test_a_revoked_node_comes_back_with_a_new_certificate(site):
+    def is_up():
+        return site.ask("nodes")["nodes"][0]["state"] == "up"
+
+    site.start_controller()
+    site.start_node()
+    site.ask("certs", "revoke", "node", "n1", "--yes")
+    wait_for(lambda: not is_up(), what="a node that is shut out")
+    time.sleep(1.1)
+    assert not is_up()
+    site.processes[-1].terminate()
+    site.processes[-1].wait()
+    site.start_node()
+    wait_for(is_up, what="its return")
+    site.ask("table", "create", "served")
 
 
 @pytest.mark.parametrize("has_intermediate", [False, True])

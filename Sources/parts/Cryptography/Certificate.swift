@@ -18,8 +18,6 @@ public final class Certificate: @unchecked Sendable {
     public let hosts: [String]
     /// 0 when it is longer than those of `CertificateSerial`.
     public let serial: UInt64
-    /// In milliseconds since 1970. Only the cluster's own serial numbers have it: of others, the start of `validity` counts.
-    public let issuedAt: UInt64
     /// From when until when it is valid, in seconds since 1970.
     public let validity: ClosedRange<Int64>
 
@@ -43,9 +41,6 @@ public final class Certificate: @unchecked Sendable {
         }
         publicKey = derBytes { i2d_PUBKEY(key, $0) }
         validity = start...end
-        issuedAt =
-            Self.issuer(of: certificate).hasPrefix(Signer.namePrefix)
-            ? CertificateSerial.issuedAt(serial) : UInt64(clamping: start) * 1_000
     }
 
     deinit { X509_free(certificate) }
@@ -96,13 +91,6 @@ public final class Certificate: @unchecked Sendable {
         let key = X509_get0_pubkey(certificate)
         return EVP_DigestVerifyInit(context, nil, digest(for: key), nil, key) == 1
             && EVP_DigestVerify(context, signature, signature.count, message, message.count) == 1
-    }
-
-    /// Its common name; empty without one.
-    private static func issuer(of certificate: OpaquePointer) -> String {
-        let name = X509_get_issuer_name(certificate)
-        let place = X509_NAME_get_index_by_NID(name, NID_commonName, -1)
-        return place < 0 ? "" : text(X509_NAME_ENTRY_get_data(X509_NAME_get_entry(name, place)))
     }
 
     private static func seconds(_ time: UnsafePointer<ASN1_TIME>?) -> Int64? {

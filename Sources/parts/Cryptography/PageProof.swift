@@ -55,7 +55,7 @@ public enum PageProof {
         guard certificate.validity.contains(Int64(now)) else {
             throw refuse("the certificate of \(identity) has ended, or is not valid yet")
         }
-        guard !state.isRevoked(identity, issuedAt: certificate.issuedAt) else {
+        guard !state.isRevoked(certificate) else {
             throw refuse("the certificate of \(identity) was revoked")
         }
         guard certificate.verifies(signature, of: message(method, path, time)) else {

@@ -11,7 +11,6 @@ public struct Signer: Sendable {
     private let key: PrivateKey
     private let name: String
 
-    static let namePrefix = "Rangekeeper authority "
     // From 2020 to 2120: an authority ends when it is exchanged, and a clock that is wrong does not end it.
     private static let validity: ClosedRange<Int64> = 1_577_836_800...4_733_510_400
 
@@ -20,7 +19,7 @@ public struct Signer: Sendable {
     public init(seal: Bytes, number: UInt32) {
         let key = PrivateKey(derivedFrom: seal, for: "rangekeeper authority \(number)")
         self.key = key
-        name = Self.namePrefix + "\(number)"
+        name = "Rangekeeper authority \(number)"
         certificate = Self.make(
             .authority(name), serial: UInt64(number), publicKey: key.publicKey,
             validity: Self.validity, issuer: nil, key: key)

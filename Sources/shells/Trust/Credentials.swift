@@ -131,8 +131,17 @@ public struct Credentials: Sendable {
         return (key, chain, try certificates(files.authorities))
     }
 
+    /// A certificate that others would refuse does not replace one that they take. The authorities count all the same: one
+    /// of them may have been taken out for a reason.
+    func usable(of read: Shown) -> (Shown, objection: String?) {
+        let objection = Self.objection(to: read)
+        guard objection != nil, let key = content.key else { return (read, objection) }
+        let kept = (key, content.chain, read.roots)
+        return (Self.objection(to: kept) == nil ? kept : read, objection)
+    }
+
     /// Why a daemon with the same authorities would not take it now; nil when it would.
-    static func objection(to shown: Shown) -> String? {
+    private static func objection(to shown: Shown) -> String? {
         guard shown.chain[0].isForBothSides else {
             return "it is not for both serverAuth and clientAuth"
         }
@@ -274,11 +283,7 @@ extension Credentials {
     }
 
     /// It has no certificate, or one that counts no more, whatever its end is.
-    var isVoid: Bool {
-        certificate.map {
-            dismissal != nil || state.isRevoked(identity, issuedAt: $0.issuedAt)
-        } ?? true
-    }
+    var isVoid: Bool { dismissal != nil || certificate.map(state.isRevoked) ?? true }
 
     func isGood(at now: UInt64) -> Bool {
         !isVoid && certificate?.validity.contains(Int64(now / 1_000)) == true

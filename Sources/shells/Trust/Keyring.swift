@@ -447,13 +447,9 @@ public final class Keyring {
             guard let self else { return }
             switch result {
             case .failure(let error): wait(for: error.message, Self.restInterval)
-            case .success(var shown):
-                if let objection = Credentials.objection(to: shown) {
-                    // The authorities count all the same: one of them may have been taken out for a reason.
-                    if let own, Credentials.objection(to: (own.key, own.chain, shown.roots)) == nil
-                    {
-                        (shown.key, shown.chain) = (own.key, own.chain)
-                    }
+            case .success(let read):
+                let (shown, objection) = credentials.usable(of: read)
+                if let objection {
                     wait(
                         for: "\(files.certificate) would be refused: \(objection)",
                         Self.restInterval)
@@ -505,7 +501,7 @@ extension Keyring: ConnectionSecurity {
         func refuse(_ why: String) -> DatabaseError {
             DatabaseError(.unauthenticated, "the certificate of \(identity) \(why)")
         }
-        guard !state.isRevoked(identity, issuedAt: certificate.issuedAt) else {
+        guard !state.isRevoked(certificate) else {
             return refuse("was revoked")
         }
         guard certificate.validity.contains(Int64(clock() / 1_000)) else {

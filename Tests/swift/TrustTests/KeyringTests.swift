@@ -257,8 +257,7 @@ private final class FullAtFirst: Sendable {
 
         // After a restart, and without controllers.
         let anew = try Credentials(places[0].settings(Identity(.node, "node-1")))
-        #expect(
-            anew.state.isRevoked(Identity(.node, "node-2"), issuedAt: other.certificate!.issuedAt))
+        #expect(anew.state.isRevoked(other.certificate!))
     }
 
     @Test func whoWasSentAwayHearsWhyAndGoesByItsTokenWithAnotherKey() throws {

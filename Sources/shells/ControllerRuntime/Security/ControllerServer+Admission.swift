@@ -128,7 +128,7 @@ extension ControllerServer {
             state.authorities.lazy.compactMap({ Certificate(der: $0.certificate) })
                 .contains(where: { shown.isSigned(by: $0) })
         else { return nil }
-        return shown.issuedAt
+        return state.issueTime(of: shown)
     }
 
     /// Finds the verifier that the password fits; an empty one for none. Off the loop, and for who guesses later.

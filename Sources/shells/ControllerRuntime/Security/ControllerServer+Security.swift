@@ -172,12 +172,9 @@ extension ControllerServer {
     private func news(
         _ certificate: Certificate, of identity: Identity, _ state: SecurityState
     ) -> CertificateHolder? {
-        let issuedAt = certificate.issuedAt
+        let issuedAt = CertificateSerial.issuedAt(certificate.serial)
         guard issuedAt > controller?.security.certificate(of: identity)?.issuedAt ?? 0,
-            let authority = state.authorities.first(where: { authority in
-                authority.number > 0
-                    && Certificate(der: authority.certificate).map(certificate.isSigned) == true
-            })
+            let authority = state.clustersAuthority(of: certificate)
         else { return nil }
         return CertificateHolder(
             identity: identity, key: SHA256.digest(certificate.publicKey), issuedAt: issuedAt,

@@ -90,7 +90,7 @@ struct AccessBook {
         func refuse(_ why: String) -> DatabaseError {
             DatabaseError(.unauthenticated, "the certificate of \(identity) is void: \(why)")
         }
-        guard !state.isRevoked(identity, issuedAt: certificate.issuedAt) else {
+        guard !state.isRevoked(certificate) else {
             throw refuse("it was revoked")
         }
         guard !formerAuthorities.contains(where: certificate.isSigned) else {

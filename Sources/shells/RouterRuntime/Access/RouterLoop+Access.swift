@@ -27,7 +27,8 @@ extension RouterLoop {
         access = AccessBook(
             keyring.state, ownPasswords: options.ownPasswords,
             formerAuthorities: keyring.credentials.issuers.former)
-        for session in sessions { session?.accessDidChange() }
+        var judged: [Bytes: Account?] = [:]
+        for session in sessions { session?.accessDidChange(judged: &judged) }
     }
 
     /// Whether that client may speak as it does. A proxy that ends TLS for its clients speaks plain text.

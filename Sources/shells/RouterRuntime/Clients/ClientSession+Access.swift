@@ -43,7 +43,8 @@ extension ClientSession {
     }
 
     /// The cluster's users, or what this router goes by, are others now.
-    func accessDidChange() {
+    /// `judged`: by certificate. Thousands of clients may share one, and its signature may have to be checked.
+    func accessDidChange(judged: inout [Bytes: Account?]) {
         guard isIdentified else { return }
         let access = router.access
         isBarred = !router.takes(connection)
@@ -52,7 +53,9 @@ extension ClientSession {
         case .nothing: account = account == nil ? access.stranger : access.formerStranger
         case .password: go(on: account.flatMap(access.successor))
         case .certificate(let certificate):
-            go(on: (try? access.account(of: certificate)) ?? nil)
+            let successor = judged[certificate.der, default: try? access.account(of: certificate)]
+            judged.updateValue(successor, forKey: certificate.der)
+            go(on: successor)
         }
     }
 

@@ -1,0 +1,27 @@
+// What the cluster's security says of a certificate.
+
+import SecurityCore
+
+extension SecurityState {
+    /// The authority that has signed it; nil for one of the operator's own, or one that was dropped.
+    public func clustersAuthority(of certificate: Certificate) -> Authority? {
+        authorities.first {
+            $0.number > 0 && Certificate(der: $0.certificate).map(certificate.isSigned) == true
+        }
+    }
+
+    /// In milliseconds since 1970. Only the cluster's own serial numbers have it: of others, the start of validity counts.
+    public func issueTime(of certificate: Certificate) -> UInt64 {
+        clustersAuthority(of: certificate) == nil
+            ? UInt64(clamping: certificate.validity.lowerBound) * 1_000
+            : CertificateSerial.issuedAt(certificate.serial)
+    }
+
+    public func isRevoked(_ certificate: Certificate) -> Bool {
+        // Most identities have no revocation, and cost no check of a signature.
+        guard let identity = certificate.identity, isRevoked(identity, issuedAt: 0) else {
+            return false
+        }
+        return isRevoked(identity, issuedAt: issueTime(of: certificate))
+    }
+}
