@@ -181,6 +181,22 @@ import ValueCore
         #expect(simulation.store.violations == [])
     }
 
+    @Test func aFormerIdStaysWhileItHasAPlaceInAGroup() {
+        var options = ClusterSimulation.Options()
+        options.settings.repairs = false
+        let simulation = ClusterSimulation(seed: 4, options)
+        simulation.run(for: .seconds(4))
+        let old = simulation.nodes[0].id
+        for _ in 0..<3 {
+            simulation.wipe(node: 0)
+            simulation.start(node: 0)
+            simulation.run(for: .seconds(2))
+        }
+        let former = simulation.store.durable.nodes.filter { $0.name.contains("~") }
+        #expect(former.count == 2 && former.contains { $0.id == old })
+        #expect(simulation.violations + simulation.store.violations == [])
+    }
+
     private func workload(_ simulation: ClusterSimulation) {
         simulation.run(for: .seconds(3))
         simulation.request(1, Self.create("a", splits: ["m"]))

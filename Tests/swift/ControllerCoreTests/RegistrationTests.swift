@@ -111,6 +111,27 @@ import Testing
             ).rejections.first?.code == .fenced)
     }
 
+    @Test func onlyTheLastFormerIdOfAWipedNodeStays() throws {
+        let bench = try Bench()
+        for (name, numbers) in [("ab", UInt64(1)...2), ("a", 3...7)] {
+            for number in numbers {
+                bench.register(number, Bench.registration(name, incarnation: number))
+                bench.step(.connectionClosed(ConnectionID(number)))
+            }
+        }
+        #expect(bench.store.durable.nodes.map(\.name) == ["ab~1", "ab", "a~6", "a"])
+        let back = Bench.registration("a", node: NodeID(3), cluster: 0xC1, incarnation: 9)
+        #expect(bench.register(9, back).rejections.first?.code == .fenced)
+        // Restored metadata takes nodes that it does not know.
+        var restore = MetadataTransaction()
+        restore.put(StoreKey.restored) {
+            $0.write(NodeID(8))
+            $0.write(UInt64(0))
+        }
+        _ = try bench.store.commit(restore).get()
+        #expect(try Bench(store: bench.store).register(1, back).rejections.first?.code == .fenced)
+    }
+
     private func register(
         _ bench: Bench, _ connection: UInt64, _ name: String, at address: String,
         from machine: String, host: String?, node: NodeID = .none, incarnation: UInt64 = 1

@@ -94,8 +94,27 @@ extension Controller {
     mutating func removeNode(
         _ name: String, _ request: RequestID, now: Instant, into effects: inout ControllerEffects
     ) throws(DatabaseError) {
-        let node = try find(node: name)
-        let id = node.record.id
+        try remove(
+            try find(node: name), because: OperationRecord.operatorReason, request, now: now,
+            into: &effects)
+    }
+
+    /// Everybody dials every node of the map, so of a node that is wiped again and again only the last former id stays for
+    /// operators to see. One that is still needed goes the next time.
+    mutating func forgetFormerNodes(
+        of name: String, but last: NodeID, now: Instant, into effects: inout ControllerEffects
+    ) {
+        for node in nodes.elements
+        where node.record.id != last && node.wasWiped && node.record.name.hasPrefix("\(name)~") {
+            try? remove(node, because: "\(name) was wiped again", nil, now: now, into: &effects)
+        }
+    }
+
+    private mutating func remove(
+        _ node: NodeStatus, because reason: String, _ request: RequestID?, now: Instant,
+        into effects: inout ControllerEffects
+    ) throws(DatabaseError) {
+        let (id, name) = (node.record.id, node.record.name)
         try checkEmpty(node, "be removed")
         guard node.connection == nil, !nodes.admissions.contains(where: { $0.record.id == id })
         else {
@@ -116,7 +135,7 @@ extension Controller {
         transaction.changes += voided
         nodes.update(id) { ($0.isHeld, $0.maintenanceEnd) = (true, nil) }
         decide(
-            "\(name) (node \(id)) is forgotten: \(OperationRecord.operatorReason)"
+            "\(name) (node \(id)) is forgotten: \(reason)"
                 + (left.isEmpty
                     ? ""
                     : "; not deleted from its disks: \(plural(left.count, "replaced replica"))"),

@@ -59,6 +59,7 @@ extension Controller {
                 "node \(old.id) is now called \(old.name): a wiped node took its name over "
                     + "as node \(admission.record.id)",
                 nodes: [old.id, admission.record.id], now: now, into: &effects)
+            forgetFormerNodes(of: admission.record.name, but: old.id, now: now, into: &effects)
         }
         outbox.publish(.node(admission.record))
         admit(admission, now: now, into: &effects)
@@ -192,8 +193,9 @@ extension Controller {
                     + "another name")
         }
         guard registration.cluster != 0, let known = nodes[registration.node] else {
-            // Admitted by metadata that was lost: it keeps its identity and what it holds.
-            if registration.cluster != 0, registration.node < issuedBelow { return nil }
+            // Admitted by metadata that was lost: it keeps its identity and what it holds, unless a newer node has its name.
+            let isNewest = nodes.named(name).map { $0.record.id < registration.node } ?? true
+            if registration.cluster != 0, registration.node < issuedBelow, isNewest { return nil }
             let reason =
                 registration.cluster != 0 && registration.node.rawValue < ids.node
                 ? "was removed from this cluster" : "was not issued by this cluster's metadata"
