@@ -44,6 +44,13 @@ struct LogIndexes {
         var run: GroupRun
         /// The furthest that this run or one before it in the list leads.
         var reach: LogIndex
+        /// Those of the run: a folded one may tell of thousands of tables.
+        var events: [TableID: [RangeEvent]]
+
+        init(set: Int, run: GroupRun) {
+            (self.set, self.run, reach) = (set, run, run.through)
+            events = Dictionary(grouping: run.events, by: \.table)
+        }
     }
 
     private struct Activation {
@@ -56,7 +63,7 @@ struct LogIndexes {
     /// Objects that cannot be used, and that nothing is known of.
     private let strangers: [String]
     /// Parts of sets that cannot be used. Most sets have none.
-    private var lost: [Int: [ChangePart]] = [:]
+    private var lost: [Int: [TableID: [ChangePart]]] = [:]
     /// In order of `before`.
     private var runs: [GroupID: [Stored]] = [:]
     private var forks: [GroupID: Forks] = [:]
@@ -68,10 +75,9 @@ struct LogIndexes {
         let superseded = archive.superseded
         for (place, set) in archive.sets.enumerated() where !superseded.contains(set.name) {
             let lost = set.parts.filter { !archive.isUsable($0.name) }
-            if !lost.isEmpty { self.lost[place] = lost }
+            if !lost.isEmpty { self.lost[place] = Dictionary(grouping: lost, by: \.table) }
             for run in set.runs {
-                runs[run.group, default: []].append(
-                    Stored(set: place, run: run, reach: run.through))
+                runs[run.group, default: []].append(Stored(set: place, run: run))
                 for event in run.events {
                     guard case .activated(let source, let floor) = event.kind, source != .none
                     else { continue }
@@ -86,9 +92,7 @@ struct LogIndexes {
             let forks = Forks(stored.map(\.run))
             self.forks[group] = forks
             runs[group]? += stored.flatMap { whole in
-                forks.beginnings(of: whole.run).map {
-                    Stored(set: whole.set, run: $0, reach: $0.through)
-                }
+                forks.beginnings(of: whole.run).map { Stored(set: whole.set, run: $0) }
             }
             runs[group]?.sort { $0.run.before.index < $1.run.before.index }
             var reach = LogIndex.none
@@ -110,8 +114,8 @@ struct LogIndexes {
         _ key: Bytes, of table: TableID, in set: Int, behind known: Sequencer,
         until moment: Sequencer
     ) -> String? {
-        lost[set]?.first {
-            $0.table == table && $0.last > known && $0.first <= moment && $0.range.contains(key)
+        lost[set]?[table]?.first {
+            $0.last > known && $0.first <= moment && $0.range.contains(key)
         }?.name
     }
 
@@ -220,10 +224,8 @@ struct LogIndexes {
                 return walk
             }
             walk.sets.append(stored.set)
-            for event in stored.run.events
-            where event.index > position.index && event.table == table
-                && event.range.contains(key)
-            {
+            for event in stored.events[table] ?? []
+            where event.index > position.index && event.range.contains(key) {
                 // Nothing was written between the fence and what comes now.
                 if event.sequencer > moment, heir == nil || event.takesBack {
                     walk.known = moment

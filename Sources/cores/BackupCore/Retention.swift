@@ -51,15 +51,20 @@ extension Coverage {
     /// come back.
     public func surplus(before horizon: Sequencer) -> [String] {
         var needs = Needs()
+        var outlived: [KeyRange: Bool] = [:]
         let ended = streams(endedBefore: horizon)
-        let gone = tables(goneBefore: horizon)
+        let unnamed = tables(unnamedSince: horizon)
+        // Behind a gap no way leads to the drop, and no new page comes.
+        let gone = unnamed.filter { drops[$0]?.contains { $0.sequencer <= horizon } == true }
         for table in tables {
             for (interval, bases) in basesByInterval(of: table) {
                 var ways: [KeptWay] = []
                 let isOver =
                     ended.contains(table)
-                    && bases.first.map { isOutlived(interval.start, $0.partitioning, at: horizon) }
-                        == true
+                    && bases.first.map {
+                        unnamed.contains(StreamKey.table(of: interval.start))
+                            || isOutlived(interval.start, $0.partitioning, at: horizon, &outlived)
+                    } == true
                 // A moment within a span cannot be had, one behind it can: the way has to lead over it.
                 if !isOver, !gone.contains(table) {
                     keep(interval.start, of: table, bases, at: horizon, until: nil, &ways, &needs)
@@ -75,14 +80,10 @@ extension Coverage {
         return (surplus + surplusSets(needs, before: horizon)).filter(archive.isUsable)
     }
 
-    /// Those that a log and the catalogue both call dropped. Behind a gap no way leads to that, and no new page comes.
-    private func tables(goneBefore horizon: Sequencer) -> Set<TableID> {
-        let entries = Dictionary(grouping: archive.tables, by: \.table.id)
-        return Set(
-            drops.filter { table, events in
-                events.contains { $0.sequencer <= horizon }
-                    && entries[table]?.allSatisfy { $0.until ?? .highest <= horizon } == true
-            }.keys)
+    /// Those that the catalogue calls dropped by then.
+    private func tables(unnamedSince horizon: Sequencer) -> Set<TableID> {
+        let later = archive.tables.filter { $0.until ?? .highest > horizon }
+        return Set(archive.tables.map(\.table.id)).subtracting(later.map(\.table.id))
     }
 
     private struct Needs {

@@ -90,10 +90,18 @@ extension Coverage {
     private func copies(_ keys: KeyRange, at moment: Sequencer) -> StoredCopies {
         var all: [StoredCopies.Copy] = []
         var ending: [ReplicaID] = []
-        for (stream, known) in ownerships.streams(of: keys.start) {
+        var newest: QuorumPlacement?
+        // Those first that may know the newest placement. Of the rest only its members count, and most are long gone.
+        let streams = ownerships.streams(of: keys.start).map { stream, known in
+            let epochs = known.lazy.filter { $0.since <= moment }.map(\.ownership.placement.epoch)
+            return (stream: stream, known: known, epoch: epochs.max() ?? .none)
+        }
+        for (stream, known, epoch) in streams.sorted(by: { $0.epoch > $1.epoch }) {
+            let replica = ReplicaID(stream: stream)
+            if let newest, epoch < newest.epoch, !newest.members.contains(replica) { continue }
             let (plan, gaps) = survey(stream, keys, at: moment)
             var (found, time) = (plan, moment)
-            if gaps.contains(where: \.isEnd) { ending.append(ReplicaID(stream: stream)) }
+            if gaps.contains(where: \.isEnd) { ending.append(replica) }
             if found == nil, !gaps.contains(where: \.isDrop),
                 let last = gaps.compactMap(\.known).min()
             {
@@ -104,8 +112,10 @@ extension Coverage {
             all.append(
                 StoredCopies.Copy(
                     plan: found, ownership: last.ownership, isOfMoment: time == moment))
+            let placement = last.ownership.placement
+            if placement.epoch > newest?.epoch ?? .none { newest = placement }
         }
-        return StoredCopies(all, ending: ending)
+        return StoredCopies(all.sorted { $0.replica < $1.replica }, ending: ending)
     }
 
     private func newest(_ keys: KeyRange) -> Sequencer? {
@@ -166,15 +176,18 @@ extension Coverage {
         return Set(newest.filter { $0.value < horizon }.map { TableID(stream: $0.key) })
     }
 
-    /// Whether no moment from the horizon on needs what such a stream has from this key on: others lead there, or its table was
-    /// dropped before. Otherwise it is part of the last way to the records.
-    func isOutlived(_ key: Bytes, _ partitioning: Partitioning, at horizon: Sequencer) -> Bool {
+    /// Whether no moment from the horizon on needs what such a stream has from this key on: others lead there.
+    /// Otherwise it is part of the last way to the records. `answers`: by virtual range, since each takes a look at all its streams.
+    func isOutlived(
+        _ key: Bytes, _ partitioning: Partitioning, at horizon: Sequencer,
+        _ answers: inout [KeyRange: Bool]
+    ) -> Bool {
         let table = StreamKey.table(of: key)
-        let entries = archive.tables.filter { $0.table.id == table }
-        if !entries.isEmpty, entries.allSatisfy({ $0.until ?? .highest <= horizon }) { return true }
         let keys = StreamKey.range(
             table, partitioning.routedRange(ofVirtualRange: StreamKey.virtualRange(of: key)))
-        return newest(keys) ?? .zero >= horizon
+        let answer = answers[keys] ?? (newest(keys) ?? .zero >= horizon)
+        answers[keys] = answer
+        return answer
     }
 }
 

@@ -12,9 +12,10 @@ extension Archive {
         let since = tables.isEmpty ? .zero : moment
         var isNew = false
         var known: Set<TableID> = []
+        let names = Dictionary(present.map { ($0.id, $0.name) }, uniquingKeysWith: { $1 })
         for place in tables.indices where tables[place].until == nil {
             let entry = tables[place].table
-            if present.contains(where: { $0.id == entry.id && $0.name == entry.name }) {
+            if names[entry.id] == entry.name {
                 known.insert(entry.id)
             } else {
                 tables[place].until = moment

@@ -125,6 +125,26 @@ private struct Streams {
         #expect(streams.copies(50).isEnough && !streams.copies(60).isEnough)
     }
 
+    @Test func ofAThousandFormerOwnersNoneIsReadOrKept() {
+        var streams = Streams()
+        var placements: [UInt64: QuorumPlacement] = [:]
+        for number in UInt32(3)...1_002 {
+            let time = UInt64(number) * 10
+            let placement = QuorumPlacement(
+                epoch: Epoch(.init(number)), owners: ids(1, 2, number), substitutes: [])
+            placements[time] = placement
+            streams.run(number, time - 1, time + 9, [time: placement])
+        }
+        for number in UInt32(1)...2 { streams.run(number, 0, 10_029, placements) }
+        for number in [3, 500, 1_002] as [UInt32] {
+            let copies = streams.copies(UInt64(number) * 10 + 5).copies
+            #expect(copies.map(\.replica) == ids(1, 2, number))
+        }
+        streams.page(500, 5_005)
+        #expect(
+            Coverage(streams.archive).surplus(before: at(10_025)) == ["p500-5005", "q500-5005"])
+    }
+
     /// They hear of each placement one after the other, and at last none of the first is left.
     @Test func noMomentIsLostWhileOwnersAreReplaced() {
         var streams = Streams()
