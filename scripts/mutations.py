@@ -5,6 +5,7 @@
 
 The faults are in Tests/mutations, each as text of the sources and what takes its place. They go into a copy of
 the sources below .build/mutations, all at once: the programs there have the one that their environment names.
+One in units or packages goes into a copy of its own.
 All simulators look for a fault, each for --seconds of CPU time at most. One that is out of their sight, in a shell
 or a parser, names a test that draws what it does: that runs with seed after seed for so long, by the clock.
 Beyond that no machine is told where to look, and without a fault it must find nothing. --check only sees whether every
@@ -21,6 +22,7 @@ import itertools
 import os
 import re
 import resource
+import shutil
 import signal
 import subprocess
 import sys
@@ -70,6 +72,11 @@ class Fault:
     def number(self) -> int:
         """By its name: a fault that is added changes no other file of the copy."""
         return zlib.crc32(self.name.encode())
+
+    @property
+    def is_switched(self) -> bool:
+        """Else it is in files that cannot ask which fault is wanted."""
+        return any("FAULT" in line for change in self.changes for line in change.new)
 
 
 @dataclass
@@ -153,14 +160,14 @@ def environment(fault: int) -> dict[str, str]:
 
 
 @functools.cache
-def failure(test: str, seed: int, fault: int) -> str | None:
+def failure(test: str, seed: int, fault: int, root: Path = ROOT) -> str | None:
     """What the test says first when it fails."""
     command: list[str | Path] = [
-        ROOT / ".build/venv/bin/python", "-m", "pytest", "--exitfirst", "-m", "", ROOT / f"Tests/integration/{test}.py"]
+        ROOT / ".build/venv/bin/python", "-m", "pytest", "--exitfirst", "-m", "", root / f"Tests/integration/{test}.py"]
     if is_swift(test):
         command = ["swift", "test", "-c", "release", "--skip-build", "--package-path", COPY, "--filter", test]
     ended = subprocess.run(
-        command, env=environment(fault) | {"RANGEKEEPER_BIN": str(PROGRAMS), "RANGEKEEPER_SEED": str(seed)}, cwd=ROOT,
+        command, env=environment(fault) | {"RANGEKEEPER_BIN": str(PROGRAMS), "RANGEKEEPER_SEED": str(seed)}, cwd=root,
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", check=False)
     if ended.returncode == 0:
         return None
@@ -168,12 +175,22 @@ def failure(test: str, seed: int, fault: int) -> str | None:
     return said[1][:200] if said else f"it ended with {ended.returncode}"
 
 
+def repository_with(fault: Fault) -> Path:
+    copy = COPY / fault.name
+    shutil.rmtree(copy, ignore_errors=True)
+    shutil.copytree(ROOT, copy, ignore=shutil.ignore_patterns(".build", ".git", "playground", "__pycache__"))
+    for name, text in changed_sources([fault]).items():
+        (copy / name).write_text(text)
+    return copy
+
+
 def draw(fault: Fault, seconds: int) -> Finding | None:
     """What the fault's test finds."""
+    root = ROOT if fault.is_switched else repository_with(fault)
     start = time.monotonic()
     # Those in Swift have many seeds in one run.
     for seed in [1] if is_swift(fault.test) else itertools.count(1):
-        text = failure(fault.test, seed, fault.number)
+        text = failure(fault.test, seed, fault.number, root)
         spent = time.monotonic() - start
         if spent > seconds:
             break
