@@ -239,6 +239,11 @@ def binaries() -> list[Path]:
     return sorted(built, key=lambda path: (path / "kvctl").stat().st_mtime, reverse=True)[:1]
 
 
+def is_in_use(network: str) -> bool:
+    """Whether the real machine has a route into a network such as 10.177.0."""
+    return bool(_call("ip", "route", "show", "root", f"{network}.0/24"))
+
+
 class Machines:
     """All machines of a network, by name. `image`: the directory of an earlier machine, which has ended; these
     begin with what it installed. `network`, as in 10.177.0: the real machine is in it too, with the number 254, so
@@ -256,6 +261,8 @@ class Machines:
             raise MachinesError(f"{network}: a network is the first three parts of its addresses, as in 10.177.0")
         if os.geteuid() != 0:
             raise NoNamespaces("machines are namespaces, and those need root")
+        if network and is_in_use(network):
+            raise MachinesError(f"{network} is in use on this machine: clients would reach what is there")
         self.directory = directory.resolve()
         self.directory.mkdir(parents=True, exist_ok=True)
         if (self.directory / self.STATE).exists():

@@ -6,11 +6,12 @@ import signal
 import subprocess
 import sys
 import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 from conftest import BINARIES, REPOSITORY, wait_for
-from machines import Machines, MachinesError
+from machines import Machines, MachinesError, NoNamespaces
 
 CONTROLLER = """\
 name = {name}
@@ -118,6 +119,15 @@ def site(tmp_path):
     yield make
     for one in sites:
         one.close()
+
+
+def test_a_network_that_is_in_use_is_refused(tmp_path):
+    try:
+        first = Machines(tmp_path / "first", ["m1"], network="10.176.0")
+    except NoNamespaces as error:
+        pytest.skip(str(error))
+    with closing(first), pytest.raises(MachinesError, match="in use"):
+        Machines(tmp_path / "second", ["m1"], network="10.176.0").close()
 
 
 def test_machines_that_have_ended_take_nobody_along(site):

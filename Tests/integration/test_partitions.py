@@ -16,15 +16,15 @@ import pytest
 import redis
 
 from conftest import WORKER, BINARIES, Cluster, run, wait_for
-from machines import Machines, NoNamespaces
+from machines import Machines, NoNamespaces, is_in_use
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 from workload import Workload
 
 pytestmark = pytest.mark.fault
 
-#: Networks of this process, each with its own addresses: two may exist at once.
-NETWORKS = itertools.count()
+#: Networks of this process, each with its own addresses: two may exist at once, and other runs have theirs.
+NETWORKS = (f"10.{177 + WORKER}.{number % 256}" for number in itertools.count(os.getpid()))
 PORT = 7000
 
 
@@ -41,7 +41,7 @@ class NetworkCluster(Cluster):
 
     def __init__(self, directory, environment=None):
         self.directory, self.environment = directory, environment or {}
-        self.net = f"10.{177 + WORKER}.{next(NETWORKS) % 256}"
+        self.net = next(itertools.filterfalse(is_in_use, itertools.islice(NETWORKS, 256)))
         self.machines, self.processes = None, {}
         #: By receiver, the senders that it does not hear.
         self.unheard = {}
