@@ -14,6 +14,10 @@ KEYS = 200
 DOUBT = 10
 
 
+def seconds_of(version):
+    return int(version[:16], 16) / 1e9
+
+
 class Change(NamedTuple):
     #: None: deleted.
     value: bytes | None
@@ -29,7 +33,7 @@ class Change(NamedTuple):
             return True if self.is_certain else None
         if self.sequencer:
             return self.sequencer <= moment
-        seconds = int(moment[:16], 16) / 1e9
+        seconds = seconds_of(moment)
         if self.start > seconds + DOUBT:
             return False
         return True if self.is_certain and self.end < seconds - DOUBT else None
@@ -52,6 +56,13 @@ class Ledger:
         if not change.is_certain:
             # It may come about at any time: nobody writes there any more.
             self.keys[place] = next(self._names)
+
+    def forget(self, before):
+        """Nobody will ask for moments before that time."""
+        self.sequencers = [one for one in self.sequencers if seconds_of(one) >= before]
+        for changes in self.changes.values():
+            settled = sum(change.is_certain and change.end < before - DOUBT for change in changes)
+            del changes[:max(0, settled - 1)]
 
     def possible(self, key, moment):
         """What the key may have as of the version `moment`, or now: mostly one value."""

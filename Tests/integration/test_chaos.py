@@ -15,6 +15,7 @@ import time
 from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from datetime import UTC, datetime
 from functools import cache
 from itertools import chain, pairwise
 from math import nan
@@ -46,7 +47,7 @@ from test_partition_chaos import ChaosNetwork
 from test_partitions import PORT
 from workload import Workload
 
-pytestmark = pytest.mark.fault
+pytestmark = [pytest.mark.fault, pytest.mark.filterwarnings("error::pytest.PytestUnhandledThreadExceptionWarning")]
 
 #: What right commands may be told while there are faults, by redis-py's class and the first words. Any other error says that
 #: the command was wrong. Whether a command was applied is judged by what is read afterwards.
@@ -57,6 +58,9 @@ OF_NAMES = ("ResponseError: no such key", "ResponseError: WRONGTYPE")
 SHIFT = 2
 #: For how long rounds are begun.
 MINUTES = float(os.environ.get("CHAOS_MINUTES", "0"))
+#: Seconds: how far back the backup goes, and how old a moment to restore is at most when a round begins. Changes are put
+#: together after ten minutes.
+KEPT, RESTORED = 1_200, 780
 #: Pairs of faults in a round, and answers that clients must get in it: a run without traffic proves nothing.
 PAIRS, ANSWERS = 3, 2_000
 #: Counts by itself, whatever the faults are.
@@ -213,6 +217,8 @@ class Chaos(NetworkHarm):
     def put_back(self, victim):
         with older_disk(self.cluster, victim):
             self.wait(0.1, 1, 4)
+        # Nothing guards a leader's last writes from such a voter: docs/internals/replication.md, "A whole disk that is older".
+        wait_for(lambda: all(group["leader"] not in (None, victim) for group in self.cluster.groups()), 60, "other leaders")
         self.cluster.start(victim)
 
     def rot(self, victim):
@@ -277,6 +283,13 @@ class Watch(threading.Thread):
         self.ending.set()
         self.join()
 
+    def wait_for_writes(self):
+        """Else the last time without one would have no end, and not count."""
+        now = time.monotonic()
+        for prober in chain(*self.probers.values()):
+            wait_for(lambda one=prober: any(began > now for began, _ in one.acknowledged), 60, f"a write to {prober.table}")
+            assert prober.errors.keys() <= {"UNAVAILABLE", "UNKNOWN", "TRYAGAIN", "closed"}, prober.errors
+
     def longest_gap(self, kind, start, end):
         """Seconds without an acknowledged write to one of the tables, around the time of a fault."""
         return max(later - earlier for prober in self.probers[kind]
@@ -287,14 +300,18 @@ class Watch(threading.Thread):
 class Everything(Operator):
     """An operator who also empties nodes, hands leaderships over, and goes back to what was."""
 
-    def __init__(self, cluster, seed, ledger):
+    def __init__(self, cluster, seed, ledgers):
         super().__init__(cluster, seed)
-        self.ledger, self.restored = ledger, {}
+        #: By the name of the new table: (ledger, moment).
+        self.restored = {}
+        self.ledgers = ledgers
 
     def choices(self):
         return *super().choices(), self.drain, self.transfer, self.transfer, self.restore, self.scrub, *[self.move_tallies] * 2
 
     def note(self, words, result):
+        if result.returncode < 0:
+            self.contradictions.append(("kvctl crashed", words, result.stderr))
         # No operation. What it finds is asked for when the round ends.
         if words[:2] != ["node", "scrub"]:
             super().note(words, result)
@@ -318,9 +335,12 @@ class Everything(Operator):
         return ["transfer", group["id"], self.generator.choice(group["replicas"])["node"]]
 
     def restore(self):
+        """To any moment, or to a late one."""
+        ledger = self.generator.choice(self.ledgers)
+        moment = self.generator.choice(ledger.sequencers[self.generator.choice((0, -500)):])
         name = f"restored-{len(self.restored)}"
-        self.restored[name] = self.generator.choice(self.ledger.sequencers)
-        return ["restore-table", self.ledger.table, "--at", self.restored[name], "--as", name]
+        self.restored[name] = ledger, moment
+        return ["restore-table", ledger.table, "--at", moment, "--as", name]
 
 
 def is_majority_met(groups, victims):
@@ -380,8 +400,10 @@ def check_recovery(cluster, operator):
 class Round:
     """What its seed draws: the faults, the clients and the operator."""
 
-    def __init__(self, cluster, seed, ledger, unled_ledger):
-        self.cluster, self.generator, self.ledger = cluster, random.Random(seed), ledger
+    def __init__(self, cluster, seed, ledgers, unled_ledger):
+        self.cluster, self.generator, self.ledgers = cluster, random.Random(seed), ledgers
+        for ledger in (*ledgers, unled_ledger):
+            ledger.forget(time.time() - RESTORED)
         self.harm = Chaos(cluster, self.generator)
         self.pairs = self.harm.draw()
         self.drawn = [name for pair in self.pairs for name in pair]
@@ -392,7 +414,7 @@ class Round:
                            deadlines="clock wrong" not in self.drawn)
         cluster.create_unled("unled")
         self.unled_ledger, self.registers = unled_ledger, []
-        self.writers = [self.names, Comparer(cluster, ledger, seed)]
+        self.writers = [self.names, *(Comparer(cluster, ledger, seed, pause=0.02) for ledger in ledgers)]
         # Tables without a leader have no guard against that. What they had before must stay.
         if "disk put back" not in self.drawn:
             self.registers = [Workload(cluster, "unled", threads=2, keys=12, seed=seed, pause=0.01)]
@@ -400,7 +422,7 @@ class Round:
         self.clients = (self.traffic.workload, self.traffic.inserts, *self.writers)
         # Too slow to be waited for with the others.
         self.tallies = Tallies(cluster, "tallies", seed, pause=0.2)
-        self.operator = Everything(cluster, seed, ledger)
+        self.operator = Everything(cluster, seed, ledgers)
 
     def play(self):
         """Answers how long tables took no write: (fault, seconds)."""
@@ -420,8 +442,9 @@ class Round:
                     wait_for_progress(*self.clients, seconds=60)
                 finally:
                     self.operator.stop()
-            # Until the last of these writes is answered.
+            # The second behind a fault counts for it.
             time.sleep(1)
+            watch.wait_for_writes()
         return [(kind + name, watch.longest_gap(kind, start, end)) for kind, name, start, end in spans]
 
     def meet(self, pair):
@@ -448,14 +471,14 @@ class Round:
         passing = (*PASSING, "ConnectionError") if "router killed" in self.drawn else PASSING
         wrong = {text: count for text, count in errors.items() if not text.startswith(passing)}
         assert not wrong, wrong
-        check_every_replica(cluster, "table", self.ledger.table)
+        check_every_replica(cluster, "table", "tallies", *(ledger.table for ledger in self.ledgers))
         self.traffic.check()
         self.tallies.check()
         self.names.check()
         self.names.clear()
         for one in self.registers:
             one.check()
-        for ledger in (self.ledger, self.unled_ledger):
+        for ledger in (*self.ledgers, self.unled_ledger):
             ledger.check(records(cluster, ledger.table))
         self.check_restored()
         self.check_disks()
@@ -466,14 +489,20 @@ class Round:
             assert result.returncode == 0, (node, result.stdout, result.stderr)
 
     def check_restored(self):
-        """What was restored among faults, and one table more."""
+        """What was restored among faults, one table more, and one without a leader as it is now."""
+        operator, now = self.operator, datetime.now(UTC).isoformat(timespec="milliseconds")
         wait_until_backed_up(self.cluster)
-        result = self.cluster.kvctl(*self.operator.restore(), "--wait")
-        assert result.returncode == 0, result.stderr
+        last = [operator.restore(), ["restore-table", self.unled_ledger.table, "--at", now, "--as", "restored-unled"]]
+        operator.restored["restored-unled"] = self.unled_ledger, None
+        for words in last:
+            result = self.cluster.kvctl(*words, "--wait")
+            assert result.returncode == 0, result.stderr
         present = self.cluster.tables()
-        for name, moment in self.operator.restored.items():
+        for words in (*operator.started.values(), *last):
+            assert words[0] != "restore-table" or words[-1] in present, (words, self.cluster.kvctl("ops", "list").stdout)
+        for name, (ledger, moment) in operator.restored.items():
             if name in present:
-                self.ledger.check(records(self.cluster, name), moment)
+                ledger.check(records(self.cluster, name), moment)
                 assert self.cluster.kvctl("table", "drop", name, "--yes").returncode == 0
 
 
@@ -499,9 +528,10 @@ def create_lasting_tables(cluster):
     """Those that all rounds share. Answers their ledgers."""
     for table in (*PROBED[""], "ledger"):
         assert cluster.kvctl("table", "create", table).returncode == 0
+    assert cluster.kvctl("table", "create", "tree-ledger", "--engine", "btree").returncode == 0
     for table in (*PROBED["no leader: "], "unled-ledger"):
         cluster.create_unled(table)
-    return Ledger("ledger"), Ledger("unled-ledger")
+    return [Ledger("ledger"), Ledger("tree-ledger")], Ledger("unled-ledger")
 
 
 def lost_seconds():
@@ -531,7 +561,8 @@ def seed_behind(seed):
 def test_two_faults_at_once(cluster, record_property):
     seed, end = seed_of(1), time.monotonic() + 60 * MINUTES
     cluster.wait_until_risen()
-    assert cluster.kvctl("config", "set", "release.after", "1s").returncode == 0
+    for setting in (("release.after", "1s"), ("data-backup.keep", f"{KEPT}s")):
+        assert cluster.kvctl("config", "set", *setting).returncode == 0
     ledgers, outages = create_lasting_tables(cluster), defaultdict(list)
     while True:
         print(f"--- a round with seed {seed}", flush=True)

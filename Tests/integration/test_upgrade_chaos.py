@@ -119,7 +119,7 @@ def meet_a_round(cluster, seed):
     one = Round(cluster, seed, *create_lasting_tables(cluster))
     one.play()
     one.check()
-    return one.ledger.sequencers[-1]
+    return one.ledgers[0].sequencers[-1]
 
 
 @pytest.mark.parametrize("number", range(max(1, math.ceil(MINUTES / MINUTES_PER_UPGRADE))))
