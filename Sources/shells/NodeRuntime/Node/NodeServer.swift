@@ -282,13 +282,7 @@ final class NodeServer: LoopService {
         status.countTick()
         lookAtDisks()
         let now = now
-        for replica in replicas.elements {
-            if replica.core.deadline <= now { replica.step(.tick) }
-            if replica.backlog.isDue { replica.markDirty() }
-            if replica.orphansUntil <= now, !replica.isFetching { replica.failOrphans() }
-            if replica.isLeader { replica.tickCopies(now) }
-            replica.resumeSnapshot()
-        }
+        for replica in replicas.elements where replica.restsUntil <= now { replica.tick(now) }
         for disk in disks where disk.wantsCheckpoint(loggedBytesMax: settings.checkpointBytes) {
             checkpoint(disk)
         }

@@ -16,6 +16,9 @@ import WireProtocol
 /// committed entries collect in `backlog`; `applyCommitted` writes them to the engine in one batch
 /// and answers the waiters.
 final class GroupReplica {
+    /// Before then `tick` has nothing to do. First, beside the reference count: to pass a replica over takes one line
+    /// of the processor's cache.
+    @exclusivity(unchecked) private(set) var restsUntil = Instant.origin
     let group: GroupID
     let id: ReplicaID
     let disk: Disk
@@ -68,7 +71,7 @@ final class GroupReplica {
     /// Nodes of replicas that spoke to this one and may not be in its membership yet.
     var knownNodes: [ReplicaID: NodeID] = [:]
     var snapshotSenders: [ReplicaID: SnapshotSender] = [:]
-    var snapshotReceiver: SnapshotReceiver?
+    var snapshotReceiver: SnapshotReceiver? { didSet { restsUntil = .origin } }
     /// Lists that met a record which is over by this leader's clock: they wait until the log says so.
     var listsToRepeat: [(operation: Bytes, waiter: Waiter)] = []
     /// Shards that this leader is taking over from other groups.
@@ -140,6 +143,24 @@ final class GroupReplica {
         core.step(event, now: node.now, into: &effects)
         performEffects()
         if !answersForAll.isEmpty { answerForAll() }
+        if restsUntil != .origin { restsUntil = nextWork }
+    }
+
+    func tick(_ now: Instant) {
+        if core.deadline <= now { step(.tick) }
+        if backlog.isDue { markDirty() }
+        if orphansUntil <= now, !isFetching { failOrphans() }
+        if isLeader { tickCopies(now) }
+        resumeSnapshot()
+        restsUntil = nextWork
+    }
+
+    /// Imports begin when an entry is applied, so while the backlog keeps it awake.
+    private var nextWork: Instant {
+        let isBusy =
+            !backlog.entries.isEmpty || snapshotReceiver != nil
+            || isLeader && !(store.imports.isEmpty && copies.isIdle)
+        return isBusy ? .origin : min(core.deadline, orphansUntil)
     }
 
     /// Changes who belongs to the group; the waiter hears how that ended, unless this replica stops to
@@ -194,9 +215,9 @@ final class GroupReplica {
     /// for it.
     func isHeard(_ replica: ReplicaID, at sender: NodeID) -> Bool {
         if let home = core.node(of: replica), home != sender { return false }
-        if knownNodes[replica] != nil || knownNodes.count < Self.knownNodesMax {
-            knownNodes[replica] = sender
-        }
+        // Most are long gone by then, and the others speak again.
+        if knownNodes.count >= Self.knownNodesMax { knownNodes.removeAll() }
+        knownNodes[replica] = sender
         return true
     }
 
