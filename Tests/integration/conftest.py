@@ -382,8 +382,10 @@ class StallableCluster(Cluster):
 
     def __init__(self, directory, library, *flags):
         self.control = Path(directory).with_name("stalled")
+        #: While this file exists, each log takes 2 MB a second.
+        self.slow_logs = Path(directory).with_name("slow-logs")
         super().__init__(directory, *flags, environment={
-            "LD_PRELOAD": str(library), "STALL_CONTROL": str(self.control)})
+            "LD_PRELOAD": str(library), "STALL_CONTROL": str(self.control), "SLOW_LOGS": str(self.slow_logs)})
 
     def stall(self, path):
         """From now on no sync of a file below `path` ends."""
@@ -393,6 +395,7 @@ class StallableCluster(Cluster):
 
     def unstall(self):
         self.control.unlink(missing_ok=True)
+        self.slow_logs.unlink(missing_ok=True)
 
 
 class Clock:
@@ -401,12 +404,17 @@ class Clock:
     def __init__(self, path, library):
         self.path, self.ahead = path, 0
         self.environment = {"LD_PRELOAD": str(library), "CLOCK_STEPS": str(path)}
-        path.write_bytes(bytes(8))
+        path.write_bytes(bytes(16))
 
     def step(self, seconds):
         self.ahead += seconds
         with self.path.open("r+b") as file:
             file.write(struct.pack("q", self.ahead))
+
+    def stop_at(self, second):
+        """With 0 it goes again, and has lost no time."""
+        with self.path.open("r+b") as file:
+            file.write(struct.pack("qq", self.ahead, second))
 
 
 def preloadable(name, directory):

@@ -1,11 +1,13 @@
 /* Preloaded into daemons: fsync and fdatasync of files below a directory wait for as long as the file
- * named by STALL_CONTROL names that directory. */
+ * named by STALL_CONTROL names that directory. While the file named by SLOW_LOGS exists, pwritev, by
+ * which logs are written, takes 2 MB a second. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 static void wait_while_stalled(int file) {
@@ -42,4 +44,15 @@ int fsync(int file) {
     if (real == NULL) real = (int (*)(int))dlsym(RTLD_NEXT, "fsync");
     wait_while_stalled(file);
     return real(file);
+}
+
+ssize_t pwritev(int file, const struct iovec *parts, int count, off_t offset) {
+    static ssize_t (*real)(int, const struct iovec *, int, off_t);
+    const char *slow = getenv("SLOW_LOGS");
+    ssize_t left = 0;
+
+    if (real == NULL) real = dlsym(RTLD_NEXT, "pwritev");
+    for (int part = 0; part < count; part++) left += parts[part].iov_len;
+    for (; left > 0 && slow != NULL && access(slow, F_OK) == 0; left -= 20000) usleep(10000);
+    return real(file, parts, count, offset);
 }

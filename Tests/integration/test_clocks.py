@@ -132,6 +132,52 @@ def test_a_clock_that_jumps_ahead_ends_no_record(tmp_path):
         cluster.down("--wipe", "--yes")
 
 
+def test_wall_clocks_that_stand_still_stop_only_deadlines(tmp_path):
+    clock = Clock(tmp_path / "clock", preloadable("stepped_clock", tmp_path))
+    cluster = Cluster(tmp_path / "cluster", "--nodes", "3", "--spares", "0", "--groups", "1", environment=clock.environment)
+    versions = []
+
+    def write():
+        for _ in range(100):
+            versions.append(wait_for(lambda: client.execute_command("KV.PUT", "t", "k", len(versions)), what="a write"))
+            assert int(wait_for(lambda: client.hget("t", "k"), what="a read")) == len(versions) - 1
+        assert versions == sorted(set(versions))
+        return int(versions[-1][:16], 16) / 1e9
+
+    try:
+        cluster.up()
+        cluster.wait_until_risen()
+        client = cluster.redis()
+        client.hset("t", "k", "v")
+        client.set("lasting", "v", ex=3_600)
+        write()
+        stopped = int(time.time())
+        clock.stop_at(stopped)
+        client.set("early", "v", ex=2)
+        dated = write()
+
+        leader = cluster.group_of("t")["leader"]
+        cluster.keep_away(leader)
+        write()
+        cluster.start(leader)
+        cluster.wait_until_caught_up()
+        # It has started at the very time at which it led before.
+        wait_for(lambda: cluster.kvctl("transfer", cluster.group_of("t")["id"], leader, "--wait").returncode == 0,
+                 what="the former leader")
+        wait_for(lambda: time.time() > dated + 5, what="a time behind both deadlines")
+        assert write() == pytest.approx(dated, abs=1)
+        client.set("late", "v", ex=2)
+        assert client.pexpiretime("late") / 1_000 == pytest.approx(dated + 2, abs=1.5)
+        assert client.mget("early", "late", "lasting") == [b"v"] * 3
+
+        clock.stop_at(0)
+        wait_for(lambda: client.mget("early", "late", "lasting") == [None, None, b"v"], what="the end of two records")
+        wait_for(lambda: write() > dated + 5, what="versions of the present")
+    finally:
+        clock.stop_at(0)
+        cluster.down("--wipe", "--yes")
+
+
 def test_the_time_of_a_suspended_machine_counts(tmp_path):
     """A leader does not go by a lease from before: by the clock, nobody has answered it for long."""
     suspended = tmp_path / "suspended"

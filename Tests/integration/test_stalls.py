@@ -4,14 +4,16 @@ nothing is lost or read stale meanwhile."""
 import os
 import threading
 import time
+from collections import Counter
 
 import pytest
+import redis
 
 from conftest import _running, wait_for
 from test_faults import wait_for_progress
 from test_metrics import value
 from test_storage import follower_of
-from workload import Inserts, Workload
+from workload import Clients, Inserts, Workload
 
 pytestmark = pytest.mark.fault
 
@@ -216,3 +218,60 @@ def test_a_follower_whose_engine_stalls_does_not_fill_its_memory(stallable_clust
     cluster.wait_until_equal(60)
     assert cluster.kvctl("transfer", cluster.group_of("t")["id"], follower, "--wait").returncode == 0
     assert [client.hget("t", key)[:4] for key in range(10)] == [b"%04d" % number for number in range(690, 700)]
+
+
+class Flood(Clients):
+    """Threads that write records of 1 MB under new keys, and go on whatever the answer is."""
+
+    def __init__(self, cluster, table):
+        super().__init__(cluster, table, 80, 0)
+        #: By key "OK", or the first word of its error.
+        self.answers = {}
+
+    @staticmethod
+    def value_of(key):
+        return key * 125_000
+
+    def _work(self, number, client):
+        key = os.urandom(8)
+        try:
+            client.hset(self.table, key, self.value_of(key))
+            self.answers[key] = "OK"
+        except redis.RedisError as error:
+            self.answers[key] = "TRYAGAIN" if isinstance(error, redis.exceptions.TryAgainError) else str(error).split()[0]
+            time.sleep(2)
+
+
+def test_a_load_above_what_the_disks_take_is_refused_and_does_not_pile_up(stallable_cluster):
+    cluster = stallable_cluster
+    client = cluster.redis(timeout=30)
+    for table in ("t", "inserts"):
+        client.execute_command("KV.CREATE", table)
+    nodes, [router] = cluster.info["nodes"], cluster.info["routers"]
+    cluster.slow_logs.touch()
+    with Inserts(cluster, "inserts", threads=2, pause=0.02) as inserts:
+        wait_for_progress(inserts)
+        queued = 0
+        with Flood(cluster, "t") as flood:
+            # More is offered than any of the bounds.
+            while len(flood.answers) < 800:
+                for node in nodes:
+                    queued = max(queued, value(node, "kvnode_wal_queued_bytes"))
+                    assert value(node, "process_resident_memory_bytes") < 600 << 20
+                # A leader takes 64 MiB that are not committed; as much may wait from the term before.
+                assert queued < 160 << 20
+                assert value(router, "kvrouter_pending_bytes") <= 256 << 20
+                assert value(router, "process_resident_memory_bytes") < 400 << 20
+                time.sleep(1)
+        assert queued > 32 << 20, "the disks have kept up"
+        cluster.unstall()
+        wait_for_progress(inserts, seconds=60)
+    cluster.wait_until_equal(60)
+    inserts.check()
+    kinds = Counter(flood.answers.values())
+    assert {"TRYAGAIN"} <= kinds.keys() <= {"OK", "TRYAGAIN", "UNAVAILABLE", "UNKNOWN"}, kinds
+    for key, answer in flood.answers.items():
+        stored = client.hget("t", key)
+        assert stored in (None, flood.value_of(key)), key
+        assert answer == "UNKNOWN" or (answer == "OK") == (stored is not None), (key, answer)
+    cluster.wait_until_healthy(60)

@@ -47,7 +47,8 @@ extension TreeStore {
 
     private func unreadable(_ what: String, _ code: Int32) -> DatabaseError {
         DatabaseError(
-            StorageFault(errno: code), "scrub \(what): \(String(cString: strerror(code)))")
+            code == ENOENT ? .damaged : StorageFault(errno: code),
+            "scrub \(what): \(String(cString: strerror(code)))")
     }
 }
 

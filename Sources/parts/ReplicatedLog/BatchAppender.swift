@@ -4,8 +4,8 @@ import Checksum
 import Glibc
 import KVBase
 
-/// Owned by one thread. Owns the file of the newest segment until `close`. After an error the state of that
-/// file is unknown and nothing more may be written.
+/// Owned by one thread. Owns the files of the segments until `close`. After an error the state of the newest
+/// is unknown and nothing more may be written.
 final class BatchAppender {
     /// So many zeros go to the disk behind a small batch where nothing was written yet. A file system
     /// that reserved the space has to note in its own journal what a write first touches; so it does
@@ -20,10 +20,11 @@ final class BatchAppender {
     private let directory: SegmentDirectory
     let logID: UInt64
     private let segmentBytes: Int
-    private var file: Int32
-    private(set) var segment: UInt64
+    private var segments: HeldSegments
+    private var file: Int32 { segments.file }
+    var segment: UInt64 { segments.number }
     /// Where the next batch is written.
-    private(set) var offset: Int
+    var offset: Int { segments.end }
     /// Up to here the segment was written, with batches or with zeros.
     private var touchedEnd: Int
     /// Up to here the file was written as a former segment.
@@ -35,16 +36,14 @@ final class BatchAppender {
     private let padding: UnsafeMutableRawBufferPointer
 
     init(
-        directory: SegmentDirectory, logID: UInt64, file: Int32, segment: UInt64, offset: Int,
+        directory: SegmentDirectory, logID: UInt64, segments: HeldSegments,
         nextBatch: UInt64, segmentBytes: Int
     ) {
         self.directory = directory
         self.logID = logID
         self.segmentBytes = segmentBytes
-        self.file = file
-        self.segment = segment
-        self.offset = offset
-        touchedEnd = offset
+        self.segments = segments
+        touchedEnd = segments.end
         self.nextBatch = nextBatch
         headerBytes = .allocate(byteCount: LogFormat.batchHeaderBytes, alignment: 8)
         padding = .allocate(byteCount: Self.aheadBytes, alignment: 4096)
@@ -56,7 +55,14 @@ final class BatchAppender {
         padding.deallocate()
     }
 
-    func close() { Glibc.close(file) }
+    func close(through last: UInt64 = .max) { segments.close(through: last) }
+
+    /// As `HeldSegments.putBack`. Writing may go on after an error.
+    func putBack() throws(DatabaseError) -> [UInt64] {
+        let numbers = try segments.putBack()
+        if numbers.last == segment { (touchedEnd, staleEnd) = (offset, 0) }
+        return numbers
+    }
 
     /// Writes submissions as one batch, in a new segment with its state table if the first begins one;
     /// returns its length with padding. Not durable before `synchronize`.
@@ -121,18 +127,16 @@ final class BatchAppender {
 
     /// The batch written last is durable: the next one follows it.
     func advance(past written: Int) {
-        offset += written
+        segments.end += written
         nextBatch += 1
     }
 
-    /// Closes the segment and goes on in a new one.
+    /// Goes on in a new segment.
     func roll() throws(DatabaseError) {
         let header = SegmentHeader(logID: logID, segment: segment + 1, firstBatch: nextBatch)
         let next = try createNext(header)
-        Glibc.close(file)
-        (file, staleEnd) = next
-        segment += 1
-        offset = LogFormat.alignment
+        segments.append(next.file)
+        staleEnd = next.staleEnd
         touchedEnd = offset
     }
 

@@ -32,6 +32,10 @@ public struct LogPace: Hashable, Sendable {
     /// What it waits for, if that is neither the disk nor its turn.
     public var obstacle: DatabaseError?
 
+    public func isIdle(for time: Nanoseconds, at now: Instant) -> Bool {
+        startedAt == nil && now >= endedAt + time
+    }
+
     /// What a write costs now, as far as can be told at `now`: a stalled disk shows while it stalls.
     public func delay(at now: Instant) -> Nanoseconds {
         guard let startedAt, startedAt < now else { return newest }

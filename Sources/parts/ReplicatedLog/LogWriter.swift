@@ -38,6 +38,7 @@ final class LogWriter: @unchecked Sendable {
     /// Where the last durable batch ended.
     private var durableSegment: UInt64
     private var durableOffset: Int
+    private var warning: String?
     private var onDurable: (@Sendable (Result<UInt64, DatabaseError>) -> Void)?
     private var onWritten: (@Sendable (Nanoseconds, Nanoseconds) -> Void)?
 
@@ -52,18 +53,20 @@ final class LogWriter: @unchecked Sendable {
     private var takenAt = Instant.origin
     /// Segments that nobody needs any more, and that are still there.
     private var obsolete: ClosedRange<UInt64>?
+    /// When it looks next whether its files are there.
+    private var filesDue = Instant.origin
     private var thread: NamedThread?
 
     init(
-        directory: SegmentDirectory, logID: UInt64, file: Int32, segment: UInt64, offset: Int,
+        directory: SegmentDirectory, logID: UInt64, segments: HeldSegments,
         nextBatch: UInt64, options: LogOptions
     ) {
         self.directory = directory
         appender = BatchAppender(
-            directory: directory, logID: logID, file: file, segment: segment, offset: offset,
+            directory: directory, logID: logID, segments: segments,
             nextBatch: nextBatch, segmentBytes: options.segmentBytes)
-        durableSegment = segment
-        durableOffset = offset
+        durableSegment = segments.number
+        durableOffset = segments.end
         batchBytesMax = options.batchBytesMax
         spareFreeBytesMin = options.spareFreeBytesMin
         waitsForRoom = options.waitsForRoom
@@ -118,6 +121,7 @@ final class LogWriter: @unchecked Sendable {
     var currentFailure: DatabaseError? { monitor.locked { failure } }
     var currentStatistics: LogStatistics { monitor.locked { statistics } }
     var currentPace: LogPace { monitor.locked { pace } }
+    func takeWarning() -> String? { monitor.locked { exchange(&warning, with: nil) } }
     var scrub: LogScrub {
         LogScrub(directory: directory, logID: appender.logID) { [self] in
             monitor.locked { DurableEnd(segment: durableSegment, offset: durableOffset) }
@@ -148,6 +152,7 @@ final class LogWriter: @unchecked Sendable {
         while takeQueued() {
             do throws(DatabaseError) {
                 try writeTaken()
+                if takenAt >= filesDue { keepFiles() }
             } catch {
                 // Final: the state of the file is unknown from here on (a failed sync may have
                 // dropped the pages), so nothing is written or reported durable ever again.
@@ -162,6 +167,24 @@ final class LogWriter: @unchecked Sendable {
                 report?(.failure(error))
             }
         }
+        if currentFailure == nil { keepFiles() }
+    }
+
+    /// A failure does not end the log: that would lose what only this process has now.
+    private func keepFiles() {
+        filesDue = takenAt + .seconds(1)
+        let text: String
+        do throws(DatabaseError) {
+            let names = try appender.putBack().map { directory.path(of: $0) }
+            guard !names.isEmpty else { return }
+            text = "deleted files of the log were put back: " + names.joined(separator: ", ")
+        } catch {
+            filesDue = takenAt + .seconds(10)
+            text =
+                "deleted files of the log cannot be put back, and a start needs them: "
+                + error.message
+        }
+        monitor.locked { warning = text }
     }
 
     /// Waits for submissions and takes as many as one batch may hold, or none for a probe; false when
@@ -225,6 +248,7 @@ final class LogWriter: @unchecked Sendable {
         tell?(waited, took)
         if let more = first.obsolete {
             obsolete = (obsolete ?? more).lowerBound...more.upperBound
+            appender.close(through: more.upperBound)
         }
         // After the report: it is only clean-up, and nothing waits for it.
         try removeObsolete()

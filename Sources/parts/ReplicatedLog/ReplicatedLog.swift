@@ -123,15 +123,13 @@ public final class ReplicatedLog {
                 last: replay.entries.last.map { LogPosition(index: $0.index, term: $0.term) }
                     ?? replay.compacted)
         }
-        guard let last = recovery.segments.last, let logID = recovery.logID else {
+        guard let logID = recovery.logID else {
             preconditionFailure("a log has at least one segment")
         }
-        let path = directory.path(of: last.number)
-        let file = Glibc.open(path, O_RDWR | O_CLOEXEC)
-        guard file >= 0 else { throw storageError("open", path, errno: errno) }
         writer = LogWriter(
-            directory: directory, logID: logID, file: file, segment: last.number,
-            offset: last.endOffset, nextBatch: recovery.nextBatch, options: options)
+            directory: directory, logID: logID,
+            segments: try HeldSegments(recovery.segments, in: directory),
+            nextBatch: recovery.nextBatch, options: options)
         try writer.start()
     }
 
@@ -243,6 +241,9 @@ public final class ReplicatedLog {
     public var failure: DatabaseError? { writer.currentFailure }
     public var statistics: LogStatistics { writer.currentStatistics }
     public var pace: LogPace { writer.currentPace }
+
+    /// For operators, once: somebody has deleted files of this log.
+    public func takeWarning() -> String? { writer.takeWarning() }
 
     /// Has an idle log write and sync something that leaves no trace, so that `pace` is fresh and a
     /// disk that fails is noticed. An error is as final as that of any other write.

@@ -375,7 +375,13 @@ final class QuorumNode {
     }
 
     private func lookAtLog() {
-        let obstacle = replicated?.pace.obstacle
+        if let warning = replicated?.takeWarning() { log.warning(warning) }
+        let pace = replicated?.pace
+        // A log looks for its files when it writes.
+        if pace?.isIdle(for: .seconds(5), at: EventLoop.runningNow()) == true {
+            replicated?.probe()
+        }
+        let obstacle = pace?.obstacle
         guard isHeldUp != (obstacle != nil) else { return }
         isHeldUp = obstacle != nil
         if let obstacle {

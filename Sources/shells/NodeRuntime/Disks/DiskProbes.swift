@@ -54,9 +54,7 @@ final class DiskProbes {
         let pace = log.pace
         logDelay = pace.delay(at: now)
         obstacle = pace.obstacle
-        if pace.startedAt == nil, now > pace.endedAt, now - pace.endedAt >= Self.interval {
-            log.probe()
-        }
+        if pace.isIdle(for: Self.interval, at: now) { log.probe() }
         engineDelay = read.delay(at: now)
         guard !read.isUnderWay, now >= readAt + Self.interval else { return }
         readAt = now

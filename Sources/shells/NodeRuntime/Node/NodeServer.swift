@@ -297,6 +297,7 @@ final class NodeServer: LoopService {
             disk.measure()
             disk.reclaimIfDue()
             disk.relieveTree()
+            if let warning = disk.log.takeWarning() { log.warning(warning) }
             if disk.engineFigures.unflushedBytes > Self.unflushedBytesMax { checkpoint(disk) }
         }
         for replica in replicas.elements {

@@ -1,0 +1,111 @@
+// The files of the segments that a start would need, kept open.
+//
+// Whatever cleans up `*.log` does so on all machines at once, and writes to a deleted file succeed. While it is open it
+// can be put back.
+
+import Glibc
+import KVBase
+import StorageAPI
+
+/// Owned by the writer's thread.
+struct HeldSegments {
+    private struct Held {
+        var number: UInt64
+        var file: Int32
+        /// Of its last durable batch.
+        var end: Int
+    }
+
+    /// Of a longer log only the newest are held: each takes a descriptor.
+    private static let countMax = 32
+    private static let pieceBytes = 1 << 20
+
+    private let directory: SegmentDirectory
+    /// The oldest first; the last one is being written.
+    private var held: [Held] = []
+
+    init(_ segments: [LogRecovery.Segment], in directory: SegmentDirectory) throws(DatabaseError) {
+        self.directory = directory
+        for segment in segments.suffix(Self.countMax) {
+            let path = directory.path(of: segment.number)
+            let file = open(path, O_RDWR | O_CLOEXEC)
+            guard file >= 0 else {
+                defer { close(through: .max) }
+                throw storageError("open", path, errno: errno)
+            }
+            held.append(Held(number: segment.number, file: file, end: segment.endOffset))
+        }
+    }
+
+    /// All three of the newest.
+    var file: Int32 { held[held.count - 1].file }
+    var number: UInt64 { held[held.count - 1].number }
+    var end: Int {
+        get { held[held.count - 1].end }
+        set { held[held.count - 1].end = newValue }
+    }
+
+    mutating func append(_ file: Int32) {
+        if held.count == Self.countMax { close(through: held[0].number) }
+        held.append(Held(number: number + 1, file: file, end: LogFormat.alignment))
+    }
+
+    mutating func close(through last: UInt64) {
+        while held.first.map({ $0.number <= last }) == true { Glibc.close(held.removeFirst().file) }
+    }
+
+    /// Writes those again that were deleted, or replaced by an empty file, and returns their numbers.
+    mutating func putBack() throws(DatabaseError) -> [UInt64] {
+        let lost = held.indices.filter { isLost(held[$0].number) }
+        guard !lost.isEmpty else { return [] }
+        let bytes = lost.reduce(0) { $0 + held[$1].end }
+        guard !FileSystemSize.lacks(2 * bytes, at: directory.path) else {
+            throw storageError("copy into", directory.path, errno: ENOSPC)
+        }
+        let operations = directory.operations
+        var others: [Int32] = []
+        defer {
+            for (place, file) in zip(lost, others) {
+                Glibc.close(file)
+                _ = operations.remove(temporary(place))
+            }
+        }
+        for place in lost {
+            let file = operations.create(temporary(place))
+            guard file >= 0 else { throw storageError("create", temporary(place), errno: -file) }
+            others.append(file)
+            try copy(held[place], to: file, temporary(place))
+        }
+        // All at the end: a start may take a part of the log for the whole.
+        for (turn, place) in lost.enumerated().reversed() {
+            let path = directory.path(of: held[place].number)
+            try check(operations.rename(temporary(place), path), "rename", temporary(place))
+            swap(&held[place].file, &others[turn])
+        }
+        try check(operations.synchronizeDirectory(directory.path), "sync", directory.path)
+        return lost.map { held[$0].number }
+    }
+
+    private func temporary(_ place: Int) -> String {
+        directory.path(of: held[place].number) + ".tmp"
+    }
+
+    private func isLost(_ number: UInt64) -> Bool {
+        var status = stat()
+        return stat(directory.path(of: number), &status) == 0
+            ? status.st_size == 0 : errno == ENOENT
+    }
+
+    private func copy(_ segment: Held, to file: Int32, _ path: String) throws(DatabaseError) {
+        for offset in stride(from: 0, to: segment.end, by: Self.pieceBytes) {
+            var piece = Bytes(repeating: 0, count: min(Self.pieceBytes, segment.end - offset))
+            let count = pread(segment.file, &piece, piece.count, off_t(offset))
+            guard count == piece.count else {
+                let code = count < 0 ? errno : ENODATA
+                throw storageError("read", directory.path(of: segment.number), errno: code)
+            }
+            try DurableFile.write(piece, to: file, at: Int64(offset), path, directory.operations)
+        }
+        try check(directory.operations.synchronize(file), "sync", path)
+    }
+}

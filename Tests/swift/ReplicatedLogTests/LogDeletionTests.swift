@@ -1,0 +1,82 @@
+// Somebody deletes the files of a log that is open.
+
+import Foundation
+import KVBase
+import ReplicationCore
+import TestKit
+import Testing
+
+@testable import ReplicatedLog
+
+@Suite struct LogDeletionTests {
+    private let directory = TemporaryDirectory()
+
+    private func write(_ indexes: ClosedRange<UInt64>, to harness: LogHarness) throws {
+        for index in indexes {
+            harness.append(1, index...index, bytes: 700)
+            try harness.sync()
+        }
+    }
+
+    /// With 60 entries in several segments. It looks for its files behind its first write.
+    private func reopened(_ options: LogOptions = .small) throws -> LogHarness {
+        let first = try LogHarness(directory)
+        first.create(1)
+        try write(1...60, to: first)
+        first.log.close()
+        #expect(directory.segments.count > 2)
+        return try LogHarness(directory, options)
+    }
+
+    private func deleteAll(leavingEmptyFiles: Bool = false) {
+        for path in directory.segments.map({ directory.path + "/" + $0 }) {
+            #expect(unlink(path) == 0)
+            if leavingEmptyFiles { close(open(path, O_CREAT | O_WRONLY, 0o444)) }
+        }
+    }
+
+    private func expectEntries(through last: UInt64) throws {
+        let found = try LogHarness(directory).group(1)?.entries
+        #expect(found == (1...last).map { entry(1, $0, bytes: 700) })
+    }
+
+    @Test(arguments: [false, true]) func theyArePutBackAndWrittenOn(isRotated: Bool) throws {
+        let harness = try reopened()
+        deleteAll(leavingEmptyFiles: isRotated)
+        try write(61...100, to: harness)
+        #expect(harness.log.takeWarning()?.contains("were put back") == true)
+        #expect(try harness.log.scrub.run(willRead: { _ in true }, didRead: { _ in }))
+        harness.log.close()
+        #expect(harness.log.takeWarning() == nil)
+        try expectEntries(through: 100)
+    }
+
+    @Test func aStopPutsThemBack() throws {
+        let harness = try reopened()
+        try write(61...100, to: harness)
+        deleteAll()
+        harness.log.close()
+        try expectEntries(through: 100)
+    }
+
+    @Test func whatNobodyNeedsStaysAway() throws {
+        let harness = try reopened()
+        try harness.churn(behind: 60, segments: 3)
+        harness.log.close()
+        #expect(harness.log.takeWarning() == nil)
+        #expect(directory.segments.count == harness.log.segmentCount)
+    }
+
+    @Test func aCopyThatFailsLeavesNoPartAndTheLogGoesOn() throws {
+        var options = LogOptions.small
+        options.operations.create = { path in
+            path.contains(LogFormat.segmentName(2)) ? -ENOSPC : FileOperations.system.create(path)
+        }
+        let harness = try reopened(options)
+        deleteAll()
+        try write(61...62, to: harness)
+        harness.log.close()
+        #expect(harness.log.takeWarning()?.contains("cannot be put back") == true)
+        #expect(!directory.files.contains { $0.hasPrefix(LogFormat.segmentName(1)) })
+    }
+}
