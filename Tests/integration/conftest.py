@@ -382,10 +382,13 @@ class StallableCluster(Cluster):
 
     def __init__(self, directory, library, *flags):
         self.control = Path(directory).with_name("stalled")
-        #: While this file exists, each log takes 2 MB a second.
-        self.slow_logs = Path(directory).with_name("slow-logs")
         super().__init__(directory, *flags, environment={
             "LD_PRELOAD": str(library), "STALL_CONTROL": str(self.control), "SLOW_LOGS": str(self.slow_logs)})
+
+    @property
+    def slow_logs(self):
+        """While this file exists, each log takes 2 MB a second."""
+        return self.control.with_name("slow-logs")
 
     def stall(self, path):
         """From now on no sync of a file below `path` ends."""

@@ -8,7 +8,6 @@ import pytest
 import redis
 from conftest import _running, wait_for
 from test_faults import wait_for_progress
-from test_storage import fill
 from workload import Inserts
 
 pytestmark = pytest.mark.fault

@@ -223,8 +223,8 @@ def test_a_follower_whose_engine_stalls_does_not_fill_its_memory(stallable_clust
 class Flood(Clients):
     """Threads that write records of 1 MB under new keys, and go on whatever the answer is."""
 
-    def __init__(self, cluster, table):
-        super().__init__(cluster, table, 80, 0)
+    def __init__(self, cluster, table, threads=80):
+        super().__init__(cluster, table, threads, 0)
         #: By key "OK", or the first word of its error.
         self.answers = {}
 
@@ -275,3 +275,17 @@ def test_a_load_above_what_the_disks_take_is_refused_and_does_not_pile_up(stalla
         assert stored in (None, flood.value_of(key)), key
         assert answer == "UNKNOWN" or (answer == "OK") == (stored is not None), (key, answer)
     cluster.wait_until_healthy(60)
+
+
+def test_disks_that_do_not_keep_up_write_what_clients_still_wait_for(stallable_cluster):
+    cluster = stallable_cluster
+    cluster.redis().execute_command("KV.CREATE", "t")
+    cluster.slow_logs.touch()
+    with Workload(cluster, "t", threads=2, pause=0.05) as workload:
+        with Flood(cluster, "t", threads=24) as flood:
+            wait_for(lambda: "UNKNOWN" in [*flood.answers.values()], 60, "a write that comes too late")
+            flood.answers.clear()
+            wait_for(lambda: [*flood.answers.values()].count("OK") >= 25, 90, "writes that are acknowledged")
+            cluster.unstall()
+        wait_for_progress(workload, seconds=60)
+    workload.check(least=10)

@@ -45,6 +45,7 @@ final class Disk {
     /// A store below this was handed out before.
     private(set) var nextStore = StoreID(1)
     private(set) var schedule = CheckpointSchedule()
+    @exclusivity(unchecked) private(set) var allowance = LogAllowance()
     private var isRelieving = false
     private var reclaims = Reclaims()
 
@@ -66,6 +67,9 @@ final class Disk {
         var number: UInt64
         var tickets: [(replica: GroupReplica, ticket: PersistTicket)]
         var creations: [() -> Void]
+        /// `LogAllowance.stagedBytes` with it.
+        var end: Int
+        var time: Instant
     }
 
     /// Opens log and engines; blocking, before the loop runs. `progress` hears how far the replay of
@@ -168,7 +172,10 @@ final class Disk {
     func stage(_ replica: GroupReplica, _ persist: Persist) {
         guard failure == nil else { return }
         log.stage(group: replica.group, replica: replica.id, persist: persist)
-        for entry in persist.entries { schedule.didLog(bytes: entry.payload.count) }
+        for entry in persist.entries {
+            schedule.didLog(bytes: entry.payload.count)
+            allowance.didStage(bytes: entry.payload.count)
+        }
         staged.append((replica, persist.ticket))
     }
 
@@ -186,7 +193,9 @@ final class Disk {
         do throws(DatabaseError) {
             guard let number = try log.submit() else { return }
             inFlight.append(
-                Submission(number: number, tickets: staged, creations: stagedCreations))
+                Submission(
+                    number: number, tickets: staged, creations: stagedCreations,
+                    end: allowance.stagedBytes, time: EventLoop.monotonicNow()))
             staged.removeAll(keepingCapacity: true)
             stagedCreations.removeAll()
         } catch {
@@ -202,6 +211,9 @@ final class Disk {
             while done < inFlight.count, inFlight[done].number <= number { done += 1 }
             let finished = inFlight[..<done]
             inFlight.removeFirst(done)
+            if let submitted = finished.first?.time, let end = finished.last?.end {
+                allowance.didWrite(upTo: end, submitted: submitted, at: EventLoop.monotonicNow())
+            }
             for submission in finished {
                 for (replica, ticket) in submission.tickets { replica.didPersist(ticket) }
                 for completion in submission.creations { completion() }

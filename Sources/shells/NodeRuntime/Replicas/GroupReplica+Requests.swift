@@ -27,7 +27,11 @@ extension GroupReplica {
         let isLeased =
             !operation.code.isWrite && !operation.flags.contains(.quorumRead)
             && core.canServeReads(at: node.now)
-        guard isLeased || core.canPropose else {
+        // The router keeps it, and tries again until its deadline.
+        let isTooMuch =
+            operation.code.isWrite
+            && disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: node.now)
+        guard isLeased || core.canPropose, !isTooMuch else {
             answerNotLeader(waiter)
             return true
         }
