@@ -55,7 +55,7 @@ extension RequestRouter {
             return .dropped
         }
         if operation.isNumbered, error.settlesWrite, holders != .leader { noteAnswer(to: token) }
-        if hasHeld, error == nil {
+        if hasHeld, error.map(Self.tellOfRecords.contains) ?? true {
             if hasOvertakenWrite(token) {
                 // A leader that hands over refuses writes and still serves reads.
                 hold(token, .behindHeld, retryAt: .origin, now: now)
@@ -73,6 +73,11 @@ extension RequestRouter {
         }
         return .deliver(destination, operation.code, submitted: operation.submitted)
     }
+
+    /// Errors that may depend on what a record holds: they have a place in the order of its commands, as a success has.
+    private static let tellOfRecords: [ErrorCode] = [
+        .conditionFailed, .wrongKind, .invalidRequest, .tooLarge,
+    ]
 
     /// An answer whose client has one already.
     private mutating func takeLate(_ token: UInt32, _ error: ErrorCode?, _ holders: WriteAcks) {

@@ -237,13 +237,15 @@ import Testing
         #expect(fixture.flush().map(\.value) == ["1", "3"])
     }
 
-    @Test func aRefusedWriteThatWasOvertakenIsNotApplied() {
+    @Test(
+        arguments: [nil, .conditionFailed, .wrongKind, .invalidRequest, .tooLarge] as [ErrorCode?])
+    func aRefusedWriteThatWasOvertakenIsNotApplied(by answer: ErrorCode?) {
         var fixture = RouterFixture()
         let first = fixture.submit(.put, "a", "1")
         let second = fixture.submit(.put, "a", "2")
         let seen = fixture.flush()
         fixture.answer(seen[0], .unavailable)
-        #expect(fixture.answer(seen[1]).slot == second)
+        #expect(fixture.answer(seen[1], answer).slot == second)
         #expect(fixture.takeFailures() == [first: .unavailable])
         fixture.wait(.seconds(1))
         #expect(fixture.flush().isEmpty)
