@@ -162,8 +162,9 @@ class Operator(threading.Thread):
     def watch(self, operations):
         for now in operations:
             before = self.seen.get(now["id"], now)
-            # Once a node has lost its data, the former one of its name is called NAME~1.
-            same = (str(before.get("from")).partition("~")[0] == str(now.get("from")).partition("~")[0]
+            # Once a node has lost its data, the former one of its name is called NAME~1; the next time, that one is removed.
+            names = [str(one.get("from")).partition("~")[0] for one in (before, now)]
+            same = ((names[0] == names[1] or names[1].endswith(" (removed)"))
                     and all(before.get(field) == now.get(field)
                             for field in ("kind", "group", "parent", "startedAt")))
             if before["finished"]:

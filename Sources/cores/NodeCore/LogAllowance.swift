@@ -24,8 +24,8 @@ public struct LogAllowance: Sendable {
     public init() {}
 
     /// `unstaged`: bytes that were let in already, and are on their way to the log.
-    public func isUsedUp(unstaged: @autoclosure () -> Int, at now: Instant) -> Bool {
-        now < limitedUntil && stagedBytes - writtenBytes + unstaged() >= limit
+    public func isUsedUp(unstaged: Int, at now: Instant) -> Bool {
+        now < limitedUntil && stagedBytes - writtenBytes + unstaged >= limit
     }
 
     public mutating func didStage(bytes: Int) { stagedBytes += bytes }

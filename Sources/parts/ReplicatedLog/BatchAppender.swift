@@ -20,7 +20,7 @@ final class BatchAppender {
     private let directory: SegmentDirectory
     let logID: UInt64
     private let segmentBytes: Int
-    private var segments: HeldSegments
+    private(set) var segments: HeldSegments
     private var file: Int32 { segments.file }
     var segment: UInt64 { segments.number }
     /// Where the next batch is written.

@@ -23,6 +23,8 @@ struct HeldSegments {
     private let directory: SegmentDirectory
     /// The oldest first; the last one is being written.
     private var held: [Held] = []
+    /// Put back under names that are not known to be durable.
+    private var renamed: [UInt64] = []
 
     init(_ segments: [LogRecovery.Segment], in directory: SegmentDirectory) throws(DatabaseError) {
         self.directory = directory
@@ -54,10 +56,18 @@ struct HeldSegments {
         while held.first.map({ $0.number <= last }) == true { Glibc.close(held.removeFirst().file) }
     }
 
+    var areInPlace: Bool { renamed.isEmpty && !held.contains { isLost($0.number) } }
+
     /// Writes those again that were deleted, or replaced by an empty file, and returns their numbers.
     mutating func putBack() throws(DatabaseError) -> [UInt64] {
         let lost = held.indices.filter { isLost(held[$0].number) }
-        guard !lost.isEmpty else { return [] }
+        if !lost.isEmpty { try replace(lost) }
+        try check(directory.operations.synchronizeDirectory(directory.path), "sync", directory.path)
+        return exchange(&renamed, with: []).sorted()
+    }
+
+    /// `lost`: places in `held`.
+    private mutating func replace(_ lost: [Int]) throws(DatabaseError) {
         let bytes = lost.reduce(0) { $0 + held[$1].end }
         guard !FileSystemSize.lacks(2 * bytes, at: directory.path) else {
             throw storageError("copy into", directory.path, errno: ENOSPC)
@@ -81,9 +91,8 @@ struct HeldSegments {
             let path = directory.path(of: held[place].number)
             try check(operations.rename(temporary(place), path), "rename", temporary(place))
             swap(&held[place].file, &others[turn])
+            renamed.append(held[place].number)
         }
-        try check(operations.synchronizeDirectory(directory.path), "sync", directory.path)
-        return lost.map { held[$0].number }
     }
 
     private func temporary(_ place: Int) -> String {

@@ -76,6 +76,8 @@ final class LogWriter: @unchecked Sendable {
     /// The write under way lacks room or descriptors: waits a moment, and says whether to try again.
     private func wait(after error: DatabaseError) -> Bool {
         guard waitsForRoom, error.fault?.isPassing == true else { return false }
+        // Not put back here: a batch may be half written.
+        if Instant.monotonic >= filesDue, !appender.segments.areInPlace { warnOfLoss(error) }
         let isStopping = monitor.locked {
             pace.obstacle = error
             return stopping
@@ -167,24 +169,32 @@ final class LogWriter: @unchecked Sendable {
                 report?(.failure(error))
             }
         }
-        if currentFailure == nil { keepFiles() }
+        if currentFailure.map({ $0.fault?.isPassing == true }) ?? true { keepFiles() }
     }
 
     /// A failure does not end the log: that would lose what only this process has now.
     private func keepFiles() {
         filesDue = takenAt + .seconds(1)
-        let text: String
+        guard !appender.segments.areInPlace else { return }
+        // Writes wait for it, as for a slow one.
+        monitor.locked { pace.startedAt = Instant.monotonic }
+        defer { monitor.locked { end() } }
         do throws(DatabaseError) {
-            let names = try appender.putBack().map { directory.path(of: $0) }
-            guard !names.isEmpty else { return }
-            text = "deleted files of the log were put back: " + names.joined(separator: ", ")
+            let names = try appender.putBack().map { directory.path(of: $0) }.joined(
+                separator: ", ")
+            monitor.locked { warning = "deleted files of the log were put back: " + names }
         } catch {
-            filesDue = takenAt + .seconds(10)
-            text =
-                "deleted files of the log cannot be put back, and a start needs them: "
+            warnOfLoss(error)
+        }
+    }
+
+    private func warnOfLoss(_ error: DatabaseError) {
+        filesDue = Instant.monotonic + .seconds(10)
+        monitor.locked {
+            warning =
+                "deleted files of the log cannot be put back, and are lost if this daemon stops: "
                 + error.message
         }
-        monitor.locked { warning = text }
     }
 
     /// Waits for submissions and takes as many as one batch may hold, or none for a probe; false when

@@ -27,11 +27,7 @@ extension GroupReplica {
         let isLeased =
             !operation.code.isWrite && !operation.flags.contains(.quorumRead)
             && core.canServeReads(at: node.now)
-        // The router keeps it, and tries again until its deadline.
-        let isTooMuch =
-            operation.code.isWrite
-            && disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: node.now)
-        guard isLeased || core.canPropose, !isTooMuch else {
+        guard isLeased || core.canPropose, !isTooMuch(operation) else {
             answerNotLeader(waiter)
             return true
         }
@@ -68,6 +64,13 @@ extension GroupReplica {
             refuse(waiter, error)
         }
         return true
+    }
+
+    /// The router keeps such a write, and tries again until its deadline. Each group gets one at a time whatever others
+    /// do to the disk, and what has waited for a former owner was admitted before.
+    private func isTooMuch(_ operation: Operation) -> Bool {
+        operation.code.isWrite && !requests.isEmpty && !operation.flags.contains(.previousImported)
+            && disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: node.now)
     }
 
     private func takeSingle(
