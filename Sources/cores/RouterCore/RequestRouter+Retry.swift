@@ -71,11 +71,12 @@ extension RequestRouter {
         linkHeld(index)
     }
 
-    /// The wait before the next attempt; doubles with each one.
+    /// The wait before the next attempt; doubles with each one. Large writes go on doubling: each attempt carries the value.
     private mutating func backoff(_ index: UInt32) -> Nanoseconds {
         let attempts = operations[Int(index)].attempts
         operations[Int(index)].attempts = min(attempts + 1, 16)
-        return min(tuning.backoffMin * (1 << UInt64(attempts)), tuning.backoffMax)
+        let weight = min(1 + operations[Int(index)].count / (64 << 10), 8)
+        return min(tuning.backoffMin * (1 << UInt64(attempts)), tuning.backoffMax * UInt64(weight))
     }
 
     /// Tries held operations: all when the world changed, else those that are due.

@@ -251,6 +251,21 @@ import Testing
         #expect(fixture.flush().isEmpty)
     }
 
+    @Test func aLargeWriteThatIsRefusedComesAgainLessOften() {
+        func attempts(bytes: Int) -> Int {
+            var fixture = RouterFixture()
+            fixture.submit(.put, "a", String(repeating: "x", count: bytes))
+            return (0..<400).count { _ in
+                let seen = fixture.flush()
+                for one in seen { fixture.answer(one, .unavailable) }
+                fixture.wait(.milliseconds(10))
+                return !seen.isEmpty
+            }
+        }
+        #expect(attempts(bytes: 100) > 70)
+        #expect((10...20).contains(attempts(bytes: 500_000)))
+    }
+
     /// A leader that hands over refuses the write and serves the read behind it.
     @Test func aReadThatOvertookARefusedWriteIsAskedAgainBehindIt() {
         var fixture = RouterFixture()
