@@ -96,7 +96,9 @@ public struct FollowerProgress: Sendable {
     mutating func heard(match: LogIndex, last: LogIndex, interval: Nanoseconds, now: Instant) {
         matched(match, now: now)
         stalledSince = self.match < last ? stalledSince ?? now : nil
-        if state == .replicate, next <= last || !inFlight.isEmpty, now - activeAt > interval * 4 {
+        // One that was restarted says less than before, and commits nothing until an append shows that its log agrees.
+        let isWaiting = next <= last || !inFlight.isEmpty || match < self.match
+        if state == .replicate, isWaiting, now - activeAt > interval * 4 {
             // Messages were lost, or the follower's disk is slow: the answer to a probe will tell.
             probe(from: self.match.next())
         }

@@ -142,3 +142,15 @@ struct DurabilityTests {
         #expect(effects.messages.count == 1)
     }
 }
+
+@Suite struct FollowerProgressTests {
+    @Test(arguments: [0, 9]) func anIdleFollowerIsProbedOnceItWasRestarted(says match: UInt64) {
+        let (member, last) = (Member(replica: ReplicaID(2), node: NodeID(2)), LogIndex(9))
+        var follower = FollowerProgress(member: member, next: last, now: .origin)
+        follower.installed(last, now: .origin)
+        follower.heard(
+            match: LogIndex(match), last: last, interval: .milliseconds(50),
+            now: .origin + .seconds(1))
+        #expect(follower.state == (match == 0 ? .probe : .replicate) && follower.match == last)
+    }
+}
