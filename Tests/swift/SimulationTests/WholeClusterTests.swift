@@ -37,8 +37,11 @@ import Testing
         #expect(untried.isEmpty && total.paused > 0)
     }
 
-    /// Repair took a drain's copy back, and the drain got the only free node again.
-    @Test func holdsWhereItFailedOnce() { check(WholeCluster.run(ClusterOptions(seed: 61))) }
+    /// Repair took a drain's copy back, and the drain got the only free node again. A trial began while a router still
+    /// had a connection to a dead process.
+    @Test(arguments: [61, 4_310_040]) func holdsWhereItFailedOnce(seed: UInt64) {
+        check(WholeCluster.run(ClusterOptions(seed: seed)))
+    }
 
     /// Besides the first seeds: those on which records were given up that some group still had, a revived group was
     /// never looked at, or a move met a shard of the past.

@@ -44,7 +44,9 @@ extension WholeCluster {
         guard !isCut(wire.ends[end], receiver) else {
             // It is sent again and again, until somebody gives up.
             wire.isStuck[end] = true
-            later(.milliseconds(200 + networkRandom.below(1_500))) { [self] in close(wire) }
+            let patience = Nanoseconds.milliseconds(200 + networkRandom.below(1_500))
+            wiresBreakUntil = max(wiresBreakUntil, time + patience.count)
+            later(patience) { [self] in close(wire) }
             return
         }
         let due = max(time + delay().count, wire.arrivals[1 - end] + 1)
@@ -60,7 +62,9 @@ extension WholeCluster {
         for side in 0..<2 where !wire.isClosed[side] {
             let peer = wire.ends[side]
             let isHeard = end.map { !isCut(wire.ends[$0], peer) } ?? true
-            later(isHeard ? delay() : .seconds(1), on: peer) {
+            let wait = isHeard ? delay() : .seconds(1)
+            wiresBreakUntil = max(wiresBreakUntil, time + wait.count)
+            later(wait, on: peer) {
                 guard !wire.isClosed[side] else { return }
                 wire.isClosed[side] = true
                 wire.didClose[side]()

@@ -65,6 +65,8 @@ extension WholeCluster {
 
     /// Longer than a router tries, so that what is stuck fails within it.
     private func expectAnswers(_ trouble: () -> Void) {
+        // Those are errors of the disturbances before.
+        if wiresBreakUntil > time { pass(Nanoseconds(wiresBreakUntil - time) + .milliseconds(200)) }
         areErrorsWrong = true
         trouble()
         areErrorsWrong = false

@@ -36,6 +36,8 @@ public final class WholeCluster {
     private(set) var nodes: [ClusterNode] = []
     var clients: [ClusterClient] = []
     var wires: [Wire] = []
+    /// Connections that were broken during a cut seem to stand until then.
+    var wiresBreakUntil: UInt64 = 0
     var wiresMade: UInt32 = 0
     /// `blocked[from][to]`: nothing passes.
     var blocked: [[Bool]] = []
