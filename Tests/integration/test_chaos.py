@@ -229,6 +229,9 @@ class Chaos(NetworkHarm):
         if place >= 0:
             flip_byte(log, place)
             found = self.cluster.kvctl("node", "scrub", victim)
+            if found.returncode == 0:
+                # It may have joined the operator's check, which had passed that place.
+                found = self.cluster.kvctl("node", "scrub", victim)
             assert found.returncode == 1 and str(log) in found.stdout, (log, place, found.stdout, found.stderr)
         self.wipe(victim)
 
