@@ -99,6 +99,7 @@ def test_the_files_are_whole_small_and_run_nothing_else(open_browser):
 
 def test_the_answers_are_those_of_kvctl(cluster, open_browser):
     assert open_browser.call("tables")["result"].keys() == cluster.json("table", "list").keys()
+    cluster.wait_until_healthy()
     told = open_browser.call("status")["result"]
     assert told["cluster"] == cluster.json("status")["cluster"] and told["verdict"] == "healthy"
     assert open_browser.call("who")["result"].keys() == cluster.json("who").keys()

@@ -233,7 +233,8 @@ import Testing
         #expect(maintain(bench, 1, "node-2") == nil)
     }
 
-    @Test func aControllerThatHasJustBegunWaitsForWhatIsBehind() throws {
+    /// A controller that has not heard of a leader yet.
+    private func justBegun() throws -> Bench {
         let bench = try Bench.threeNodes()
         let next = try Bench(store: bench.store)
         next.step(.clock(1_800_000_000_000))
@@ -242,6 +243,19 @@ import Testing
                 UInt64(node),
                 Bench.registration("node-\(node)", node: NodeID(node), cluster: 0xC1))
         }
+        return next
+    }
+
+    @Test func theFirstEntryOfAGroupHasTimeToArrive() throws {
+        let bench = try justBegun()
+        beat(bench, last: 1, match: [3: 0])
+        #expect(bench.controller.isUpToDate(ReplicaID(3)))
+        pass(bench, seconds: 3) { _ in (1, [3: 0], nil) }
+        #expect(!bench.controller.isUpToDate(ReplicaID(3)))
+    }
+
+    @Test func aControllerThatHasJustBegunWaitsForWhatIsBehind() throws {
+        let next = try justBegun()
         beat(next, last: 1_000, match: [3: 10])
         #expect(maintain(next, 1, "node-2")?.contains("node-3 has caught up") == true)
         beat(next, last: 1_001, match: [3: 1_000])

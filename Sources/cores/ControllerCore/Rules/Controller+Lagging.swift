@@ -87,7 +87,9 @@ extension Controller {
             guard var lag = rules.lags[member.replica], lag.term == report.term else {
                 // Under a new leader it is judged anew, but stays what it was declared to be.
                 let before = rules.lags[member.replica]
-                let levelAt = before.map(\.levelAt) ?? (isFirst ? nil : now)
+                // A new group has only the entry with which its first leader begins.
+                let hasUnseenPast = isFirst && report.lastIndex > LogIndex(1)
+                let levelAt = before.map(\.levelAt) ?? (hasUnseenPast ? nil : now)
                 let lag = Lag(
                     group: report.group, replica: member.replica,
                     node: group.record.placements[index].node,
