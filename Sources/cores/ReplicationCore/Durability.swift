@@ -41,9 +41,10 @@ struct Durability: Sendable {
         if let new = firstNew, new > first { firstNew = first }
     }
 
-    /// The log was replaced by a snapshot that the engine holds durably.
+    /// The log was replaced by a snapshot that the engine holds durably. That counts once the log says so too: only the
+    /// log can tell that an engine was put back from a copy.
     mutating func reset(to position: LogPosition) {
-        index = position.index
+        index = .none
         for place in outstanding.indices { outstanding[place].last = .none }
         firstNew = nil
         snapshot = position
@@ -131,7 +132,7 @@ extension Replica {
     mutating func flush(into effects: inout Effects) {
         if let position = durability.snapshot {
             durability.snapshot = nil
-            let ticket = durability.issue(term: .none, last: .none)
+            let ticket = durability.issue(term: .none, last: position.index)
             effects.persists.append(Persist(ticket: ticket, snapshot: position))
         }
         if durability.isDirty {

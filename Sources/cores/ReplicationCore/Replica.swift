@@ -87,7 +87,7 @@ public struct Replica: Sendable {
         matched = applied.index
         memberships = MembershipHistory(index: applied.index, membership: restored.membership)
         durability = Durability(term: restored.hardState.term, index: log.lastIndex)
-        if needsReset { durability.snapshot = applied }
+        if needsReset { durability.reset(to: applied) }
         jitter = SeededRandom(seed: seed)
         stateAge = StateAge(seed: seed, now: now)
         // The promises given before a restart are forgotten; assume the latest possible one.

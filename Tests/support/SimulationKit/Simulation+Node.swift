@@ -289,7 +289,7 @@ extension Simulation {
         try step(node, .event(.compact(upTo: position.index)))
         guard let replica = node.replica else { return }
         node.log.compact(through: replica.compacted)
-        if node.disk.term(at: replica.compacted.index) != nil {
+        if node.disk.term(at: replica.compacted.index) == replica.compacted.term {
             node.disk.compact(through: replica.compacted)
         }
     }

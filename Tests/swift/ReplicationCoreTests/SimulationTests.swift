@@ -7,6 +7,7 @@ struct SimulationTests {
     /// Seeds that once failed stay here for good.
     static let failedOnce: [(seed: UInt64, replicas: Int?)] = [
         (728, nil), (2_025_940, nil), (3_000_369, 3), (3_002_875, nil), (4_431_876, nil),
+        (4_481_557, nil), (4_491_525, nil),
     ]
 
     private func check(_ report: SimulationReport) {
