@@ -103,3 +103,28 @@ def test_a_leader_that_is_killed_costs_no_answer(fresh_cluster, pipelines):
         go_on(pipelines)
         fresh_cluster.start(leader)
 
+
+def test_a_read_that_is_repeated_sees_nothing_newer_than_the_one_behind_it(fresh_cluster):
+    """The first waits for a majority, the second has the lease; then the leader dies, with a write on its way."""
+    fresh_cluster.redis().execute_command("KV.CREATE", "t")
+    fresh_cluster.redis().hset("t", "k", 1)
+    fresh_cluster.wait_until_equal()
+    group = fresh_cluster.group_of("t")
+    followers = {replica["node"] for replica in group["replicas"]} - {group["leader"]}
+    reader, writer = (redis.Connection(port=fresh_cluster.resp_port, socket_timeout=20) for _ in range(2))
+    for connection in (reader, writer):
+        connection.connect()
+    for name in followers:
+        fresh_cluster.pause(name)
+    try:
+        time.sleep(0.02)
+        reader.send_packed_command([b"KV.GET t k QUORUM\r\nKV.GET t k\r\n"])
+        time.sleep(0.05)
+        writer.send_command("HSET", "t", "k", 2)
+        time.sleep(0.05)
+        fresh_cluster.kill(group["leader"])
+    finally:
+        for name in followers:
+            fresh_cluster.resume(name)
+    first, second = (reader.read_response()[0] for _ in range(2))
+    assert first <= second

@@ -1,6 +1,7 @@
 // Reads that do not trust the leader's lease.
 
 import KVBase
+import ReplicationCore
 import ShardCore
 
 /// Answers that leave once a majority has confirmed that their replica led when they were asked for.
@@ -28,7 +29,9 @@ public struct UnconfirmedAnswers: Sendable {
     /// Most bytes of answers that wait.
     public static let bytesMax = 64 << 20
 
-    private var reads: [UInt32: (group: GroupID, state: State)] = [:]
+    private var reads: [UInt32: (group: GroupID, keyHash: UInt64, state: State)] = [:]
+    /// How many of them are for a key, by its hash; never 0.
+    private var keys: [UInt64: Int] = [:]
     private var lastNumber: UInt32 = 0
     /// Of the answers that wait.
     public private(set) var byteCount = 0
@@ -37,24 +40,40 @@ public struct UnconfirmedAnswers: Sendable {
 
     public var count: Int { reads.count }
 
-    /// Begins with a read; returns its number, which is not 0.
-    public mutating func ask(_ group: GroupID) -> UInt32 {
+    /// Begins with a read. If its answer has to wait, the waiter gets a number, and its replica is to be given the event.
+    ///
+    /// One without a lease waits rather than being refused, or the writes behind it would overtake it. One with a lease
+    /// waits for earlier reads of its key: if they had to be repeated, they could see something newer than it has.
+    public mutating func ask(
+        _ group: GroupID, key: UnsafeRawBufferPointer, isLeased: Bool, _ waiter: inout Waiter
+    ) -> Event? {
+        if isLeased, reads.isEmpty { return nil }
+        let hash = stableHash(key)
+        if isLeased, keys[hash] == nil { return nil }
         repeat { lastNumber &+= 1 } while lastNumber == 0 || reads[lastNumber] != nil
-        reads[lastNumber] = (group, .asked)
-        return lastNumber
+        reads[lastNumber] = (group, hash, .asked)
+        keys[hash, default: 0] += 1
+        waiter.confirmation = lastNumber
+        return .read(token: UInt64(lastNumber), isLeased ? .lease : .quorum)
     }
 
     /// The read is about to be answered. But for `.keep` this ends it.
     public mutating func answer(_ number: UInt32, isError: Bool) -> Verdict {
         guard let read = reads[number] else { return .send }
         if case .asked = read.state, !isError { return .keep }
-        forget(number)
+        _ = remove(number)
         if case .refused = read.state, !isError { return .refuse }
         return .send
     }
 
-    /// The read ends without the word of a majority.
-    public mutating func forget(_ number: UInt32) { _ = remove(number) }
+    /// A request will begin again, or never be answered. Returns its waiter as it was before `ask`.
+    @discardableResult public mutating func withdraw(_ waiter: Waiter) -> Waiter {
+        guard waiter.slot >= 0 else { return waiter }
+        _ = remove(waiter.confirmation)
+        var waiter = waiter
+        waiter.confirmation = 0
+        return waiter
+    }
 
     public mutating func keep(_ response: Bytes, for waiter: Waiter) {
         reads[waiter.confirmation]?.state = .answered(waiter, response)
@@ -77,8 +96,9 @@ public struct UnconfirmedAnswers: Sendable {
     }
 
     private mutating func remove(_ number: UInt32) -> (Waiter, Bytes)? {
-        guard case .answered(let waiter, let response) = reads.removeValue(forKey: number)?.state
-        else { return nil }
+        guard let read = reads.removeValue(forKey: number) else { return nil }
+        keys[read.keyHash] = keys[read.keyHash].flatMap { $0 > 1 ? $0 - 1 : nil }
+        guard case .answered(let waiter, let response) = read.state else { return nil }
         byteCount -= response.count
         return (waiter, response)
     }

@@ -1,11 +1,11 @@
-// Reads: by lease at once, or by a heartbeat round to a majority (Ongaro 2014, section 6.4).
+// Reads: by lease, or by a heartbeat round to a majority (Ongaro 2014, section 6.4).
 
 import KVBase
 
 /// Reads that wait for a majority to confirm the leadership. One round is on its way at a time;
 /// reads that arrive meanwhile share the next one.
 ///
-/// Invariants: a read's round is sent after the read arrived. No read waits while a later entry is committed: the answer
+/// Invariants: a quorum read's round is sent after the read arrived. No read waits while a later entry is committed: the answer
 /// to a write must not leave before that to a read in front of it, which would see the write if it had to be repeated.
 struct QuorumReads: Sendable {
     /// `index`: the commit index when it arrived; `last`: the end of the log then.
@@ -22,6 +22,12 @@ struct QuorumReads: Sendable {
 
     mutating func add(token: UInt64, index: LogIndex, last: LogIndex) {
         pending.append((token, sent + 1, index, last))
+    }
+
+    /// A read under the lease needs no round, but keeps its place behind those that wait.
+    mutating func follow(token: UInt64, into effects: inout Effects) {
+        guard let before = pending.last else { return effects.readsReady.append((token, .none)) }
+        pending.append((token, before.round, .none, before.last))
     }
 
     /// The round to put on heartbeats that leave now.
@@ -72,18 +78,15 @@ extension Replica {
             effects.readsRefused.append((token, .notLeader))
             return
         }
+        guard mode == .lease ? canServeReads(at: now) : isSettled,
+            (leadership?.reads.count ?? 0) < tuning.quorumReadsMax
+        else {
+            effects.readsRefused.append((token, .notReady))
+            return
+        }
         switch mode {
-        case .lease:
-            if canServeReads(at: now) {
-                effects.readsReady.append((token, .none))
-            } else {
-                effects.readsRefused.append((token, .notReady))
-            }
+        case .lease: leadership?.reads.follow(token: token, into: &effects)
         case .quorum:
-            guard isSettled, (leadership?.reads.count ?? 0) < tuning.quorumReadsMax else {
-                effects.readsRefused.append((token, .notReady))
-                return
-            }
             leadership?.reads.add(token: token, index: commit, last: log.lastIndex)
             startReadRound(now: now, into: &effects)
         }

@@ -56,7 +56,7 @@ extension RequestRouter {
         }
         if operation.isNumbered, error.settlesWrite, holders != .leader { noteAnswer(to: token) }
         if hasHeld, error.map(Self.tellOfRecords.contains) ?? true {
-            if hasOvertakenWrite(token) {
+            if hasOvertaken(token) {
                 // A leader that hands over refuses writes and still serves reads.
                 hold(token, .behindHeld, retryAt: .origin, now: now)
                 wakeTwins(of: destination.client, now: now)

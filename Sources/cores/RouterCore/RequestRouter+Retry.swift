@@ -245,15 +245,15 @@ extension RequestRouter {
         return earlierTwins.contains(twinHash(index))
     }
 
-    /// Whether `index` is a read that was answered before a held write in front of it: what it saw is not
-    /// what its client has to see.
-    func hasOvertakenWrite(_ index: UInt32) -> Bool {
+    /// Whether `index` is a read that was answered before a held operation in front of it: it has missed that write,
+    /// or that read may yet see something newer.
+    func hasOvertaken(_ index: UInt32) -> Bool {
         guard operations[Int(index)].code.isRead, !operations[Int(index)].isStale else {
             return false
         }
         var other = heldTwin(before: index)
         while other != PendingOperation.none {
-            if operations[Int(other)].isWrite { return true }
+            if operations[Int(other)].isWrite || !operations[Int(other)].isApart { return true }
             other = operations[Int(other)].previousTwin
         }
         return false

@@ -640,4 +640,41 @@ private struct QueueModel {
         #expect(answers.refuseAll(of: GroupID(2)).count == 1)
         #expect(answers.count == 0)
     }
+
+    @Test func aLeasedReadWaitsForEarlierOnesOfItsKey() {
+        var answers = UnconfirmedAnswers()
+        #expect(answers.ask(GroupID(1), isLeased: true) == 0)
+        let first = answers.ask(GroupID(1))
+        #expect(answers.ask(GroupID(1), key: [2], isLeased: true) == 0)
+        let second = answers.ask(GroupID(1), isLeased: true)
+        _ = answers.confirm(first)
+        let third = answers.ask(GroupID(1), isLeased: true)
+        #expect(second != 0 && third != 0)
+        let other = answers.ask(GroupID(1), key: [2])
+        for number in [second, third] { _ = answers.confirm(number) }
+        #expect(other != 0 && answers.ask(GroupID(1), isLeased: true) == 0)
+    }
+
+    @Test func aReadThatBeginsAgainLeavesNothingBehind() {
+        var answers = UnconfirmedAnswers()
+        let number = answers.ask(GroupID(1))
+        var command = waiter(number)
+        command.slot = Waiter.commandSlot
+        #expect(answers.withdraw(command).token == command.token && answers.count == 1)
+        #expect(answers.withdraw(waiter(number)).token == 7)
+        #expect(answers.refuse(number) == nil && answers.count == 0)
+    }
+}
+
+extension UnconfirmedAnswers {
+    /// The read's number; 0 when it need not wait.
+    fileprivate mutating func ask(_ group: GroupID, key: Bytes = [1], isLeased: Bool = false)
+        -> UInt32
+    {
+        var waiter = Waiter(slot: 0, generation: 1, token: 7)
+        let event = key.withUnsafeBytes { ask(group, key: $0, isLeased: isLeased, &waiter) }
+        guard case .read(let token, let mode) = event else { return 0 }
+        #expect(token == waiter.confirmation && mode == (isLeased ? .lease : .quorum))
+        return waiter.confirmation
+    }
 }

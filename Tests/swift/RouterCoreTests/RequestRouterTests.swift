@@ -285,6 +285,17 @@ import Testing
         #expect(fixture.takeFailures() == [:])
     }
 
+    /// Or the first, when it is repeated, may see something newer than the second.
+    @Test func aReadThatOvertookARefusedReadIsAskedAgainBehindIt() {
+        var fixture = RouterFixture()
+        let reads = [fixture.submit(.get, "a"), fixture.submit(.get, "a")]
+        let seen = fixture.flush()
+        fixture.answer(seen[0], .unavailable)
+        #expect(fixture.answer(seen[1]) == .held)
+        fixture.wait(.seconds(1))
+        #expect(fixture.flush().map { fixture.answer($0).slot } == reads)
+    }
+
     /// The timer finds the first write's twin still out; then the twin is refused too.
     @Test func aRefusedTwinWakesWhoWaitsForIt() {
         var fixture = RouterFixture()

@@ -12,7 +12,7 @@ import Testing
     /// Every rule holds, and everything that was begun ends. The seeds are the first ones: chosen ones would hide
     /// that others fail.
     @Test func holdsUnderDisturbances() {
-        var total = (writes: 0, reads: 0, operations: 0, paused: 0, clocksSet: 0)
+        var total = (writes: 0, reads: 0, operations: 0, paused: 0, clocksSet: 0, confirmed: 0)
         var missing = Set(Disturbance.allCases)
         var untried = Set(Trial.allCases)
         for seed: UInt64 in 1...16 {
@@ -23,6 +23,7 @@ import Testing
             }
             total.writes += report.writes
             total.reads += report.reads
+            total.confirmed += report.confirmedReads
             total.operations += report.operationsDone
             if let trial = report.trial { untried.remove(trial) }
             total.clocksSet += report.clocksSet
@@ -31,15 +32,17 @@ import Testing
         // Runs in which little happened show little.
         #expect(missing.isEmpty)
         #expect(total.writes > 1_000)
-        #expect(total.reads > 1_000)
+        #expect(total.reads > 1_000 && total.confirmed > 1_000)
         #expect(total.operations > 2)
         #expect(total.clocksSet > 100)
         #expect(untried.isEmpty && total.paused > 0)
     }
 
     /// Repair took a drain's copy back, and the drain got the only free node again. A trial began while a router still
-    /// had a connection to a dead process.
-    @Test(arguments: [61, 4_310_040]) func holdsWhereItFailedOnce(seed: UInt64) {
+    /// had a connection to a dead process. Replicas were still evened out when the cluster was to idle.
+    @Test(arguments: [61, 4_310_040, 80]) func holdsWhereItFailedOnce(
+        seed: UInt64
+    ) {
         check(WholeCluster.run(ClusterOptions(seed: seed)))
     }
 

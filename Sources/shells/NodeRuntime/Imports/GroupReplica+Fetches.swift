@@ -147,10 +147,7 @@ extension GroupReplica {
         if excerpt != nil || !operation.flags.contains(.withoutValue), let record,
             let session = node.sessions[waiter], session.isBusy(for: record.body.count)
         {
-            node.unconfirmed.forget(waiter.confirmation)
-            var postponed = waiter
-            postponed.confirmation = 0
-            return node.postpone(operation, postponed, session)
+            return node.postpone(operation, node.unconfirmed.withdraw(waiter), session)
         }
         answer(operation, waiter, record, excerpt)
     }

@@ -17,6 +17,7 @@ extension NodeServer {
 
     /// The same for one of a controller, or that waited here; nothing when its router is gone.
     func carryOut(_ operation: Bytes, _ waiter: Waiter) {
+        let waiter = unconfirmed.withdraw(waiter)
         let session = sessions[waiter]
         guard session != nil || waiter.slot == Waiter.commandSlot else { return }
         do throws(DatabaseError) {

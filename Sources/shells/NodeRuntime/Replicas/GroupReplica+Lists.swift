@@ -112,10 +112,7 @@ extension GroupReplica {
         if !requests.willWrite(hash) {
             try logExpiry(of: routedKey, hash, in: owned)
         }
-        node.unconfirmed.forget(waiter.confirmation)
-        var waiter = waiter
-        waiter.confirmation = 0
-        listsToRepeat.append((list, waiter))
+        listsToRepeat.append((list, node.unconfirmed.withdraw(waiter)))
     }
 
     /// Something was applied.

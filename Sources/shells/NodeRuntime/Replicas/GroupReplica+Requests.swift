@@ -36,10 +36,10 @@ extension GroupReplica {
             return true
         }
         var waiter = waiter
-        if !isLeased, !operation.code.isWrite {
-            // Without a lease too: to refuse the read alone would let the writes behind it overtake it.
-            waiter.confirmation = node.unconfirmed.ask(group)
-            step(.read(token: UInt64(waiter.confirmation), .quorum))
+        if !operation.code.isWrite,
+            let event = node.unconfirmed.ask(group, key: operation.key, isLeased: isLeased, &waiter)
+        {
+            step(event)
         }
         do throws(DatabaseError) {
             guard
@@ -57,7 +57,7 @@ extension GroupReplica {
                 default: try takeSingle(operation, waiter)
                 }
             guard isTaken else {
-                node.unconfirmed.forget(waiter.confirmation)
+                node.unconfirmed.withdraw(waiter)
                 return false
             }
         } catch {

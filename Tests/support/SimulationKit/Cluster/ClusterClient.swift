@@ -6,6 +6,7 @@ import ShardCore
 final class ClusterClient {
     struct Command {
         var code: OperationCode
+        var flags: OperationFlags = []
         var key: Bytes
         var value: Bytes = []
         var expected: Sequencer?
@@ -58,6 +59,7 @@ extension WholeCluster {
     private func command(_ client: ClusterClient, _ key: Bytes) -> ClusterClient.Command {
         var command = ClusterClient.Command(code: .get, key: key)
         let draw = clientRandom.below(10)
+        if draw == 3 { command.flags = .quorumRead }
         if draw == 4 { command.code = .delete }
         if draw > 4 {
             command.code = .put
@@ -82,7 +84,18 @@ extension WholeCluster {
             later(.milliseconds(20)) { [self] in leave(router, client, slot) }
             return
         }
-        later(.microseconds(100), on: router.process) { router.take(asked, of: client) }
+        // A pipeline may come in two pieces. Not in trials: the second may overtake a refused first, which is an error.
+        let cut =
+            isDisturbed ? 1 + Int(clientRandom.below(UInt64(2 * commands.count))) : commands.count
+        later(.microseconds(100), on: router.process) { [self] in
+            router.take(asked, 0..<min(cut, commands.count), of: client)
+            guard cut < commands.count else { return }
+            later(.microseconds(clientRandom.below(4_000)), on: router.process) {
+                if client.asked?.slot == slot {
+                    router.take(asked, cut..<commands.count, of: client)
+                }
+            }
+        }
         later(ClusterClient.patience) { [self] in leave(router, client, slot) }
     }
 

@@ -56,6 +56,7 @@ final class ClusterNode {
     private var routers: [(wire: Wire, router: ClusterRouter)] = []
     /// Of this turn, by the number of the connection.
     private var answers: [(wire: UInt32, answer: ClusterAnswer)] = []
+    var unconfirmed = UnconfirmedAnswers()
     private var staged: [Write] = []
     /// On its way to the disk.
     private var writing: [Write] = []
@@ -79,6 +80,7 @@ final class ClusterNode {
         replicas = SortedRecords()
         (creating, outcomes, digests, routers, answers) = ([], [], [], [], [])
         (staged, writing) = ([], [])
+        unconfirmed = UnconfirmedAnswers()
         levels = NodeLevels(levels.onDisk)
         map = ClusterMap(.withoutShards)
         controllerTerm = .none
@@ -275,6 +277,7 @@ final class ClusterNode {
     }
 
     func carryOut(_ operation: Bytes, _ waiter: Waiter) {
+        let waiter = unconfirmed.withdraw(waiter)
         operation.withUnsafeBytes { bytes in
             var reader = ByteReader(bytes)
             if let operation = try? Operation(from: &reader) { carryOut(operation, waiter) }
@@ -292,6 +295,14 @@ final class ClusterNode {
         _ waiter: Waiter, error: DatabaseError?, sequencer: Sequencer = .zero,
         hint: (term: Term, node: NodeID)? = nil
     ) {
+        switch unconfirmed.answer(waiter.confirmation, isError: error != nil) {
+        case .send: break
+        case .keep:
+            var response = ByteWriter()
+            response.write(sequencer)
+            return unconfirmed.keep(response.take(), for: waiter)
+        case .refuse: return answer(waiter, error: DatabaseError(.notLeader, "no majority"))
+        }
         if waiter.slot == Waiter.commandSlot {
             outcomes.append(
                 CommandOutcome(
@@ -304,6 +315,16 @@ final class ClusterNode {
                 sequencer: sequencer)
             answers.append((UInt32(waiter.slot), answer))
         }
+    }
+
+    func majorityConfirmed(_ number: UInt32) {
+        guard let (waiter, response) = unconfirmed.confirm(number) else { return }
+        let found = response.withUnsafeBytes { bytes in
+            var reader = ByteReader(bytes)
+            return (try? reader.readSequencer()) ?? .zero
+        }
+        cluster.report.confirmedReads += 1
+        answer(waiter, error: nil, sequencer: found)
     }
 
     private func sendAnswers() {

@@ -220,6 +220,8 @@ public struct ClusterReport: Sendable {
     public var snapshots = 0
     /// Reads and writes that had to ask the former owner of a shard.
     public var fetches = 0
+    /// Reads whose answer waited for a majority.
+    public var confirmedReads = 0
     /// What the controllers decided last, the newest at the end.
     public var story: [String] = []
 }

@@ -78,11 +78,11 @@ final class ClusterRouter {
 
     // MARK: Clients
 
-    func take(_ asked: ClusterClient.Asked, of client: ClusterClient) {
+    func take(_ asked: ClusterClient.Asked, _ places: Range<Int>, of client: ClusterClient) {
         let handle = handles[client.number] ?? core.openClient()
         handles[client.number] = handle
         owners[handle] = client
-        for (place, command) in asked.commands.enumerated() {
+        for (place, command) in zip(places, asked.commands[places]) {
             let slot = asked.slot + UInt32(place)
             if let error = submit(command, for: Destination(client: handle, slot: slot, part: 0)) {
                 answer(client, slot, error)
@@ -101,7 +101,8 @@ final class ClusterRouter {
                 }
                 guard let route else { return .tableNotFound }
                 return core.submit(
-                    command.code, expected: command.expected, route: route, key: key, value: value,
+                    command.code, flags: command.flags, expected: command.expected, route: route,
+                    key: key, value: value,
                     for: destination, now: now)?.code
             }
         }

@@ -1,5 +1,5 @@
 // What a leader does with requests, and with shards that it takes over: as in NodeRuntime's GroupReplica, without
-// lists, updates, transactions and reads that ask a majority.
+// lists, updates and transactions.
 
 import KVBase
 import NodeCore
@@ -58,15 +58,20 @@ extension HostedReplica {
     // MARK: Requests
 
     func take(_ operation: Operation, _ waiter: Waiter) {
-        let isLeased = !operation.code.isWrite && core.canServeReads(at: node.now)
+        let isLeased =
+            !operation.code.isWrite && !operation.flags.contains(.quorumRead)
+            && core.canServeReads(at: node.now)
         guard isLeased || core.canPropose else { return answerNotLeader(waiter) }
         if let number = operation.number, !number.isFor(core.term) {
             return answerNotLeader(waiter)
         }
+        var waiter = waiter
+        if !operation.code.isWrite,
+            let event = node.unconfirmed.ask(group, key: operation.key, isLeased: isLeased, &waiter)
+        {
+            step(event)
+        }
         do throws(DatabaseError) {
-            guard isLeased || operation.code.isWrite else {
-                throw DatabaseError(.unavailable, "no lease")
-            }
             let owned = try store.state.owned(operation.shard, operation.epoch)
             guard owned.shard.range.contains(operation.key) else {
                 throw DatabaseError(.staleEpoch, "the key is not in the shard")

@@ -105,6 +105,10 @@ final class HostedReplica {
             requests.didLog(from: LogPosition(index: proposed.first, term: proposed.term), at: now)
         }
         if effects.proposalsRefused { refuseUnlogged() }
+        for (token, _) in effects.readsReady { node.majorityConfirmed(UInt32(token)) }
+        for (token, _) in effects.readsRefused {
+            if let waiter = node.unconfirmed.refuse(UInt32(token)) { answerNotLeader(waiter) }
+        }
         for (token, error) in effects.membershipOutcomes {
             guard let waiter = membershipWaiters.removeValue(forKey: token) else { continue }
             node.answer(waiter, error: error)
@@ -146,6 +150,7 @@ final class HostedReplica {
         failure = reason
         leaveLoggedUnknown()
         refuseUnlogged()
+        for waiter in node.unconfirmed.refuseAll(of: group) { answerNotLeader(waiter) }
         backlog.removeAll()
         abandonCopies()
         node.isHeartbeatDue = true

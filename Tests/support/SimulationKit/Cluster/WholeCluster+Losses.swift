@@ -13,6 +13,12 @@ extension WholeCluster {
 
     /// What cannot be mended is said once. Said again and again, it pushes all else out of `kvctl why`.
     func idle() {
+        // Replicas may still be evened out, one by one. If that has no end, it is found below.
+        for _ in 0..<6 {
+            let newest = operations.map(\.id).max()
+            pass(.seconds(15))
+            if operations.map(\.id).max() == newest { break }
+        }
         let known = report.story.last
         pass(.seconds(200))
         // Figures change all the time; the number of a group is none.

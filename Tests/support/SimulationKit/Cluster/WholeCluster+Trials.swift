@@ -73,7 +73,11 @@ extension WholeCluster {
     }
 
     private func expectReplicasStay(on victims: [ClusterNode], _ trouble: () -> Void) {
-        let begun = repairs(during: trouble)
+        // Until the trouble shows, replicas may be spread over zones as ever.
+        let shows = acting.map { wallClock(of: $0.process) / 1_000_000 + 1_000 } ?? 0
+        let begun = repairs(during: trouble).filter {
+            $0.startedAt > shows || !$0.reason.contains("are in zone")
+        }
         for record in begun where victims.contains(where: { $0.id == record.old.node }) {
             fail(.repair, "operation \(record.id) replaces a good replica: \(record.reason)")
         }

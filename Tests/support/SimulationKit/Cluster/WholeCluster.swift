@@ -7,6 +7,7 @@
 
 import ControllerCore
 import KVBase
+import NodeCore
 import ShardCore
 
 public final class WholeCluster {
@@ -177,6 +178,10 @@ public final class WholeCluster {
     private func scan() {
         for client in clients { client.isAtWork = false }
         pass(.seconds(10))
+        for node in nodes
+        where node.process.isUp && !node.process.isPaused && node.unconfirmed.count > 0 {
+            fail(.service, "\(node.process.name) keeps a read that nobody waits for")
+        }
         let reader = clients[0]
         for key in MigrationSimulation.keys where report.failure == nil {
             reader.succeeded = 0
