@@ -248,6 +248,7 @@ import Testing
 
     @Test func theFirstEntryOfAGroupHasTimeToArrive() throws {
         let bench = try justBegun()
+        bench.beat(1, node: 1, [Bench.report(replica: 1, term: 0, last: (0, 0))])
         beat(bench, last: 1, match: [3: 0])
         #expect(bench.controller.isUpToDate(ReplicaID(3)))
         pass(bench, seconds: 3) { _ in (1, [3: 0], nil) }

@@ -70,7 +70,7 @@ extension Controller {
 
     // MARK: Reports
 
-    /// Takes in how far a leader's followers are. `isFirst`: this controller heard no leader of the group before.
+    /// Takes in how far a leader's followers are. `isFirst`: this controller knows nothing of the age of its entries.
     mutating func observeLags(
         _ report: ReplicaReport, isFirst: Bool, now: Instant, into effects: inout ControllerEffects
     ) {
@@ -87,9 +87,7 @@ extension Controller {
             guard var lag = rules.lags[member.replica], lag.term == report.term else {
                 // Under a new leader it is judged anew, but stays what it was declared to be.
                 let before = rules.lags[member.replica]
-                // A new group has only the entry with which its first leader begins.
-                let hasUnseenPast = isFirst && report.lastIndex > LogIndex(1)
-                let levelAt = before.map(\.levelAt) ?? (hasUnseenPast ? nil : now)
+                let levelAt = before.map(\.levelAt) ?? (isFirst ? nil : now)
                 let lag = Lag(
                     group: report.group, replica: member.replica,
                     node: group.record.placements[index].node,

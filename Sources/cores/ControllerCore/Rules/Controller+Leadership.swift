@@ -51,8 +51,10 @@ extension Controller {
                 touchMoves(of: report.group)
             }
             if groups[report.group]?.leader.node == node {
+                let wasEmpty = group.reports[index]?.lastIndex == LogIndex.none
                 observeLags(
-                    report, isFirst: group.leader.term == .none, now: now, into: &effects)
+                    report, isFirst: group.leader.term == .none && !wasEmpty, now: now,
+                    into: &effects)
             }
         } else if group.leader.node == node, report.term >= group.leader.term {
             // It stepped down: a hand-over may be under way, unless its disk failed.
