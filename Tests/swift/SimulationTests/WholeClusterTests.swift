@@ -39,8 +39,9 @@ import Testing
     }
 
     /// Repair took a drain's copy back, and the drain got the only free node again. A trial began while a router still
-    /// had a connection to a dead process. Replicas were still evened out when the cluster was to idle.
-    @Test(arguments: [61, 4_310_040, 80]) func holdsWhereItFailedOnce(
+    /// had a connection to a dead process. Replicas were still evened out when the cluster was to idle. A disk was put back
+    /// before a controller could hear of its last write.
+    @Test(arguments: [61, 4_310_040, 80, 5_000_454]) func holdsWhereItFailedOnce(
         seed: UInt64
     ) {
         check(WholeCluster.run(ClusterOptions(seed: seed)))

@@ -104,7 +104,12 @@ extension WholeCluster {
         pass(.milliseconds(500))
         // A controller cannot remember what it has not heard yet.
         for router in routers { router.process.pause() }
-        pass(.milliseconds(400))
+        // A disk that is still slow may commit something later.
+        for _ in 0..<20 {
+            let commits = head.replicas.elements.map(\.core.commit)
+            pass(.milliseconds(400))
+            if commits == head.replicas.elements.map(\.core.commit) { break }
+        }
         for node in [victim, head] { node.crash() }
         for router in routers { router.process.resume() }
         putBack()
