@@ -1,5 +1,6 @@
 """Pipelines of drawn commands for the same few records, in every state of a move: while they are in one group, in both, on their way
-back, and there again. Each answer is the one that the commands before it leave.
+back, and there again. Each answer is the one that the commands before it leave. Some pipelines also read so much of a large record that nodes
+postpone requests.
 
 RANGEKEEPER_SEED (1) draws other commands.
 """
@@ -11,7 +12,8 @@ from conftest import _running, wait_for
 from test_client_sessions import SEED, Session, shortened
 from value_model import add, number
 
-TABLE = b"moving"
+TABLE, HEAVY = b"moving", b"heavy"
+LARGE = bytes(512 << 10)
 KEYS = [b"z%04d" % place for place in range(1_200)]
 #: By name, of a record's value (None: there is none) and a new one: the words behind the key, the answer, the value that is there then.
 COMMANDS = {
@@ -51,11 +53,19 @@ def test_answers_are_in_order_wherever_the_records_are(cluster):
                 more, answer, records[key] = COMMANDS[name](records.get(key), number(source.randrange(1, 1_000)))
                 commands.append([name, TABLE, key, *more])
                 wanted.append(answer)
+            if source.random() < 0.08:
+                client.hset(HEAVY, keys[0], LARGE)
+                # A router sends many reads at once for a client whose answers were small.
+                session.send([[b"HGET", HEAVY, b"none"]] * 600)
+                place = source.randrange(len(commands))
+                commands[place:place] = [[b"HGET", HEAVY, keys[0]]] * 8
+                wanted[place:place] = [LARGE] * 8
             answers = session.send(commands)
             assert answers == wanted, f"seed {SEED}, {state}: {shortened(commands)}"
 
     work("before the move")
     shard, = cluster.json("shards", TABLE.decode())["shards"]
+    assert cluster.group_of(HEAVY.decode())["id"] == 3 - shard["group"], "the large records are where the others go"
     operation = cluster.json("move", shard["id"], "--to", 3 - shard["group"], "--no-wait")["id"]
     wait_for(lambda: cluster.json("ops", "show", operation)["step"] == "copying", 30, "the copy")
     assert cluster.kvctl("ops", "pause", operation).returncode == 0

@@ -1,6 +1,7 @@
 """The commands of a connection for one key take effect in their order, reads too, and whatever happens
 to the key's leader meanwhile costs time and never an answer."""
 
+import contextlib
 import threading
 import time
 
@@ -104,27 +105,53 @@ def test_a_leader_that_is_killed_costs_no_answer(fresh_cluster, pipelines):
         fresh_cluster.start(leader)
 
 
+@contextlib.contextmanager
+def frozen_followers(cluster, group):
+    followers = {replica["node"] for replica in group["replicas"]} - {group["leader"]}
+    for name in followers:
+        cluster.pause(name)
+    try:
+        yield
+    finally:
+        for name in followers:
+            cluster.resume(name)
+
+
 def test_a_read_that_is_repeated_sees_nothing_newer_than_the_one_behind_it(fresh_cluster):
     """The first waits for a majority, the second has the lease; then the leader dies, with a write on its way."""
     fresh_cluster.redis().execute_command("KV.CREATE", "t")
     fresh_cluster.redis().hset("t", "k", 1)
     fresh_cluster.wait_until_equal()
     group = fresh_cluster.group_of("t")
-    followers = {replica["node"] for replica in group["replicas"]} - {group["leader"]}
     reader, writer = (redis.Connection(port=fresh_cluster.resp_port, socket_timeout=20) for _ in range(2))
     for connection in (reader, writer):
         connection.connect()
-    for name in followers:
-        fresh_cluster.pause(name)
-    try:
+    with frozen_followers(fresh_cluster, group):
         time.sleep(0.02)
         reader.send_packed_command([b"KV.GET t k QUORUM\r\nKV.GET t k\r\n"])
         time.sleep(0.05)
         writer.send_command("HSET", "t", "k", 2)
         time.sleep(0.05)
         fresh_cluster.kill(group["leader"])
-    finally:
-        for name in followers:
-            fresh_cluster.resume(name)
     first, second = (reader.read_response()[0] for _ in range(2))
     assert first <= second
+
+
+@pytest.mark.parametrize("size, reads, last", [(1 << 20, 5, "HEXISTS t none"), (1, 500, "HSETNX t k 1")])
+def test_many_reads_behind_one_that_asks_a_majority_cost_no_answer(cluster, size, reads, last):
+    cluster.redis().execute_command("KV.CREATE", "t", "IFMISSING")
+    cluster.redis().hset("t", "k", bytes(size))
+    commands = [("KV.GET", "t", "k", "QUORUM"), *[("HGET", "t", "k")] * reads, last.split()]
+    connections = [redis.Connection(port=cluster.resp_port, socket_timeout=20) for _ in range(20)]
+    packed = connections[0].pack_commands(commands)
+    for connection in connections:
+        # A router sends many reads at once for a client whose answers were small.
+        connection.send_packed_command([b"HGET t none\r\n" * 600])
+        assert not any([connection.read_response() for _ in range(600)])
+    group = cluster.group_of("t")
+    with frozen_followers(cluster, group):
+        for connection in connections:
+            connection.send_packed_command(packed)
+        time.sleep(0.2)
+    for connection in connections:
+        assert [connection.read_response() for _ in commands][1:] == [bytes(size)] * reads + [0]

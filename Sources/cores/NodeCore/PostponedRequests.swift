@@ -6,9 +6,12 @@ import ShardCore
 /// Requests of one connection whose answers are too many bytes for now, in their order. What comes for a
 /// key of one of them waits behind it; everything else passes.
 public struct PostponedRequests: Sendable {
-    private var requests: [(operation: Bytes, waiter: Waiter, key: UInt64)] = []
+    private typealias Request = (operation: Bytes, waiter: Waiter, key: UInt64)
+
+    private var requests: [Request] = []
     /// Requests before this position are taken; cut off now and then.
     private var head = 0
+    private static let slackMax = 1_024
     /// How many wait for each key, by its hash.
     private var keys: [UInt64: Int] = [:]
 
@@ -23,12 +26,31 @@ public struct PostponedRequests: Sendable {
     }
 
     public mutating func append(_ operation: Operation, _ waiter: Waiter) {
+        requests.append(admit(operation, waiter))
+    }
+
+    /// For one that came before all that wait here for its key.
+    public mutating func prepend(_ operation: Bytes, _ waiter: Waiter) {
+        let request = operation.withUnsafeBytes { bytes in
+            var reader = ByteReader(bytes)
+            return (try? Operation(from: &reader)).map { admit($0, waiter) }
+        }
+        guard let request else { return }
+        if head == 0 {
+            head = Self.slackMax / 2
+            requests.insert(contentsOf: repeatElement(([], .noOne, 0), count: head), at: 0)
+        }
+        head -= 1
+        requests[head] = request
+    }
+
+    private mutating func admit(_ operation: Operation, _ waiter: Waiter) -> Request {
         let key = stableHash(operation.key)
         keys[key, default: 0] += 1
         var bytes = Bytes(operation.bytes)
         // When it is taken the leader may have changed, and the imported record may never have been logged.
         bytes[Operation.flagsOffset] &= ~OperationFlags.previousImported.lowByte
-        requests.append((bytes, waiter, key))
+        return (bytes, waiter, key)
     }
 
     public var first: (operation: Bytes, waiter: Waiter)? {
@@ -40,7 +62,7 @@ public struct PostponedRequests: Sendable {
         if keys[key] == 1 { keys[key] = nil } else { keys[key]! -= 1 }
         requests[head].operation = []
         head += 1
-        guard isEmpty || head > 1_024 else { return }
+        guard isEmpty || head > Self.slackMax else { return }
         requests.removeFirst(head)
         head = 0
     }

@@ -71,6 +71,8 @@ extension Leadership {
 }
 
 extension Replica {
+    public var hasRoomForRead: Bool { (leadership?.reads.count ?? 0) < tuning.quorumReadsMax }
+
     mutating func read(
         token: UInt64, mode: ReadMode, now: Instant, into effects: inout Effects
     ) {
@@ -79,7 +81,7 @@ extension Replica {
             return
         }
         guard mode == .lease ? canServeReads(at: now) : isSettled,
-            (leadership?.reads.count ?? 0) < tuning.quorumReadsMax
+            hasRoomForRead
         else {
             effects.readsRefused.append((token, .notReady))
             return

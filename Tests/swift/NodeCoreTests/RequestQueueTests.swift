@@ -578,6 +578,25 @@ private struct QueueModel {
         #expect(try withOperation(.put, [0]) { !requests.precede($0) })
     }
 
+    @Test func whatCameEarlierGoesInFront() {
+        var writer = ByteWriter()
+        Bytes([1]).withUnsafeBytes {
+            writer.writeOperation(
+                group: GroupID(1), shard: ShardID(1), epoch: Epoch(1), code: .put, key: $0,
+                value: $0)
+        }
+        var requests = PostponedRequests()
+        let tokens: ClosedRange<UInt64> = 1...3_000
+        for token in tokens.reversed() {
+            requests.prepend(writer.bytes, Waiter(slot: 0, generation: 1, token: token))
+        }
+        for token in tokens {
+            #expect(requests.first?.waiter.token == token)
+            requests.removeFirst()
+        }
+        #expect(requests.isEmpty)
+    }
+
     @Test func whatWasImportedIsAskedAgain() throws {
         var writer = ByteWriter()
         Bytes([1]).withUnsafeBytes {

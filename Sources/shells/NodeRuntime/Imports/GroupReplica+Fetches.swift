@@ -78,7 +78,8 @@ extension GroupReplica {
             for (_, waiter) in fetch.operations { node.answer(waiter, error: error) }
             return
         }
-        for (bytes, waiter) in fetch.operations { node.carryOut(Self.behindImport(bytes), waiter) }
+        let marked = fetch.operations.map { bytes, waiter in (Self.behindImport(bytes), waiter) }
+        node.carryOutFirst(marked) { node.take(marked[$0].0, marked[$0].1) }
     }
 
     /// Marks that what the former owner has of all that the operation depends on is logged before it.
@@ -129,27 +130,31 @@ extension GroupReplica {
                 case .ending: return false
                 }
             }
-            for ((bytes, waiter), (present, excerpt)) in zip(fetch.operations, findings) {
-                bytes.withUnsafeBytes { bytes in
+            node.carryOutFirst(fetch.operations) { place in
+                let ((bytes, waiter), (present, excerpt)) = (
+                    fetch.operations[place], findings[place]
+                )
+                return bytes.withUnsafeBytes { bytes in
                     var reader = ByteReader(bytes)
-                    guard let operation = try? Operation(from: &reader) else { return }
-                    answerOrPostpone(operation, waiter, present, excerpt)
+                    guard let operation = try? Operation(from: &reader) else { return true }
+                    return answerUnlessBusy(operation, waiter, present, excerpt)
                 }
             }
             return true
         }
     }
 
-    /// Answers with what the former owner holds, or has the read come again when its router is busy.
-    private func answerOrPostpone(
+    /// Answers with what the former owner holds. False: its router is busy.
+    private func answerUnlessBusy(
         _ operation: Operation, _ waiter: Waiter, _ record: StoredRecord?, _ excerpt: HashExcerpt?
-    ) {
+    ) -> Bool {
         if excerpt != nil || !operation.flags.contains(.withoutValue), let record,
-            let session = node.sessions[waiter], session.isBusy(for: record.body.count)
+            node.sessions[waiter]?.isBusy(for: record.body.count) == true
         {
-            return node.postpone(operation, node.unconfirmed.withdraw(waiter), session)
+            return false
         }
         answer(operation, waiter, record, excerpt)
+        return true
     }
 
     func expireFetches(_ now: Instant) {

@@ -12,7 +12,8 @@ extension NodeServer {
     /// Hands an operation to the replica of its group, or keeps it until there is room for the answer.
     func carryOut(_ operation: Operation, _ waiter: Waiter, _ session: RouterSession) {
         guard session.postponed.precede(operation) || !take(operation, waiter) else { return }
-        postpone(operation, waiter, session)
+        session.postponed.append(operation, waiter)
+        resumeSoon()
     }
 
     /// The same for one of a controller, or that waited here; nothing when its router is gone.
@@ -34,9 +35,23 @@ extension NodeServer {
         }
     }
 
-    func postpone(_ operation: Operation, _ waiter: Waiter, _ session: RouterSession) {
-        session.postponed.append(operation, waiter)
-        resumeSoon()
+    /// For operations on one key that have waited for a former owner: what is postponed for that key came after them.
+    /// `take` says of the one at a place whether it is dealt with; if not it is postponed, with its router's later ones.
+    func carryOutFirst(_ operations: [(Bytes, Waiter)], by take: (Int) -> Bool) {
+        var busy: Set<Int32> = []
+        var left: [(Bytes, Waiter)] = []
+        for (place, (operation, waiter)) in operations.enumerated() {
+            if sessions[waiter] == nil {
+                carryOut(operation, waiter)
+            } else if busy.contains(waiter.slot) || !take(place) {
+                busy.insert(waiter.slot)
+                left.append((operation, unconfirmed.withdraw(waiter)))
+            }
+        }
+        for (operation, waiter) in left.reversed() {
+            sessions[waiter]?.postponed.prepend(operation, waiter)
+            resumeSoon()
+        }
     }
 
     private func resumeSoon() {
@@ -64,7 +79,7 @@ extension NodeServer {
         operation.withUnsafeBytes { bytes in
             var reader = ByteReader(bytes)
             guard let operation = try? Operation(from: &reader) else { return true }
-            return take(operation, waiter)
+            return take(operation, unconfirmed.withdraw(waiter))
         }
     }
 

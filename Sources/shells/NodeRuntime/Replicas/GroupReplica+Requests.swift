@@ -13,8 +13,8 @@ extension GroupReplica {
     /// or at their place between the writes of their key that are under way.
     ///
     /// Checks what can be checked now, so that a stale request costs no log entry; applying checks
-    /// again, since the group's state may change in between. False: the router's connection has enough
-    /// answers to carry, and the operation has to come again.
+    /// again, since the group's state may change in between. False: enough answers wait, for the router's
+    /// connection or for a majority, and the operation has to come again.
     func take(_ operation: Operation, _ waiter: Waiter) -> Bool {
         guard isLed else {
             node.answer(
@@ -24,9 +24,11 @@ extension GroupReplica {
             return true
         }
         if operation.flags.contains(.stale) { return takeStale(operation, waiter) }
+        let isRead = !operation.code.isWrite
+        // One moment for both looks at the lease; writes are spared the clock.
+        let now = isRead ? node.now : .origin
         let isLeased =
-            !operation.code.isWrite && !operation.flags.contains(.quorumRead)
-            && core.canServeReads(at: node.now)
+            isRead && !operation.flags.contains(.quorumRead) && core.canServeReads(at: now)
         guard isLeased || core.canPropose, !isTooMuch(operation) else {
             answerNotLeader(waiter)
             return true
@@ -36,18 +38,17 @@ extension GroupReplica {
             return true
         }
         var waiter = waiter
-        if !operation.code.isWrite,
+        if isRead,
             let event = node.unconfirmed.ask(group, key: operation.key, isLeased: isLeased, &waiter)
         {
-            step(event)
+            guard core.hasRoomForRead, node.unconfirmed.byteCount <= UnconfirmedAnswers.bytesMax
+            else {
+                node.unconfirmed.withdraw(waiter)
+                return false
+            }
+            step(event, at: now)
         }
         do throws(DatabaseError) {
-            guard
-                waiter.confirmation == 0
-                    || node.unconfirmed.byteCount <= UnconfirmedAnswers.bytesMax
-            else {
-                throw DatabaseError(.overloaded, "too many answers wait for a majority")
-            }
             if waiter.acks == .all { try checkVoters() }
             // Lists and transactions run alone on their connection: all that came before them is applied.
             let isTaken =

@@ -138,9 +138,9 @@ final class GroupReplica {
 
     // MARK: Events
 
-    func step(_ event: Event) {
+    func step(_ event: Event, at now: Instant? = nil) {
         guard !isFailed else { return }
-        core.step(event, now: node.now, into: &effects)
+        core.step(event, now: now ?? node.now, into: &effects)
         performEffects()
         if !answersForAll.isEmpty { answerForAll() }
         if restsUntil != .origin { restsUntil = nextWork }
