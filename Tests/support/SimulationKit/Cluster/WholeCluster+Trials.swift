@@ -25,7 +25,8 @@ extension WholeCluster {
                 return false
             }
             expectAnswers {
-                pass(.milliseconds(200))
+                // A new replica can tell of lost writes only once it has applied one of their router.
+                pass(.seconds(4))
                 freeze([node], for: .seconds(6))
             }
         case .hiddenNode:
