@@ -1,5 +1,7 @@
 """Transactions and reads that need many records, or large ones, of a shard whose copy has not reached them."""
 
+import time
+
 import pytest
 import redis
 from conftest import _running, wait_for
@@ -105,3 +107,15 @@ def test_no_step_is_lost_while_leaders_change(cluster):
         wait_for(lambda: cluster.json("ops", "show", operation)["finished"], 60, "the move")
     tallies.check()
     assert all("UNKNOWN" in error for error in tallies.errors), tallies.errors
+
+
+def test_a_record_is_logged_once_however_often_it_is_fetched(cluster):
+    client = cluster.redis(timeout=40)
+    for key in KEYS[:16]:
+        client.hset("large", key, LARGE)
+    begin_move(cluster, "large")
+    for _ in range(40):
+        assert not client.hsetnx("large", KEYS[15], "new")
+    # Metrics are renewed every second.
+    time.sleep(1.2)
+    assert 0 < sum(metrics(cluster, "node-1", "kvnode_wal_written_bytes_total").values()) < 36 * len(LARGE)

@@ -71,8 +71,13 @@ extension GroupReplica {
         }
         do throws(DatabaseError) {
             if let record = answer.records.first {
-                if try read(fetch, from: record, owned) { return }
-                try enqueueImport(record, owned)
+                let key = StorageLayout.key(store.id, owned.shard.table, fetch.routedKey)
+                let own = try key.withRawBytes { (key) throws(DatabaseError) in
+                    try store.version(of: key)?.sequencer ?? .zero
+                }
+                if own <= record.sequencer, read(fetch, of: key, from: record, owned) { return }
+                // What is postponed asks again and again.
+                if own < record.sequencer { try enqueueImport(record, owned) }
             }
         } catch {
             for (_, waiter) in fetch.operations { node.answer(waiter, error: error) }
@@ -89,21 +94,16 @@ extension GroupReplica {
         return marked
     }
 
-    /// Answers when nothing but reads waits, no write of the key is under way, none newer than the former
-    /// owner's record is here, and that is not about to end: nothing need be logged then. False when it is
-    /// otherwise.
+    /// Answers when nothing but reads waits, no write of the key is under way, and the former owner's record is not
+    /// about to end: nothing need be logged then. False when it is otherwise. Precondition: no newer one is here.
     private func read(
-        _ fetch: ShardCopies.Fetch, from record: ShardRecords.Record, _ owned: OwnedShard
-    ) throws(DatabaseError) -> Bool {
-        let key = StorageLayout.key(store.id, owned.shard.table, fetch.routedKey)
+        _ fetch: ShardCopies.Fetch, of key: Bytes, from record: ShardRecords.Record,
+        _ owned: OwnedShard
+    ) -> Bool {
         // A shard whose copy is finished keeps no tombstones: only its own records count then.
         guard owned.isImporting, core.canServeReads(at: node.now),
             !requests.isWritten(key.withUnsafeBytes { stableHash($0) })
         else { return false }
-        let isOlder = try key.withRawBytes { (key) throws(DatabaseError) in
-            try store.version(of: key).map { $0.sequencer > record.sequencer } ?? false
-        }
-        guard !isOlder else { return false }
         for (bytes, _) in fetch.operations {
             let isRead = bytes.withUnsafeBytes { bytes in
                 var reader = ByteReader(bytes)
