@@ -152,9 +152,10 @@ extension RequestRouter {
             else {
                 if operation.state == .lost {
                     failLost(fate.token, at: node, into: &effects)
-                } else {
-                    twins[hash]!.isBlocked = !reads.isEmpty
+                    // Those that were held have ended with it.
+                    twins[hash]!.reads = reads.filter { operations[Int($0)].isUnderWay }
                 }
+                twins[hash]!.isBlocked = !twins[hash]!.reads.isEmpty
                 return dropped
             }
             if operation.flags.contains(.acksAll), fate.error == nil {

@@ -74,9 +74,10 @@ extension RequestRouter {
         return .deliver(destination, operation.code, submitted: operation.submitted)
     }
 
-    /// Errors that may depend on what a record holds: they have a place in the order of its commands, as a success has.
+    /// Errors that may depend on what a record holds, or have changed it: they have a place in the order of its commands,
+    /// as a success has.
     private static let tellOfRecords: [ErrorCode] = [
-        .conditionFailed, .wrongKind, .invalidRequest, .tooLarge,
+        .conditionFailed, .wrongKind, .invalidRequest, .tooLarge, .unknownOutcome,
     ]
 
     /// An answer whose client has one already.
@@ -106,7 +107,6 @@ extension RequestRouter {
         _ index: UInt32, isAnswered: Bool, into effects: inout RouterEffects
     ) {
         if operations[Int(index)].isNumbered { noteAnswer(to: index) }
-        failOvertaken(by: index, into: &effects)
         fail(
             index,
             DatabaseError(

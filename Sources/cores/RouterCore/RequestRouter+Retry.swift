@@ -210,6 +210,7 @@ extension RequestRouter {
         _ index: UInt32, _ error: DatabaseError, isAnswered: Bool = false,
         into effects: inout RouterEffects
     ) {
+        if error.code == .unknownOutcome { failOvertaken(by: index, into: &effects) }
         counters.failed += 1
         noteEnd(of: index)
         effects.failures.append(
@@ -275,7 +276,7 @@ extension RequestRouter {
         return false
     }
 
-    /// Ends the held operations that the write `index`, which succeeded, has overtaken: they were
+    /// Ends the held operations that the write `index`, which succeeded or may have, has overtaken: they were
     /// refused, and to carry them out now would change the client's order.
     mutating func failOvertaken(by index: UInt32, into effects: inout RouterEffects) {
         guard operations[Int(index)].isWrite else { return }
@@ -287,7 +288,7 @@ extension RequestRouter {
                     other,
                     DatabaseError(
                         .unavailable,
-                        "a later command of this connection for the key took effect first; "
+                        "a later command of this connection for the key took effect first, or may have; "
                             + "this one was not applied"), into: &effects)
             }
             other = previous

@@ -131,6 +131,23 @@ import Testing
         #expect(fixture.takeFailures() == [lost: .unknownOutcome])
     }
 
+    /// Repeated, it might see that write; and what was before the next one might be that write too.
+    @Test func aReadInFrontOfAWriteThatNobodyKnowsOfEndsWithIt() throws {
+        var fixture = fixture()
+        let read = fixture.submit(.get, "a")
+        let lost = fixture.submit(.put, "a", "1")
+        let known = fixture.submit(.put, "a", "2")
+        _ = fixture.flush()
+        fixture.router.nodeDidClose(NodeID(1), now: fixture.now, into: &fixture.effects)
+        fixture.announce(1, node: 2, term: 2)
+        let (node, inquiry) = try #require(fixture.takeInquiries().first)
+        let verdicts = fixture.answer(
+            inquiry, from: node, [.unknownOutcome, nil], hasPrevious: true)
+        #expect(verdicts.flatMap(\.reads).isEmpty && verdicts[1].write.slot == known)
+        #expect(fixture.takeFailures() == [read: .unavailable, lost: .unknownOutcome])
+        #expect(fixture.flush().isEmpty)
+    }
+
     /// It may yet read what lies in the socket.
     @Test func aLeaderThatStillLeadsCannotTellOfWhatWasLostOnTheWay() {
         var fixture = fixture()
