@@ -1,6 +1,8 @@
 """Plain keys, small hashes and transactions at a router alone, against scripted nodes and a scripted controller
 (fake_cluster.py): maps that are behind, shards that move, names that lie apart, hashes that become tables."""
 
+import asyncio
+import socket
 import struct
 import time
 from functools import partial
@@ -10,6 +12,8 @@ import pytest
 import redis
 from conftest import wait_for
 from fake_cluster import NAMES, FakeCluster, response
+from test_client_sessions import is_error
+from test_redis_protocol import read_reply
 from test_router import Router, encode, error_of, read_until
 
 
@@ -649,3 +653,55 @@ def test_a_transaction_goes_on_where_a_hash_became_a_table(fake, router, names):
         connection.sendall(encode("EXEC") + encode("PING"))
         expected = b"*3\r\n:1\r\n" + value + b"*2\r\n$1\r\na\r\n$1\r\n1\r\n+PONG\r\n"
         assert read_until(connection, expected[-20:]) == expected
+
+
+def amid_conversion(fake, router, is_told, script, name="user:1"):
+    """The answers to a pipeline that comes while a hash becomes a table, which takes a while to drop."""
+    client = router.redis()
+    client.hset(name, "a", "old")
+    fake.creating.add(name)
+    fake.grow(name)
+    if is_told:
+        fake.publish()
+        assert client.object("encoding", name) == b"hashtable"
+
+    def drop_slowly(writer, reader):
+        asyncio.get_running_loop().call_later(0.05 if reader.data[4] == 2 else 0, FakeCluster._table, fake, writer, reader)
+    fake._table = drop_slowly
+
+    lines = script.replace(b"@", name.encode()).split(b";")
+    connection = router.raw()
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    for line in lines:
+        connection.sendall(line + b"\r\n")
+        # So that they look for the table at different moments.
+        time.sleep(0.002)
+    time.sleep(0.05)
+    fake.creating.clear()
+    fake.publish()
+    with connection, connection.makefile("rb") as stream:
+        return [read_reply(stream) for _ in lines]
+
+
+@pytest.mark.parametrize("is_told", [True, False], ids=["told", "untold"])
+def test_a_deletion_that_meets_a_conversion_spares_the_write_behind_it(fake, router, names, is_told):
+    # Which of the two sees the table first is chance.
+    for name in (f"user:{number}" for number in range(8)):
+        deleted, version = amid_conversion(fake, router, is_told, b"DEL @; KV.PUT @ b new", name)
+        assert deleted == b"1" and not is_error(version)
+        assert router.redis().hgetall(name) == {b"b": b"new"}
+
+
+@pytest.mark.parametrize("is_told", [True, False], ids=["told", "untold"])
+def test_nothing_overtakes_a_deletion_that_meets_a_conversion(fake, router, names, is_told):
+    answers = amid_conversion(fake, router, is_told, b"DEL @; EXISTS @; TYPE @; SET @ s")
+    for answer, wanted in zip(answers, [b"1", b"0", b"none", b"OK"], strict=True):
+        assert answer == wanted or not is_told and "TRYAGAIN" in str(answer), answers
+
+
+@pytest.mark.parametrize("is_told", [True, False], ids=["told", "untold"])
+def test_a_transaction_drops_no_table_that_its_hash_becomes(fake, router, names, is_told):
+    answers = amid_conversion(fake, router, is_told, b"MULTI; DEL @; SET @ s; EXEC")
+    # Refused as a whole where the router knows of the table by then.
+    assert is_error(answers[-1]) or not is_told and "TRYAGAIN" in str(answers[-1][0])
+    assert router.redis().hgetall("user:1") == {b"a": b"old"}

@@ -64,6 +64,17 @@ public struct KeptCommands: Sendable {
         return byteCount > byteCountMax
     }
 
+    /// Whether one that is under way in front of `slot` is such.
+    public func contains(
+        before slot: UInt32, in ring: ReplyRing,
+        where isSuch: (_ slot: UInt32, _ command: Bytes) -> Bool
+    ) -> Bool {
+        entries.contains {
+            Int32(bitPattern: $0.slot &- slot) < 0 && ring.isOpen($0.slot)
+                && isSuch($0.slot, $0.command)
+        }
+    }
+
     /// Precondition for those that take a slot: it is open, and its command is kept.
     public func command(of slot: UInt32) -> Bytes { entries[place(of: slot)].command }
 

@@ -25,6 +25,8 @@ public struct ClusterMap: Sendable {
     public private(set) var activeTables: [NamedTable] = []
     /// Shards of tables that are not in `activeTables`: not there yet, not active, or not tiled.
     private var loose = SortedRecords<TableID, LooseShards>()
+    /// Tables that are being made, by their names. For look-up only.
+    private var appearing: [Bytes: TableID] = [:]
     /// An update of which not all pieces have come.
     private var incoming: Incoming?
     private let scope: MapScope
@@ -200,6 +202,11 @@ public struct ClusterMap: Sendable {
         activeTables.place(named: name).map { activeTables[$0] }
     }
 
+    /// The table of that name that is being made.
+    public func appearingTable(named name: UnsafeRawBufferPointer) -> TableID? {
+        appearing.isEmpty ? nil : appearing[Bytes(name)]
+    }
+
     /// Where `key` of the active table of that name lives; nil when there is no such table.
     public func route(tableNamed name: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer)
         -> Route?
@@ -216,6 +223,8 @@ public struct ClusterMap: Sendable {
 
     private mutating func setTable(_ table: Table) {
         let place = tables[table.id].flatMap { placeOfActive($0) }
+        if let old = tables[table.id] { endAppearance(of: old) }
+        if table.state == .creating { appearing[Bytes(table.name.utf8)] = table.id }
         tables.set(table, for: table.id)
         guard let place else { return }
         if table.state == .active, activeTables[place].name == Bytes(table.name.utf8) {
@@ -230,6 +239,12 @@ public struct ClusterMap: Sendable {
         guard let table = tables.remove(id) else { return }
         if let place = placeOfActive(table) { activeTables.remove(at: place) }
         loose.remove(id)
+        endAppearance(of: table)
+    }
+
+    private mutating func endAppearance(of table: Table) {
+        let name = Bytes(table.name.utf8)
+        if appearing[name] == table.id { appearing[name] = nil }
     }
 
     /// Takes over changes of one table's shards; false when they leave an active table untiled.

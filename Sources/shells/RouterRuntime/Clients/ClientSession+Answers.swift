@@ -58,9 +58,16 @@ extension ClientSession {
         let id = CommandID(rawValue: slot.kind)!
         if slot.isKept { return hashDidAnswer(destination, id, answer) }
         if id.isWalk { return walkDidReceive(destination, answer) }
+        if answer.error == .isTable, let table = answer.claimant,
+            hasOvertakenDrop(of: table, destination.slot)
+        {
+            return self.answer(destination, Self.nameIsNotFree)
+        }
         guard id.looksAtNames, answer.isOfHash else { return settle(destination, id, answer) }
         guard let table = answer.claimant else { return answerHash(destination, id, answer) }
         switch router.core.claimant(table) {
+        case .table where id != .nameLook && hasOvertakenDrop(of: table, destination.slot):
+            self.answer(destination, Self.nameIsNotFree)
         case .table: answerTable(destination, id, answer)
         // RENAME and MSETNX would wait for the record that they are told is not there.
         case .gone where exchange != nil: self.answer(destination, Self.nameIsNotFree)

@@ -242,6 +242,14 @@ extension ClientSession {
         let count = command.count - 1
         guard count <= Limits.commandFieldsMax else { return refuseTooMany(count) }
         guard checkSizes(command) else { return }
+        // Sent now it would be executed again, behind commands that follow it.
+        for place in command.names where reopened == nil {
+            guard let table = router.core.map.appearingTable(named: command[place]) else {
+                continue
+            }
+            postpone(command, .waitingForTable)
+            return awaitAppearance(of: table)
+        }
         let isTable = command.names.map { self.isTable(command[$0]) }
         for (part, place) in command.names.enumerated() where isTable[part] {
             guard checkRights(.drop, on: command[place]) else { return }
@@ -258,7 +266,9 @@ extension ClientSession {
             }
             if let late = lateForControllers { return reply(late) }
             holdClient()
-        } else if count == 1, let route = router.core.map.route(ofName: command[1]) {
+        } else if count == 1, collecting == nil,
+            let route = router.core.map.route(ofName: command[1])
+        {
             return submit(
                 RecordUpdate(.value(ValueUpdate(.remove))), route, command[1], open(command, .del))
         }

@@ -172,10 +172,27 @@ extension ClientSession {
     // MARK: Executing again
 
     /// Whether the command is for a table that may have been a small hash when earlier ones were sent, which have to go
-    /// there before it.
+    /// there before it; or one of them runs alone there now.
     func overtakesKept(_ command: ParsedCommand) -> Bool {
-        command.count > 1 && kept.isBehind(router.core.map.revision, in: ring)
+        if let lastAlone, ring.isOpen(lastAlone) { return true }
+        lastAlone = nil
+        return command.count > 1 && kept.isBehind(router.core.map.revision, in: ring)
             && router.core.map.clientTable(named: command[1]) != nil
+    }
+
+    /// Whether a command that met the claim of `table` did so only since a DEL in front of it has yet to drop that.
+    func hasOvertakenDrop(of table: TableID, _ slot: UInt32) -> Bool {
+        if let lastAlone, ring.isOpen(lastAlone), ring[lastAlone].kind == CommandID.del.rawValue,
+            ring[lastAlone].table == table
+        {
+            return true
+        }
+        guard !kept.isEmpty, let name = router.core.map.tables[table]?.name else { return false }
+        let argument = Bytes("$\(name.utf8.count)\r\n\(name)\r\n".utf8)
+        return kept.contains(before: slot, in: ring) { slot, command in
+            ring[slot].kind == CommandID.del.rawValue
+                && command.suffix(argument.count) == argument[...]
+        }
     }
 
     /// Executes what met the claim of a table, on that table, in the order of the commands.
@@ -203,7 +220,8 @@ extension ClientSession {
             }
             return false
         case .gone:
-            // An update comes here from a transaction only: alone it is sent again until the name is free.
+            // An update comes here from a transaction, or behind a DEL that met the claim too: else it is sent again until
+            // the name is free.
             if spec.isWrite {
                 answer(destination, Self.nameIsNotFree)
             } else {
@@ -230,6 +248,9 @@ extension ClientSession {
             reopened = refused.slot
             carryOut(command, spec)
             reopened = nil
+            if spec.id == .del, ring.isOpen(refused.slot) {
+                ring.note(refused.table, .none, in: refused.slot)
+            }
         }
         return true
     }

@@ -87,7 +87,7 @@ final class ClientSession {
     /// Of the command that is executed again at this moment, on a table.
     @exclusivity(unchecked) var reopened: UInt32?
     /// Of the last such command that runs alone.
-    var lastAlone: UInt32?
+    @exclusivity(unchecked) var lastAlone: UInt32?
     /// Until it is known what claims the name of the next one.
     var isAwaitingClaimant = false
     /// Wait to hear whether the name of their table is free. The first of each gets the answer of the look at it.
@@ -225,7 +225,7 @@ final class ClientSession {
             commandBytes = command.byteCount
             commandCount += 1
             if refusesUnread(command) { break }
-            if !kept.isEmpty, overtakesKept(command) {
+            if !kept.isEmpty || lastAlone != nil, overtakesKept(command) {
                 postpone(command, .waitingForEarlier)
             } else {
                 execute(command)
@@ -382,7 +382,7 @@ final class ClientSession {
 
     /// Executes the command again when the table is no longer being made: what was a small hash is in it already, and
     /// must not seem missing.
-    private func awaitAppearance(of table: TableID) {
+    func awaitAppearance(of table: TableID) {
         guard isAppearing(table) else { return goOn() }
         guard lateAnswer(since: openedAt) == nil else { return giveUp(Self.tableIsNotThere) }
         router.loop.schedule(after: Self.tablePatience) { [weak self] in
