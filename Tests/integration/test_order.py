@@ -147,7 +147,7 @@ def test_many_reads_behind_one_that_asks_a_majority_cost_no_answer(cluster, size
     for connection in connections:
         # A router sends many reads at once for a client whose answers were small.
         connection.send_packed_command([b"HGET t none\r\n" * 600])
-        assert not any([connection.read_response() for _ in range(600)])
+        assert not any(connection.read_response() for _ in range(600))
     group = cluster.group_of("t")
     with frozen_followers(cluster, group):
         for connection in connections:

@@ -488,17 +488,21 @@ def test_a_hash_that_is_deleted_before_it_becomes_a_table_is_gone(fake, router, 
     assert client.hgetall("user:1") == {b"b": b"2"}
 
 
-def test_a_hash_becomes_a_table_though_another_client_wanted_an_empty_one(fake, router, names):
-    """A controller answers both at once."""
-    client, answer = router.redis(), fake._table
-    client.hset("user:1", "a", "1")
+def refuse_once(fake, code, reason):
+    answer = fake._table
 
-    def refuse_once(writer, reader):
+    def refuse(writer, reader):
         fake._table = answer
         writer.write(fake_cluster.frame(
-            fake_cluster.TABLE_RESPONSE, struct.pack("<I", reader.take("I"))
-            + bytes([fake_cluster.TABLE_EXISTS]) + fake_cluster.blob("there is a hash of that name")))
-    fake._table = refuse_once
+            fake_cluster.TABLE_RESPONSE, struct.pack("<I", reader.take("I")) + bytes([code]) + fake_cluster.blob(reason)))
+    fake._table = refuse
+
+
+def test_a_hash_becomes_a_table_though_another_client_wanted_an_empty_one(fake, router, names):
+    """A controller answers both at once."""
+    client = router.redis()
+    client.hset("user:1", "a", "1")
+    refuse_once(fake, fake_cluster.TABLE_EXISTS, "there is a hash of that name")
     assert client.execute_command("KV.GET", "user:1", "a")[0] == b"1" and "user:1" in fake.tables
 
 
@@ -705,3 +709,20 @@ def test_a_transaction_drops_no_table_that_its_hash_becomes(fake, router, names,
     # Refused as a whole where the router knows of the table by then.
     assert is_error(answers[-1]) or not is_told and "TRYAGAIN" in str(answers[-1][0])
     assert router.redis().hgetall("user:1") == {b"a": b"old"}
+
+
+def test_a_key_is_deleted_for_whose_name_a_table_waits(fake, router, names):
+    """As a restore does."""
+    client = router.redis()
+    client.set("wanted", "1")
+    fake.creating.add("wanted")
+    fake.add_table("wanted")
+    fake.publish()
+    # Behind the map.
+    client.execute_command("KV.CREATE", "other")
+    assert client.pipeline(transaction=False).delete("wanted").exists("wanted").execute() == [1, 0]
+
+
+def test_a_table_is_made_though_another_client_wanted_one_of_a_hash_that_is_gone(fake, router, names):
+    refuse_once(fake, fake_cluster.TABLE_NOT_FOUND, "there is no hash of that name")
+    assert router.redis().execute_command("KV.PUT", "user:1", "a", "1") and "user:1" in fake.tables

@@ -151,9 +151,9 @@ extension RequestRouter {
                 reads.isEmpty || fate.hasPrevious && !twins[hash]!.isBlocked
             else {
                 if operation.state == .lost {
+                    for read in reads { fail(read, Self.wasOvertaken, into: &effects) }
+                    twins[hash]!.reads = []
                     failLost(fate.token, at: node, into: &effects)
-                    // Those that were held have ended with it.
-                    twins[hash]!.reads = reads.filter { operations[Int($0)].isUnderWay }
                 }
                 twins[hash]!.isBlocked = !twins[hash]!.reads.isEmpty
                 return dropped

@@ -276,6 +276,11 @@ extension RequestRouter {
         return false
     }
 
+    static let wasOvertaken = DatabaseError(
+        .unavailable,
+        "a later command of this connection for the key took effect first, or may have; "
+            + "this one was not applied")
+
     /// Ends the held operations that the write `index`, which succeeded or may have, has overtaken: they were
     /// refused, and to carry them out now would change the client's order.
     mutating func failOvertaken(by index: UInt32, into effects: inout RouterEffects) {
@@ -283,14 +288,7 @@ extension RequestRouter {
         var other = heldTwin(before: index)
         while other != PendingOperation.none {
             let previous = operations[Int(other)].previousTwin
-            if areTwins(index, other) {
-                fail(
-                    other,
-                    DatabaseError(
-                        .unavailable,
-                        "a later command of this connection for the key took effect first, or may have; "
-                            + "this one was not applied"), into: &effects)
-            }
+            if areTwins(index, other) { fail(other, Self.wasOvertaken, into: &effects) }
             other = previous
         }
     }

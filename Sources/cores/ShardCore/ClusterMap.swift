@@ -202,9 +202,9 @@ public struct ClusterMap: Sendable {
         activeTables.place(named: name).map { activeTables[$0] }
     }
 
-    /// The table of that name that is being made.
-    public func appearingTable(named name: UnsafeRawBufferPointer) -> TableID? {
-        appearing.isEmpty ? nil : appearing[Bytes(name)]
+    /// Whether a table of that name is being made.
+    public func isAppearing(named name: UnsafeRawBufferPointer) -> Bool {
+        !appearing.isEmpty && appearing[Bytes(name)] != nil
     }
 
     /// Where `key` of the active table of that name lives; nil when there is no such table.

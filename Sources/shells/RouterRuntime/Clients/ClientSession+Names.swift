@@ -242,14 +242,6 @@ extension ClientSession {
         let count = command.count - 1
         guard count <= Limits.commandFieldsMax else { return refuseTooMany(count) }
         guard checkSizes(command) else { return }
-        // Sent now it would be executed again, behind commands that follow it.
-        for place in command.names where reopened == nil {
-            guard let table = router.core.map.appearingTable(named: command[place]) else {
-                continue
-            }
-            postpone(command, .waitingForTable)
-            return awaitAppearance(of: table)
-        }
         let isTable = command.names.map { self.isTable(command[$0]) }
         for (part, place) in command.names.enumerated() where isTable[part] {
             guard checkRights(.drop, on: command[place]) else { return }
@@ -258,9 +250,14 @@ extension ClientSession {
         guard hasKeys || isMapConfirmed || !isTable.contains(false) else {
             return confirmMap(command)
         }
+        let mayBecomeTable = command.names.contains {
+            router.core.map.isAppearing(named: command[$0])
+        }
+        // It was none yet when the command was queued. What follows may count on its end.
+        if collecting != nil, mayBecomeTable || isTable.contains(true) {
+            return endTransaction(Self.keepsTables)
+        }
         if isTable.contains(true) {
-            // It was none yet when the command was queued. What follows may count on its end.
-            guard collecting == nil else { return endTransaction(Self.keepsTables) }
             guard ring.isEmpty || reopened != nil else {
                 return postpone(command, .waitingForEarlier)
             }
@@ -269,6 +266,8 @@ extension ClientSession {
         } else if count == 1, collecting == nil,
             let route = router.core.map.route(ofName: command[1])
         {
+            // It may be executed again, and what follows must not get ahead of it.
+            if mayBecomeTable { mode = .waitingForEarlier }
             return submit(
                 RecordUpdate(.value(ValueUpdate(.remove))), route, command[1], open(command, .del))
         }

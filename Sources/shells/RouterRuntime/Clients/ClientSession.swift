@@ -316,8 +316,8 @@ final class ClientSession {
                 isHashFound = true
                 return goOn()
             }
-            if error.code == .tableNotFound, isHash {
-                // It was deleted meanwhile.
+            if error.code == .tableNotFound {
+                // The hash was deleted meanwhile, of which this client or another wanted a table.
                 isHashFound = false
                 return goOn()
             }
@@ -382,7 +382,7 @@ final class ClientSession {
 
     /// Executes the command again when the table is no longer being made: what was a small hash is in it already, and
     /// must not seem missing.
-    func awaitAppearance(of table: TableID) {
+    private func awaitAppearance(of table: TableID) {
         guard isAppearing(table) else { return goOn() }
         guard lateAnswer(since: openedAt) == nil else { return giveUp(Self.tableIsNotThere) }
         router.loop.schedule(after: Self.tablePatience) { [weak self] in
