@@ -1,8 +1,3 @@
-// libuv, imported only by EventLoop. The functions here stand for variadic ones, which Swift
-// cannot call.
+// libuv, imported only by EventLoop.
 #pragma once
 #include <uv.h>
-
-static inline int rangekeeper_uv_measure_idle_time(uv_loop_t *loop) {
-    return uv_loop_configure(loop, UV_METRICS_IDLE_TIME);
-}

@@ -26,7 +26,8 @@ public final class EventLoop {
     let handshakes = HandshakeTurns()
     private let prepare: UnsafeMutablePointer<uv_prepare_t>
     private var turnEndBodies: [() -> Void] = []
-    private var startTime: UInt64 = 0
+    /// Nil while it waits. libuv can measure that too, but asks the kernel twice for each wait then.
+    @exclusivity(unchecked) private var workBegan: Instant?
     /// From the start of `close` on: nothing new lives long.
     private(set) var isClosing = false
     /// The libuv loop is gone.
@@ -42,7 +43,6 @@ public final class EventLoop {
             uv.deallocate()
             throw DatabaseError(uv: status, "event loop")
         }
-        precondition(rangekeeper_uv_measure_idle_time(uv) == 0)
         readBuffer = .allocate(byteCount: Self.readBytesMax, alignment: 4096)
         sealBuffer = .allocate(byteCount: 64 << 10, alignment: 4096)
         prepare = .allocate(capacity: 1)
@@ -61,7 +61,6 @@ public final class EventLoop {
     /// Turns until `stop`, then closes every handle: each open connection's delegate hears of it.
     public func run() {
         precondition(!isClosing, "a loop runs once")
-        startTime = uv_hrtime()
         startHeartbeat()
         uv_run(uv, UV_RUN_DEFAULT)
         // What the last turn's callbacks prepared still goes out.
@@ -167,7 +166,13 @@ public final class EventLoop {
 
     // MARK: Internals
 
+    /// Called first by every callback.
+    func beginWork() {
+        if workBegan == nil { workBegan = Self.runningNow() }
+    }
+
     private func endTurn() {
+        beginWork()
         handshakes.endTurn(of: self)
         var index = 0
         // By index: a body may register another one.
@@ -177,9 +182,7 @@ public final class EventLoop {
         }
         // Else the wait for the next timer would be longer by all that the turn has taken.
         uv_update_time(uv)
-        let elapsed = uv_hrtime() - startTime
-        let idle = uv_metrics_idle_time(uv)
-        progress.recordTurn(busyNanoseconds: elapsed > idle ? elapsed - idle : 0)
+        progress.recordTurn(taking: workBegan.take().map { Self.runningNow() - $0 } ?? .zero)
     }
 
     private func startHeartbeat() {

@@ -44,6 +44,7 @@ public class LoopHandle {
         isClosing = true
         uv_close(uvHandle) { handle in
             let owner = Unmanaged<LoopHandle>.fromOpaque(handle!.pointee.data).takeRetainedValue()
+            owner.loop.beginWork()
             owner.isClosed = true
             owner.raw.deallocate()
             owner.handleDidClose()
@@ -56,11 +57,13 @@ public class LoopHandle {
     /// Called for each handle still open when the loop ends.
     func tearDown() { closeHandle() }
 
-    /// The object behind a handle that libuv passes to a callback.
+    /// The object behind a handle that libuv passes to a callback. From here on its loop counts as busy.
     static func owner<Owner: LoopHandle>(
         _ data: UnsafeMutableRawPointer, as: Owner.Type = Owner.self
     ) -> Owner {
-        unsafeDowncast(Unmanaged<LoopHandle>.fromOpaque(data).takeUnretainedValue(), to: Owner.self)
+        let handle = Unmanaged<LoopHandle>.fromOpaque(data).takeUnretainedValue()
+        handle.loop.beginWork()
+        return unsafeDowncast(handle, to: Owner.self)
     }
 }
 

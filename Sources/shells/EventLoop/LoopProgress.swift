@@ -24,9 +24,9 @@ public final class LoopProgress: Sendable {
         Nanoseconds(delayMax.exchange(0, ordering: .relaxed))
     }
 
-    func recordTurn(busyNanoseconds: UInt64) {
+    func recordTurn(taking time: Nanoseconds) {
         turnCount.store(turnCount.load(ordering: .relaxed) &+ 1, ordering: .relaxed)
-        busyCount.store(busyNanoseconds, ordering: .relaxed)
+        busyCount.store(busyNanoseconds &+ time.count, ordering: .relaxed)
     }
 
     func recordDelay(_ delay: Nanoseconds) { delayMax.max(delay.count, ordering: .relaxed) }

@@ -26,6 +26,17 @@ public final class LoopTimer: LoopHandle {
             repeating: repeating.map { max(1, $0.millisecondsRoundedUp) } ?? 0)
     }
 
+    /// Has a repeating timer run next once `after` has passed, and from then on as before. Safe within the body.
+    public func restart(after: Nanoseconds) {
+        precondition(isRepeating)
+        guard !isClosing else { return }
+        // Never at once: libuv runs timers for as long as any is due.
+        let due = (Nanoseconds(uv_hrtime()) + after).millisecondsRoundedUp
+        start(
+            milliseconds: max(due, uv_now(loop.uv) + 1) - uv_now(loop.uv),
+            repeating: uv_timer_get_repeat(timer))
+    }
+
     /// Ends the timer; its body is released and will not run again. Idempotent, and safe within
     /// the body.
     public func cancel() {

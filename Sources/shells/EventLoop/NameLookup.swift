@@ -53,6 +53,7 @@ final class NameLookup {
     deinit { request.deallocate() }
 
     private func finish(_ status: Int32, _ list: UnsafeMutablePointer<addrinfo>?) {
+        connection.loop.beginWork()
         defer { uv_freeaddrinfo(list) }
         if status == 0, let list {
             connection.didLookUp(SocketAddress.storages(of: list), timeout: timeout)

@@ -425,6 +425,7 @@ public final class TCPConnection: LoopHandle {
     }
 
     private func didWrite(_ batch: WriteBatch, _ status: Int32) {
+        loop.beginWork()
         writes.finish(batch)
         guard phase != .closed else { return }
         guard status == 0 else {

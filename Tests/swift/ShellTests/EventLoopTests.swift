@@ -39,6 +39,55 @@ import Threads
         #expect(count == 3)
     }
 
+    @Test func aRepeatingTimerThatIsRestartedComesSoonerOrLaterButNotEarly() throws {
+        let loop = try EventLoop()
+        loop.stopInTime()
+        var pauses: [Nanoseconds] = [.milliseconds(30), .microseconds(1_500), .microseconds(200)]
+        var due = Instant.origin
+        var timer: LoopTimer?
+        timer = loop.schedule(after: .seconds(3_600), repeating: .milliseconds(1)) {
+            #expect(EventLoop.runningNow() >= due)
+            guard let pause = pauses.popLast() else { return loop.stop() }
+            due = EventLoop.runningNow() + pause
+            timer?.restart(after: pause)
+        }
+        timer?.restart(after: .zero)
+        loop.run()
+        #expect(pauses.isEmpty)
+        // The loop has ended it.
+        timer?.restart(after: .zero)
+    }
+
+    @Test func callbacksAndTheEndsOfTurnsCountAsBusyAndWaitsDoNot() throws {
+        let loop = try EventLoop()
+        loop.stopInTime()
+        var worked = Nanoseconds.zero
+        func work() {
+            let began = EventLoop.runningNow()
+            usleep(10_000)
+            worked = worked + (EventLoop.runningNow() - began)
+        }
+        var isEndDue = false
+        let mailbox = loop.makeMailbox(capacity: 1) { (_: [Int]) in
+            work()
+            isEndDue = true
+        }
+        loop.onTurnEnd {
+            guard exchange(&isEndDue, with: false) else { return }
+            work()
+            loop.schedule(after: .seconds(2)) { loop.stop() }
+        }
+        loop.schedule(after: .zero) {
+            work()
+            #expect(mailbox.post(1))
+        }
+        let began = EventLoop.runningNow()
+        loop.run()
+        let busy = Nanoseconds(loop.busyNanoseconds)
+        #expect(worked >= .milliseconds(30) && busy >= worked)
+        #expect(EventLoop.runningNow() - began - busy >= .milliseconds(100))
+    }
+
     @Test func slowTimersThatSetThemselvesAgainLetTurnsEnd() throws {
         let loop = try EventLoop()
         var runsPerTurn = [0]
