@@ -22,18 +22,27 @@ final class RecordCache {
     private static let bytesMin = 64 << 10
     /// The lengths of key and value.
     private static let headBytes = 4
-    /// One line of the processor's cache.
-    private static let bucketSlots = 4
+    /// Two lines of the processor's cache, which it fetches together. With one, more keys lose their place while the
+    /// ring has room.
+    private static let bucketSlots = 8
     /// The index has an eighth of the memory.
     private static let bytesPerBucket = 8 * bucketSlots * MemoryLayout<Slot>.stride
+
+    /// So many deleted ranges are remembered, and so many bytes of them; with more the cache begins anew.
+    static let deletionsMax = 4_096
+    private static let deletedBytesMax = 1 << 20
 
     private let memory: UnsafeMutableRawBufferPointer
     private let slots: UnsafeMutableBufferPointer<Slot>
     private let ring: UnsafeMutableRawBufferPointer
     /// Where the next record is written. It begins at a full round, so that a slot of zeros names none.
-    private var head: Int
+    @exclusivity(unchecked) private var head: Int
     /// Records before it are overwritten, or forgotten.
-    private var tail: Int
+    @exclusivity(unchecked) private var tail: Int
+    /// Records are in no order here, so those of a deleted range stay until they are asked for or overwritten.
+    private var deleted = DeletedRanges()
+    /// Where `head` stood at each deletion, by its order.
+    @exclusivity(unchecked) private var deletedAt: [Int] = []
     private let hits = Atomic<UInt64>(0)
     private let usedBytes = Atomic<Int>(0)
 
@@ -81,10 +90,21 @@ final class RecordCache {
             let (keyCount, valueCount) = record.loadUnaligned(as: (UInt16, UInt16).self)
             let own = UnsafeRawBufferPointer(start: record + Self.headBytes, count: Int(keyCount))
             guard compareBytes(own, key) == 0 else { continue }
+            guard !isDeleted(key, keptAt: slots[place].position) else {
+                slots[place].position = 0
+                return nil
+            }
             let value = record + Self.headBytes + key.count
             return (place, UnsafeMutableRawBufferPointer(start: value, count: Int(valueCount)))
         }
         return nil
+    }
+
+    private func isDeleted(_ key: UnsafeRawBufferPointer, keptAt position: Int) -> Bool {
+        guard position < deletedAt.last ?? 0, let part = deleted.part(around: key) else {
+            return false
+        }
+        return position < deletedAt[Int(part.order)]
     }
 
     private func bucket(of hash: UInt64) -> Range<Int> {
@@ -122,10 +142,18 @@ final class RecordCache {
             switch operation {
             case .put(let key, let value): replace(key, by: isLent ? nil : value)
             case .delete(let key): replace(key, by: nil)
-            // Seldom, and records are in no order here.
-            case .deleteRange: tail = head
+            case .deleteRange(let from, let to): forget(from: from, to: to)
             }
         }
+    }
+
+    private func forget(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {
+        if deletedAt.last ?? 0 <= tail { (deleted, deletedAt) = (DeletedRanges(), []) }
+        deleted.insert(KeyRange(start: Bytes(from), end: Bytes(to)), order: UInt32(deletedAt.count))
+        deletedAt.append(head)
+        guard deletedAt.count > Self.deletionsMax || deleted.memoryBytes > Self.deletedBytesMax
+        else { return }
+        (tail, deleted, deletedAt) = (head, DeletedRanges(), [])
     }
 
     /// A value of the same length takes the place of the old one: else a key that is read and written would have to

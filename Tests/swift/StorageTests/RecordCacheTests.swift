@@ -44,7 +44,7 @@ import Testing
             try write(engine) { batch in
                 for _ in 0..<150 {
                     let chosen = number()
-                    if random.chance(1, in: 1_000) {
+                    if random.chance(1, in: seed % 2 == 0 ? 1_000 : 30) {
                         batch.deleteRange(Self.key(chosen), Self.key(chosen + 10))
                         for gone in chosen..<chosen + 10 { model[gone] = nil }
                     } else if random.chance(1, in: 8) {
@@ -85,6 +85,41 @@ import Testing
         #expect(try [engine.value(of: [1]), engine.value(of: [5])] == [[10], [50]])
         try write(engine) { $0.deleteRange([0], [2]) }
         #expect(try [engine.value(of: [1]), engine.value(of: [5])] == [nil, [50]])
+    }
+
+    @Test func aRangeDeletionSparesOtherRecordsAndThoseThatComeLater() throws {
+        let engine = try open([([1], [10]), ([2], [20])])
+        defer { engine.close() }
+        #expect(try [engine.value(of: [1]), engine.value(of: [2])] == [[10], [20]])
+        try write(engine) { batch in
+            batch.deleteRange([1], [2])
+            batch.put([1], [11])
+        }
+        #expect(try [engine.value(of: [1]), engine.value(of: [2])] == [[11], [20]])
+        #expect(engine.statistics.cachedReads == 1)
+        try write(engine) { $0.deleteRange([7], [8]) }
+        #expect(try [engine.value(of: [1]), engine.value(of: [2])] == [[11], [20]])
+        #expect(engine.statistics.cachedReads == 3)
+        try write(engine) { $0.deleteRange([0], [3]) }
+        #expect(try [engine.value(of: [1]), engine.value(of: [2])] == [nil, nil])
+    }
+
+    /// By their number, and by their bytes.
+    @Test(arguments: [(RecordCache.deletionsMax, 1), (2, 600_000)])
+    func withTooManyDeletedRangesTheCacheBeginsAnew(count: Int, keyBytes: Int) throws {
+        let cache = try #require(RecordCache(bytes: Self.cacheBytes))
+        let (gone, other): (Bytes, Bytes) = ([1], [3])
+        for key in [gone, other] { key.withUnsafeBytes { cache.keep($0, $0) } }
+        var batch = EngineBatch()
+        batch.deleteRange(gone, [2])
+        for number in 0..<UInt64(count) {
+            let start = Self.key(number)
+            batch.deleteRange(start, start + Bytes(repeating: 0, count: keyBytes))
+        }
+        cache.follow(batch, isLent: false)
+        for key in [gone, other] { #expect(key.withUnsafeBytes { !cache.has($0) }) }
+        gone.withUnsafeBytes { cache.keep($0, $0) }
+        #expect(gone.withUnsafeBytes { cache.has($0) })
     }
 
     @Test func aValueStaysAsItIsWhileItIsLookedAt() throws {
