@@ -213,6 +213,25 @@ def test_counters_count(used):
         assert value(daemon, "kv_stage_last_progress_timestamp_seconds") > time.time() - 60
 
 
+def test_nodes_at_rest_sleep_until_something_is_due(fresh_cluster):
+    """With replicas they make up to about 85 turns a second, and with a tick every 10 ms 140 or more. A busy machine
+    makes fewer turns, not more."""
+    def turns():
+        return [value(node, "kv_loop_turns_total") for node in fresh_cluster.info["nodes"]]
+
+    def most_turns_per_second():
+        began, before = time.monotonic(), turns()
+        time.sleep(1)
+        return max(now - was for now, was in zip(turns(), before, strict=True)) / (time.monotonic() - began)
+
+    # Each of them has had work, and the garbage of a table to collect.
+    with fresh_cluster.redis() as client:
+        client.execute_command("KV.CREATE", "gone")
+        client.hset("gone", mapping={f"key{number}": "value" for number in range(100)})
+        client.execute_command("KV.DROP", "gone")
+    wait_for(lambda: most_turns_per_second() < 110, 30, "nodes that rest")
+
+
 def test_leaderships_and_log_entries_tell_how_they_ended(fresh_cluster):
     cluster = fresh_cluster
 

@@ -75,9 +75,10 @@ public struct Effects: Sendable {
     }
 
     public mutating func removeAll() {
-        persists.removeAll(keepingCapacity: true)
-        messages.removeAll(keepingCapacity: true)
-        committed.removeAll(keepingCapacity: true)
+        // To empty an empty array costs as much as any, and most steps fill one of these at most.
+        if !persists.isEmpty { persists.removeAll(keepingCapacity: true) }
+        if !messages.isEmpty { messages.removeAll(keepingCapacity: true) }
+        if !committed.isEmpty { committed.removeAll(keepingCapacity: true) }
         proposed = nil
         guard hasOutcomes else { return }
         readsReady.removeAll(keepingCapacity: true)

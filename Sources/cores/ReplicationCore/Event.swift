@@ -12,8 +12,8 @@ public enum ReadMode: UInt8, Hashable, Sendable {
 
 public enum Event: Sendable {
     case message(from: ReplicaID, Message)
-    /// Time passed: the shell calls at least every `Tuning.tickInterval` for groups that are not
-    /// quiet (see `Replica.deadline`).
+    /// Time passed: the shell calls at `Replica.deadline`, or up to about `Tuning.tickInterval`
+    /// later.
     case tick
     /// The disk holds this state durably. Persist effects complete in the order they were issued.
     case persisted(PersistTicket)

@@ -37,6 +37,10 @@ struct StateAge: Sendable {
 
     mutating func learn(_ moment: Instant, upTo index: LogIndex, applied: LogIndex) {
         guard moment > (waiting.last?.moment ?? provenAt) else { return }
+        if waiting.isEmpty, index <= applied {
+            provenAt = moment
+            return
+        }
         if waiting.count == Self.waitingMax { waiting.removeLast() }
         waiting.append((moment, index))
         didApply(applied)

@@ -21,9 +21,10 @@ public struct PeerMessage: Hashable, Sendable {
     /// `level`: the highest that the receiver knows. Below 4 it gets no stamps, and so proves no age; below 5 no heartbeat
     /// is brief to it, and so it promises more than it need.
     public func encode(into writer: inout ByteWriter, for level: Level) {
-        writer.write(group)
-        writer.write(from)
-        writer.write(to)
+        writer.writeRaw(
+            bytesOf: (
+                group.rawValue.littleEndian, from.rawValue.littleEndian, to.rawValue.littleEndian
+            ))
         message.encode(into: &writer, for: level)
     }
 
@@ -72,10 +73,11 @@ extension Message {
             let kinds: (plain: UInt8, withStamp: UInt8) =
                 isBrief && level >= .fifth ? (11, 12) : (5, 9)
             writer.write(heard == nil ? kinds.plain : kinds.withStamp)
-            writer.write(term)
-            writer.write(commit)
-            writer.write(sentAt.nanoseconds)
-            writer.write(round)
+            writer.writeRaw(
+                bytesOf: (
+                    term.rawValue.littleEndian, commit.rawValue.littleEndian,
+                    sentAt.nanoseconds.littleEndian, round.littleEndian
+                ))
             if let heard { writer.write(heard) }
         case .heartbeatResponse(
             let term, let accepted, let sentAt, let round, let match, let stamp):
@@ -83,9 +85,11 @@ extension Message {
             writer.write(UInt8(stamp == nil ? 6 : 10))
             writer.write(term)
             writer.write(accepted)
-            writer.write(sentAt.nanoseconds)
-            writer.write(round)
-            writer.write(match)
+            writer.writeRaw(
+                bytesOf: (
+                    sentAt.nanoseconds.littleEndian, round.littleEndian,
+                    match.rawValue.littleEndian
+                ))
             if let stamp { writer.write(stamp) }
         case .timeoutNow(let term):
             writer.write(UInt8(7))

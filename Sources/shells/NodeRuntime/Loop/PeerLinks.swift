@@ -5,6 +5,7 @@ import EventLoop
 import KVBase
 import RPC
 import ReplicationCore
+import ShardCore
 import WireProtocol
 
 /// One outgoing connection and the messages that this turn collected for it.
@@ -107,7 +108,7 @@ extension PeerLink: RPCConnectionDelegate {
 /// All outgoing connections, kept in step with the cluster map.
 final class PeerLinks {
     fileprivate var queued: [PeerLink] = []
-    private var links: [NodeID: PeerLink] = [:]
+    @exclusivity(unchecked) private var links = SortedRecords<NodeID, PeerLink>()
     private let transport: RPCTransport
     private let hello: (_ expects: NodeID) -> Hello
     /// A connection broke or could not be made.
@@ -128,18 +129,19 @@ final class PeerLinks {
             let link = PeerLink(target: node, address: address, links: self)
             // Counters do not go back when a node has a new address.
             link.sendFailures = links[node]?.sendFailures ?? 0
-            links[node] = link
+            links.set(link, for: node)
             link.client = RPCClient(
                 transport: transport, address: address, hello: { [hello] in hello(node) },
                 delegate: link)
         }
-        for node in links.keys.sorted() where !addresses.contains(where: { $0.0 == node }) {
-            links.removeValue(forKey: node)?.client?.close()
+        for link in links.elements where !addresses.contains(where: { $0.0 == link.target }) {
+            links.remove(link.target)
+            link.client?.close()
         }
     }
 
     /// Peers whose connection was refused or broke and is not made again, in order.
-    var lost: [NodeID] { links.keys.sorted().filter { links[$0]?.isLost == true } }
+    var lost: [NodeID] { links.elements.filter(\.isLost).map(\.target) }
 
     func isOpen(_ node: NodeID) -> Bool { links[node]?.isOpen ?? false }
 
@@ -150,10 +152,8 @@ final class PeerLinks {
 
     /// Every other node, in order.
     var pictures: [(node: NodeID, isOpen: Bool, sendFailures: UInt64, pendingBytes: Int)] {
-        links.keys.sorted().compactMap { node in
-            links[node].map {
-                (node, $0.isOpen, $0.sendFailures, $0.client?.connection?.pendingBytes ?? 0)
-            }
+        links.elements.map {
+            ($0.target, $0.isOpen, $0.sendFailures, $0.client?.connection?.pendingBytes ?? 0)
         }
     }
 
@@ -169,7 +169,7 @@ final class PeerLinks {
 
     /// Asks every peer that there is a connection to.
     func ping() {
-        for node in links.keys.sorted() { links[node]?.client?.connection?.ping() }
+        for link in links.elements { link.client?.connection?.ping() }
     }
 
     /// Hands the turn's messages to the connections.
@@ -180,8 +180,8 @@ final class PeerLinks {
     }
 
     func close() {
-        for node in links.keys.sorted() { links[node]?.client?.close() }
-        links.removeAll()
+        for link in links.elements { link.client?.close() }
+        links = SortedRecords()
     }
 
     fileprivate func didConnect(_ node: NodeID) { didOpen(node) }

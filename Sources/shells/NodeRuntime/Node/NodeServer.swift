@@ -77,6 +77,9 @@ final class NodeServer: LoopService {
     var ranges = RangeRequests()
     let keepers: RangeKeepers
 
+    @exclusivity(unchecked) var ticks: TickSchedule
+    var tickTimer: LoopTimer?
+
     // Upkeep.
     var garbage = GarbageCollection()
     var tombstones = SweepPace()
@@ -115,6 +118,7 @@ final class NodeServer: LoopService {
         tuning.retainedBytesMax = settings.retainedBytes
         self.tuning = tuning
         self.loop = loop
+        ticks = TickSchedule(pauseMin: tuning.tickInterval)
         load = LoadMeter(seed: UInt64.random(in: 0 ... .max), now: loop.now)
         tableLoads = TableLoads(now: loop.now)
         times = RequestTimes(slowAfter: settings.slowRequest)
@@ -200,9 +204,7 @@ final class NodeServer: LoopService {
         // What recovery found to be amended in the log goes there first.
         for replica in replicas.elements { replica.step(.restarted) }
         publishStatus()
-        loop.schedule(after: tuning.tickInterval, repeating: tuning.tickInterval) {
-            [unowned self] in tick()
-        }
+        startTicks()
         loop.schedule(after: Self.heartbeatInterval, repeating: Self.heartbeatInterval) {
             [controllers] in controllers.reportSoon()
         }
@@ -278,20 +280,6 @@ final class NodeServer: LoopService {
         if !postponed.contains(where: { $0 === replica }) { postponed.append(replica) }
     }
 
-    private func tick() {
-        status.countTick()
-        lookAtDisks()
-        let now = now
-        for replica in replicas.elements where replica.restsUntil <= now { replica.tick(now) }
-        for disk in disks where disk.wantsCheckpoint(loggedBytesMax: settings.checkpointBytes) {
-            checkpoint(disk)
-        }
-        keepRanges()
-        collectGarbage()
-        sweep()
-        expireRecords()
-    }
-
     private func everySecond() {
         for disk in disks where disk.failure == nil {
             disk.measure()
@@ -359,5 +347,6 @@ final class NodeServer: LoopService {
     func add(_ replica: GroupReplica) {
         replicas.set(replica, for: replica.group)
         ranges.add(replica)
+        expectWork(at: replica.restsUntil)
     }
 }

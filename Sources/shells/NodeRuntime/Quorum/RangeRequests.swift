@@ -35,6 +35,7 @@ struct RangeRequests {
     /// Answers to this node's own keepers, for the next turn.
     var ownAnswers: [QuorumAnswer] = []
 
+    var isEmpty: Bool { replicas.isEmpty }
     var all: [GroupReplica] { replicas.keys.sorted().compactMap { replicas[$0] } }
     subscript(id: ReplicaID) -> GroupReplica? { replicas[id] }
 

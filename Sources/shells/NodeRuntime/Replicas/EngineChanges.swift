@@ -79,8 +79,8 @@ final class EngineChanges {
     /// While a large transaction is applied, which is the first entry of its batch.
     @exclusivity(unchecked) var fetched: FetchedRecords?
     /// Of the values that were looked at.
-    private var readBytes = 0
-    private var touched = TouchedKeys()
+    @exclusivity(unchecked) private var readBytes = 0
+    @exclusivity(unchecked) private var touched = TouchedKeys()
     /// Ranges that the batch deletes before it writes to them.
     private var cleared: [KeyRange] = []
 

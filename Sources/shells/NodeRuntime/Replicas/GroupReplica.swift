@@ -18,7 +18,9 @@ import WireProtocol
 final class GroupReplica {
     /// Before then `tick` has nothing to do. First, beside the reference count: to pass a replica over takes one line
     /// of the processor's cache.
-    @exclusivity(unchecked) private(set) var restsUntil = Instant.origin
+    @exclusivity(unchecked) private(set) var restsUntil = Instant.origin {
+        didSet { if restsUntil < oldValue { node.expectWork(at: restsUntil) } }
+    }
     let group: GroupID
     let id: ReplicaID
     let disk: Disk
@@ -69,7 +71,7 @@ final class GroupReplica {
     /// The last term in which routers were told that this replica leads.
     private var announcedTerm = Term.none
     /// Nodes of replicas that spoke to this one and may not be in its membership yet.
-    var knownNodes: [ReplicaID: NodeID] = [:]
+    @exclusivity(unchecked) private var knownNodes: [Member] = []
     var snapshotSenders: [ReplicaID: SnapshotSender] = [:]
     var snapshotReceiver: SnapshotReceiver? { didSet { restsUntil = .origin } }
     /// Lists that met a record which is over by this leader's clock: they wait until the log says so.
@@ -157,6 +159,7 @@ final class GroupReplica {
 
     /// Imports begin when an entry is applied, so while the backlog keeps it awake.
     private var nextWork: Instant {
+        guard !isFailed else { return .distantFuture }
         let isBusy =
             !backlog.entries.isEmpty || snapshotReceiver != nil
             || isLeader && !(store.imports.isEmpty && copies.isIdle)
@@ -215,9 +218,12 @@ final class GroupReplica {
     /// for it.
     func isHeard(_ replica: ReplicaID, at sender: NodeID) -> Bool {
         if let home = core.node(of: replica), home != sender { return false }
+        let speaker = Member(replica: replica, node: sender)
+        guard !knownNodes.contains(speaker) else { return true }
         // Most are long gone by then, and the others speak again.
-        if knownNodes.count >= Self.knownNodesMax { knownNodes.removeAll() }
-        knownNodes[replica] = sender
+        let isFull = knownNodes.count >= Self.knownNodesMax
+        knownNodes.removeAll { isFull || $0.replica == replica }
+        knownNodes.append(speaker)
         return true
     }
 
@@ -246,7 +252,7 @@ final class GroupReplica {
     }
 
     func nodeOf(_ replica: ReplicaID) -> NodeID? {
-        core.node(of: replica) ?? knownNodes[replica]
+        core.node(of: replica) ?? knownNodes.first { $0.replica == replica }?.node
     }
 
     // MARK: Effects

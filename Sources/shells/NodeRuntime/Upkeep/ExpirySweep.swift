@@ -29,6 +29,8 @@ struct ExpirySweep {
     private var shards: Set<ShardID> = []
     private var pace = SweepPace()
 
+    var isEmpty: Bool { places.isEmpty }
+
     mutating func add(_ shard: ShardID, of group: GroupID) {
         if shards.insert(shard).inserted { places.append(Place(group: group, shard: shard)) }
     }

@@ -9,6 +9,8 @@ struct GarbageCollection {
     private var replicas: [GroupReplica] = []
     private var removed: [RemovedReplica] = []
 
+    var isEmpty: Bool { replicas.isEmpty && removed.isEmpty }
+
     /// Its store has garbage.
     mutating func add(_ replica: GroupReplica) {
         if !replicas.contains(where: { $0 === replica }) { replicas.append(replica) }

@@ -73,11 +73,15 @@ struct SweepPace {
     private static let restMax = Nanoseconds.seconds(1)
 
     private var notBefore = Instant.origin
+    /// The last look has found something to sweep.
+    private(set) var isAtWork = false
 
     func isDue(at now: Instant) -> Bool { now >= notBefore }
-    mutating func begin() { notBefore = .distantFuture }
+    mutating func begin() { (notBefore, isAtWork) = (.distantFuture, true) }
     /// To look through all replicas is work too.
-    mutating func findNothing(at now: Instant) { notBefore = now + Self.restMax }
+    mutating func findNothing(at now: Instant) {
+        (notBefore, isAtWork) = (now + Self.restMax, false)
+    }
 
     mutating func end(
         since began: Instant, at now: Instant, isStrained: Bool, restMin: Nanoseconds = .zero

@@ -1,0 +1,43 @@
+// What the node does because time passes.
+
+import EventLoop
+import KVBase
+import NodeCore
+import ShardCore
+
+extension NodeServer {
+    func startTicks() {
+        tickTimer = loop.schedule(after: .zero, repeating: TickSchedule.pauseMax) {
+            [unowned self] in tick()
+        }
+    }
+
+    /// Sees to it that a tick comes about then.
+    func expectWork(at time: Instant) {
+        if let next = ticks.hurry(for: time) { tickTimer?.restart(after: next - now) }
+    }
+
+    private func tick() {
+        ticks.begin(at: now)
+        status.countTick()
+        lookAtDisks()
+        let now = now
+        for replica in replicas.elements where replica.restsUntil <= now { replica.tick(now) }
+        for disk in disks where disk.wantsCheckpoint(loggedBytesMax: settings.checkpointBytes) {
+            checkpoint(disk)
+        }
+        keepRanges()
+        collectGarbage()
+        sweep()
+        expireRecords()
+        tickTimer?.restart(after: ticks.end(work: nextWork) - self.now)
+    }
+
+    /// Upkeep takes a step with each tick. That it has begun is found out by the next one, whenever that is.
+    private var nextWork: Instant {
+        guard ranges.isEmpty, garbage.isEmpty, !tombstones.isAtWork, expiries.isEmpty else {
+            return .origin
+        }
+        return replicas.elements.reduce(.distantFuture) { min($0, $1.restsUntil) }
+    }
+}
