@@ -15,8 +15,8 @@ public struct LatencyWindow: Sendable {
 
     public init() {}
 
-    public mutating func add(microseconds: UInt32) {
-        counts[newest][Self.bucket(of: microseconds)] &+= 1
+    public mutating func add(microseconds: UInt32, count: Int = 1) {
+        counts[newest][Self.bucket(of: microseconds)] &+= UInt32(truncatingIfNeeded: count)
     }
 
     /// The oldest slice is forgotten.
@@ -69,7 +69,9 @@ public struct ForegroundLatency: Sendable {
 
     public init() {}
 
-    public mutating func add(microseconds: UInt32) { window.add(microseconds: microseconds) }
+    public mutating func add(microseconds: UInt32, count: Int = 1) {
+        window.add(microseconds: microseconds, count: count)
+    }
 
     /// Called every `LatencyWindow.slice`. `isDisturbed`: a copy runs here, and not at its slowest.
     public mutating func advance(isDisturbed: Bool) {

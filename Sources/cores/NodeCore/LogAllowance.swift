@@ -18,14 +18,14 @@ public struct LogAllowance: Sendable {
     public private(set) var stagedBytes = 0
     private var writtenBytes = 0
     private var writtenAt = Instant.origin
-    private var limit = 0
+    private var limit = limitMin
     private var limitedUntil = Instant.origin
 
     public init() {}
 
     /// `unstaged`: bytes that were let in already, and are on their way to the log.
-    public func isUsedUp(unstaged: Int, at now: Instant) -> Bool {
-        now < limitedUntil && stagedBytes - writtenBytes + unstaged >= limit
+    public func isUsedUp(unstaged: Int, at now: @autoclosure () -> Instant) -> Bool {
+        stagedBytes - writtenBytes + unstaged >= limit && now() < limitedUntil
     }
 
     public mutating func didStage(bytes: Int) { stagedBytes += bytes }

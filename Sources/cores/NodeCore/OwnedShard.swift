@@ -22,8 +22,8 @@ public enum ShardPhase: Hashable, Sendable {
     case fenced(to: GroupID, floor: Sequencer, isWhole: Bool)
     /// Records of `from` are still being copied. Those below the routed key `cursor` are all here, with nil
     /// simply all. Every sequencer issued here is above `floor`. Takes all writes, but for a shard from an
-    /// archive, which serves nobody yet.
-    case importing(from: ShardSource, floor: Sequencer, cursor: Bytes?)
+    /// archive, which serves nobody yet. Indirect: each request copies its shard, and this would be most of that.
+    indirect case importing(from: ShardSource, floor: Sequencer, cursor: Bytes?)
 }
 
 /// A shard, how its keys are routed, and its phase.

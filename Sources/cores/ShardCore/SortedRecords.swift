@@ -97,24 +97,20 @@ public struct SortedRecords<ID: IntegerIdentity, Record> {
         // order, so it is often the last.
         var low = 0
         var high = chunks.count
-        if let last = chunks.last, last.ids[0] <= id {
-            low = chunks.count
-        }
+        if high > 0, chunks[high - 1].ids[0] <= id { low = high }
         while low < high {
             let middle = (low + high) / 2
             if chunks[middle].ids[0] <= id { low = middle + 1 } else { high = middle }
         }
         let chunk = max(0, low - 1)
         guard chunk < chunks.count else { return (0, 0, false) }
-        return chunks[chunk].ids.withUnsafeBufferPointer { ids in
-            var low = 0
-            var high = ids.count
-            while low < high {
-                let middle = (low + high) / 2
-                if ids[middle] < id { low = middle + 1 } else { high = middle }
-            }
-            return (chunk, low, low < ids.count && ids[low] == id)
+        let count = chunks[chunk].ids.count
+        (low, high) = (0, count)
+        while low < high {
+            let middle = (low + high) / 2
+            if chunks[chunk].ids[middle] < id { low = middle + 1 } else { high = middle }
         }
+        return (chunk, low, low < count && chunks[chunk].ids[low] == id)
     }
 
     /// Halves a full chunk; the last one keeps all but its newest, since ids mostly rise.

@@ -12,8 +12,8 @@ public enum EngineOperation {
 
 /// An atomic set of changes in order: a later change of the same key wins.
 ///
-/// Layout of one operation: kind (1 byte), length of the first string, length of the second (4 bytes
-/// each, host order; the buffer never leaves the process), the two strings.
+/// Layout of one operation: length of the first string, length of the second (4 bytes each, host order; the
+/// buffer never leaves the process), kind (1 byte), the two strings.
 public struct EngineBatch: Sendable {
     private enum Kind: UInt8 {
         case put, delete, deleteRange
@@ -127,12 +127,12 @@ public struct EngineBatch: Sendable {
     fileprivate static func operation(
         in buffer: UnsafeRawBufferPointer, at offset: Int
     ) -> (EngineOperation, next: Int) {
-        let first = Int(buffer.loadUnaligned(fromByteOffset: offset + 1, as: UInt32.self))
-        let second = Int(buffer.loadUnaligned(fromByteOffset: offset + 5, as: UInt32.self))
+        let first = Int(buffer.loadUnaligned(fromByteOffset: offset, as: UInt32.self))
+        let second = Int(buffer.loadUnaligned(fromByteOffset: offset + 4, as: UInt32.self))
         let middle = offset + headBytes + first
         let a = UnsafeRawBufferPointer(rebasing: buffer[offset + headBytes..<middle])
         let b = UnsafeRawBufferPointer(rebasing: buffer[middle..<middle + second])
-        return switch buffer[offset] {
+        return switch buffer[offset + 8] {
         case Kind.put.rawValue: (.put(key: a, value: b), middle + second)
         case Kind.delete.rawValue: (.delete(key: a), middle + second)
         default: (.deleteRange(from: a, to: b), middle + second)
@@ -140,9 +140,9 @@ public struct EngineBatch: Sendable {
     }
 
     private mutating func appendHead(_ kind: Kind, _ first: Int, _ second: Int) {
-        bytes.append(kind.rawValue)
-        withUnsafeBytes(of: UInt32(first)) { bytes.append(contentsOf: $0) }
-        withUnsafeBytes(of: UInt32(second)) { bytes.append(contentsOf: $0) }
+        withUnsafeBytes(of: (UInt32(first), UInt32(second), kind.rawValue)) {
+            bytes.append(contentsOf: $0)
+        }
         count += 1
     }
 }

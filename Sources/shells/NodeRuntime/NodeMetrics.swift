@@ -104,7 +104,7 @@ struct NodeMetrics: Sendable {
             "kvnode_engine_batches_total", "Atomic batches written to engines.")
         readsAhead = registry.counter(
             "kvnode_engine_reads_ahead_total",
-            "Keys that were looked up on several threads, because look-ups were slow.")
+            "Keys that were given to several threads to look up, because many were not in memory.")
         peerMessages = registry.counter(
             "kvnode_peer_messages_total", "Replication messages received from other nodes.")
         leaderChanges = LeadershipReason.allCases.map { reason in
@@ -191,11 +191,11 @@ struct NodeMetrics: Sendable {
         applyWait = wait("apply")
     }
 
-    /// Counts an answer.
-    func count(_ kind: RequestKind, _ result: RequestResult, took: Nanoseconds) {
+    /// Counts so many answers that are alike.
+    func count(_ count: Int, _ kind: RequestKind, _ result: RequestResult, took: Nanoseconds) {
         requests[Int(kind.rawValue) * RequestResult.allCases.count + Int(result.rawValue)]
-            .increment()
-        durations[Int(kind.rawValue)].observe(took)
+            .increment(by: UInt64(count))
+        durations[Int(kind.rawValue)].observe(took, count: UInt64(count))
     }
 
     func countLeaderChange(_ reason: LeadershipReason) {

@@ -66,7 +66,7 @@ import Testing
                     // case comment
                     case first = 1
                     case second(UInt8, at: Int), third
-                    case fourth(
+                    indirect case fourth(
                         UInt8, Int)
                     var isFirst: Bool {
                         switch self {
@@ -109,7 +109,7 @@ enum FormatNames {
         var names: Set<String> = []
         for line in outermost(lines, of: source) {
             let code = source.code[line]
-            if let cases = code.firstMatch(of: /^ *case ([^.].*)/)?.1 {
+            if let cases = code.firstMatch(of: /^ *(?:indirect )?case ([^.].*)/)?.1 {
                 // Without the types of what belongs to a case.
                 let plain = cases.replacing(/\([^()]*\)/, with: "").prefix { $0 != "(" }
                 for one in plain.split(separator: ",") {

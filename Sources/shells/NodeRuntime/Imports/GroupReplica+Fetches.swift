@@ -17,9 +17,8 @@ extension GroupReplica {
     func waitsForFormerOwner(
         _ operation: Operation, _ owned: OwnedShard, _ waiter: Waiter
     ) throws(DatabaseError) -> Bool {
-        guard owned.phase != .owned || !copies.fetches.isEmpty,
-            !operation.flags.contains(.previousImported)
-        else { return false }
+        if case .owned = owned.phase, copies.fetches.isEmpty { return false }
+        guard !operation.flags.contains(.previousImported) else { return false }
         let key = store.key
         let routedKey = Bytes(key.routedKey)
         let place = copies.fetches.firstIndex {

@@ -11,6 +11,12 @@ import SystemdSupport
 struct AnsweredRequest {
     var waiter: Waiter
     var result: RequestResult
+
+    /// To metrics, as most of one frame are.
+    func isLike(_ other: AnsweredRequest) -> Bool {
+        waiter.received == other.waiter.received && waiter.kind == other.waiter.kind
+            && result == other.result
+    }
 }
 
 /// When a write passed the stages of its way.
@@ -39,6 +45,8 @@ struct RequestTimes {
     var slowBound: SlowBound
     private var latency = ForegroundLatency()
     private(set) var answered: [AnsweredRequest] = []
+    /// Places in `answered` of requests that are alike, all in order.
+    private(set) var runs: [Range<Int>] = []
     /// When requests to replicas without a leader came that were answered in this turn: `Waiter.received`.
     private var rangesAnswered: [UInt32] = []
     /// Of slow writes, from applying to the end of the turn.
@@ -72,7 +80,11 @@ struct RequestTimes {
     }
 
     mutating func note(_ waiter: Waiter, _ result: RequestResult) {
-        answered.append(AnsweredRequest(waiter: waiter, result: result))
+        let request = AnsweredRequest(waiter: waiter, result: result)
+        let first =
+            answered.last?.isLike(request) == true ? runs.removeLast().lowerBound : answered.count
+        answered.append(request)
+        runs.append(first..<answered.count)
     }
 
     mutating func noteRange(cameAt received: UInt32) { rangesAnswered.append(received) }
@@ -81,14 +93,16 @@ struct RequestTimes {
     mutating func endTurn(at now: Instant, busyNanoseconds: UInt64) {
         turnEnd = now
         busyBefore = busyNanoseconds
-        for request in answered {
-            latency.add(microseconds: now.microseconds &- request.waiter.received)
+        for run in runs {
+            let received = answered[run.lowerBound].waiter.received
+            latency.add(microseconds: now.microseconds &- received, count: run.count)
         }
         for received in rangesAnswered { latency.add(microseconds: now.microseconds &- received) }
     }
 
     mutating func forgetTurn() {
         answered.removeAll(keepingCapacity: true)
+        runs.removeAll(keepingCapacity: true)
         rangesAnswered.removeAll(keepingCapacity: true)
         stages.removeAll(keepingCapacity: true)
     }
@@ -122,10 +136,12 @@ extension NodeServer {
         let now = now
         times.endTurn(at: now, busyNanoseconds: loop.busyNanoseconds)
         let slowBound = times.slowBound
-        for request in times.answered {
-            let took = request.waiter.age(at: now)
-            metrics.count(request.waiter.kind, request.result, took: took)
-            if slowBound.isPassed(by: took) { tellSlow(request, took: took) }
+        for run in times.runs {
+            let first = times.answered[run.lowerBound]
+            let took = first.waiter.age(at: now)
+            metrics.count(run.count, first.waiter.kind, first.result, took: took)
+            guard slowBound.isPassed(by: took) else { continue }
+            for request in times.answered[run] { tellSlow(request, took: took) }
         }
         times.forgetTurn()
     }

@@ -15,7 +15,7 @@ final class RouterSession {
     let connection: RPCConnection
     let slot: Int32
     let generation: UInt32
-    var postponed = PostponedRequests()
+    @exclusivity(unchecked) var postponed = PostponedRequests()
     var unread = UnreadFrames()
     /// Noted for the flush at the end of the turn.
     @exclusivity(unchecked) var isDirty = false

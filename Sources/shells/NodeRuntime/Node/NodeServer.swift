@@ -55,7 +55,7 @@ final class NodeServer: LoopService {
     /// The monotonic clock, read anew at each call.
     var now: Instant { loop.now }
 
-    var replicas = SortedRecords<GroupID, GroupReplica>()
+    @exclusivity(unchecked) var replicas = SortedRecords<GroupID, GroupReplica>()
     /// Groups whose replica here is on its way into or out of being.
     var creating: [GroupID] = []
     var dirty: [GroupReplica] = []
@@ -93,7 +93,7 @@ final class NodeServer: LoopService {
     let controllers = ControllerLinks()
     private var inbound: [InboundConnection] = []
     let sessions = RouterSessions()
-    var unconfirmed = UnconfirmedAnswers()
+    @exclusivity(unchecked) var unconfirmed = UnconfirmedAnswers()
     /// Requests that were postponed are tried again soon.
     var isResuming = false
     @exclusivity(unchecked) var shares = TurnShares()

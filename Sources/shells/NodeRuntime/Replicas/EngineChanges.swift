@@ -44,7 +44,8 @@ final class EngineChanges {
     let key = StorageKey()
     var batch = EngineBatch()
     /// What the store is once the batch is written.
-    var contents = StoreContents(id: StoreID(0), state: GroupState(membership: .empty))
+    @exclusivity(unchecked) var contents = StoreContents(
+        id: StoreID(0), state: GroupState(membership: .empty))
     /// Something of the group's state besides the cursor of a copy changed, or its garbage.
     var changedState = false
     var movedCursor = false

@@ -24,7 +24,8 @@ final class GroupReplica {
     let group: GroupID
     let id: ReplicaID
     let disk: Disk
-    unowned let node: NodeServer
+    /// Which lives as long as the process. Not `unowned`: that is counted at each use.
+    let node: NodeServer
     let store: ReplicaStore
     var core: Replica
     var effects = Effects()
@@ -51,8 +52,8 @@ final class GroupReplica {
 
     // Leader: requests on their way through the log.
     var clock: SequencerClock
-    var requests = RequestQueue()
-    var settledWrites: SettledWrites
+    @exclusivity(unchecked) var requests = RequestQueue()
+    @exclusivity(unchecked) var settledWrites: SettledWrites
     var answersForAll = AnswersForAll()
     /// Until then what was logged may still be answered although another replica leads.
     var orphansUntil = Instant.distantFuture
@@ -77,7 +78,7 @@ final class GroupReplica {
     /// Lists that met a record which is over by this leader's clock: they wait until the log says so.
     var listsToRepeat: [(operation: Bytes, waiter: Waiter)] = []
     /// Shards that this leader is taking over from other groups.
-    var copies: ShardCopies
+    @exclusivity(unchecked) var copies: ShardCopies
     /// Requests of routers that were taken in here, ever since this object began.
     @exclusivity(unchecked) private(set) var admittedReads: UInt64 = 0
     @exclusivity(unchecked) private(set) var admittedWrites: UInt64 = 0

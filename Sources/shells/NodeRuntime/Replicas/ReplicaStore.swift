@@ -28,7 +28,7 @@ final class ReplicaStore {
     let engine: any StorageEngine
     let engineKind: EngineKind
     let changes: EngineChanges
-    private(set) var contents: StoreContents
+    @exclusivity(unchecked) private(set) var contents: StoreContents
     /// Shards that are being copied here.
     private(set) var imports: [ShardID]
     /// The `byteCount` of the state.
