@@ -32,6 +32,8 @@ public struct UnconfirmedAnswers: Sendable {
     private var reads: [UInt32: (group: GroupID, keyHash: UInt64, state: State)] = [:]
     /// How many of them are for a key, by its hash; never 0.
     private var keys: [UInt64: Int] = [:]
+    /// And of a group.
+    private var groups: [GroupID: Int] = [:]
     private var lastNumber: UInt32 = 0
     /// Of the answers that wait.
     public private(set) var byteCount = 0
@@ -39,6 +41,8 @@ public struct UnconfirmedAnswers: Sendable {
     public init() {}
 
     public var count: Int { reads.count }
+
+    public func hasRead(of group: GroupID) -> Bool { groups[group] != nil }
 
     /// Begins with a read. If its answer has to wait, the waiter gets a number, and its replica is to be given the event.
     ///
@@ -53,6 +57,7 @@ public struct UnconfirmedAnswers: Sendable {
         repeat { lastNumber &+= 1 } while lastNumber == 0 || reads[lastNumber] != nil
         reads[lastNumber] = (group, hash, .asked)
         keys[hash, default: 0] += 1
+        groups[group, default: 0] += 1
         waiter.confirmation = lastNumber
         return .read(token: UInt64(lastNumber), isLeased ? .lease : .quorum)
     }
@@ -98,6 +103,7 @@ public struct UnconfirmedAnswers: Sendable {
     private mutating func remove(_ number: UInt32) -> (Waiter, Bytes)? {
         guard let read = reads.removeValue(forKey: number) else { return nil }
         keys[read.keyHash] = keys[read.keyHash].flatMap { $0 > 1 ? $0 - 1 : nil }
+        groups[read.group] = groups[read.group].flatMap { $0 > 1 ? $0 - 1 : nil }
         guard case .answered(let waiter, let response) = read.state else { return nil }
         byteCount -= response.count
         return (waiter, response)

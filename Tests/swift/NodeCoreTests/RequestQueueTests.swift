@@ -674,6 +674,17 @@ private struct QueueModel {
         #expect(other != 0 && answers.ask(GroupID(1), isLeased: true) == 0)
     }
 
+    @Test func aGroupKnowsOfItsOwnReadsAlone() {
+        var answers = UnconfirmedAnswers()
+        let (first, second) = (answers.ask(GroupID(1)), answers.ask(GroupID(1), key: [2]))
+        #expect(answers.hasRead(of: GroupID(1)) && !answers.hasRead(of: GroupID(2)))
+        _ = answers.confirm(first)
+        _ = answers.confirm(first)
+        #expect(answers.hasRead(of: GroupID(1)))
+        answers.withdraw(waiter(second))
+        #expect(!answers.hasRead(of: GroupID(1)))
+    }
+
     @Test func aReadThatBeginsAgainLeavesNothingBehind() {
         var answers = UnconfirmedAnswers()
         let number = answers.ask(GroupID(1))

@@ -13,7 +13,9 @@ extension GroupReplica {
     /// wait for a majority may stand before these writes: as in `takeAlone`, they are to be answered first.
     func answerAlone() {
         let now = node.now
-        guard !isFailed, core.canServeReads(at: now), node.unconfirmed.count == 0 else { return }
+        guard !isFailed, core.canServeReads(at: now), !node.unconfirmed.hasRead(of: group) else {
+            return
+        }
         let answers = requests.takeAlone(
             through: core.stored, committed: core.commit, lagMax: node.tuning.leaseDuration, at: now
         )
