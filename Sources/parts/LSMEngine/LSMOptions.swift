@@ -1,6 +1,7 @@
 // What can be set of the LSM engine.
 
 import CRocksDB
+import CRocksDBExtras
 
 /// The memory of decompressed blocks, indexes and filters. Engines that share one are bounded
 /// together.
@@ -18,6 +19,7 @@ public final class LSMCache: @unchecked Sendable {
         let parts = max(1, bytes / Self.partBytesMin)
         let bits = Int.bitWidth - 1 - parts.leadingZeroBitCount
         rocksdb_lru_cache_options_set_num_shard_bits(options, Int32(min(bits, 6)))
+        rangekeeper_cache_spins(UnsafeMutableRawPointer(options))
         handle = rocksdb_cache_create_lru_opts(options)
     }
     deinit { rocksdb_cache_destroy(handle) }
