@@ -1,7 +1,5 @@
 // How much is gathered for one round of reading ahead.
 
-import KVBase
-
 /// Admits requests or entries whole, for each is carried out in one go. One that is larger than a round gets a round
 /// of its own.
 public struct ReadAheadBudget {
@@ -15,10 +13,10 @@ public struct ReadAheadBudget {
 
     public var isSpent: Bool { left <= 0 }
 
-    /// Takes the next one, which reads `keys` in so many steps. Once it has refused one it is spent.
-    public mutating func admit(_ keys: [Bytes], steps: Int = 1) -> Bool {
+    /// Takes the next one, which reads so many keys of so many bytes in so many steps. Once it has refused one it is spent.
+    public mutating func admit(keys: Int, bytes: Int, steps: Int = 1) -> Bool {
         defer { isUntouched = false }
-        left -= max(1, steps, keys.count, keys.reduce(0) { $0 + $1.count } / Self.keyBytes)
+        left -= max(1, steps, keys, bytes / Self.keyBytes)
         return left >= 0 || isUntouched
     }
 }

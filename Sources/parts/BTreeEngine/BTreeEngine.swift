@@ -15,6 +15,9 @@ public final class BTreeEngine: OverlaidEngine, @unchecked Sendable {
     public init(path: String, options: BTreeOptions = BTreeOptions(), readers: Helpers? = nil)
         throws(DatabaseError)
     {
+        var options = options
+        // Each reads a state of its own.
+        options.snapshotsMax += readers?.countMax ?? 0
         let store = try TreeStore(path: path, options: options)
         super.init(above: store, OverlayBounds(bytesMax: options.overlayBytesMax), readers: readers)
     }

@@ -41,11 +41,14 @@ public protocol StorageEngine: EngineReader {
     /// Atomically visible when it returns; durable only after a later `checkpoint`.
     func apply(_ batch: EngineBatch) throws(DatabaseError)
 
-    /// Look-ups are so slow at present that it pays to find out beforehand which keys will be read. For the owner.
+    /// Look-ups take so much time at present that it pays to find out beforehand which keys will be read. For the owner.
     var wantsReadAhead: Bool { get }
 
-    /// May look the keys up together, so that `get` need not wait for one after the other. Changes no result. Returns
-    /// how many it has looked up. For the owner, also with no keys: so the engine learns that gathering them is in vain.
+    /// About so many keys it wants at once, then: the quicker look-ups are, the more. For the owner.
+    var readAheadCount: Int { get }
+
+    /// May have other threads look the keys up from now on, so that `get` need not wait for one after the other. Changes
+    /// no result. Returns how many they got. For the owner, also with no keys: so the engine learns that gathering them is in vain.
     func readAhead(_ wanted: WantedKeys) -> Int
 
     /// Makes everything that was applied before the call durable. Blocks for as long as the disk
@@ -171,6 +174,7 @@ public struct EngineStatistics: Hashable, Sendable {
 
 extension StorageEngine {
     public var wantsReadAhead: Bool { false }
+    public var readAheadCount: Int { 0 }
     public func readAhead(_ wanted: WantedKeys) -> Int { 0 }
 
     /// There may be nothing that is given back without room.

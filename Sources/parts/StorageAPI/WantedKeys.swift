@@ -2,24 +2,45 @@
 
 import KVBase
 
-/// Keys in the order in which they will be read.
+/// Keys in the order in which they will be read, in parts: the keys of one part are read in one go.
 public struct WantedKeys: Sendable {
-    public private(set) var keys: [Bytes] = []
-    /// So many of the first are read in one go, however long that takes. The others can be put off.
-    public private(set) var urgentCount = 0
+    /// All keys, one behind the other, and where each ends.
+    @usableFromInline var bytes: Bytes = []
+    @usableFromInline var ends: [Int] = []
+    /// Of keys in the parts that have ended.
+    public private(set) var count = 0
 
     public init() {}
 
-    /// Adds keys that are read in one go.
-    public mutating func add(_ more: [Bytes]) {
-        if keys.isEmpty { urgentCount = more.count }
-        keys += more
+    /// Adds a key to the part under way.
+    public mutating func add(_ key: UnsafeRawBufferPointer) {
+        bytes.append(contentsOf: key)
+        ends.append(bytes.count)
     }
 
-    public func filter(_ isKept: (Bytes) -> Bool) -> WantedKeys {
-        var kept = WantedKeys()
-        kept.add(keys[..<urgentCount].filter(isKept))
-        kept.keys += keys[urgentCount...].filter(isKept)
-        return kept
+    /// Ends the part under way. `isKept` hears how many keys and bytes it has.
+    @discardableResult
+    public mutating func endPart(
+        if isKept: (_ keys: Int, _ bytes: Int) -> Bool = { _, _ in true }
+    ) -> Bool {
+        let (keyCount, byteCount) = (ends.count - count, bytes.count - start(of: count))
+        guard isKept(keyCount, byteCount) else {
+            ends.removeLast(keyCount)
+            bytes.removeLast(byteCount)
+            return false
+        }
+        count = ends.count
+        return true
     }
+
+    /// Precondition: `place < count`.
+    @inlinable
+    public func withKey<R>(at place: Int, _ body: (UnsafeRawBufferPointer) -> R) -> R {
+        bytes.withUnsafeBytes {
+            body(UnsafeRawBufferPointer(rebasing: $0[start(of: place)..<ends[place]]))
+        }
+    }
+
+    @inlinable
+    func start(of place: Int) -> Int { place == 0 ? 0 : ends[place - 1] }
 }

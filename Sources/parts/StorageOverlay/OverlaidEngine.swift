@@ -28,47 +28,18 @@ public struct OverlayBounds: Sendable {
 /// Threads: `apply`, `get`, `scan`, `readAhead` and `snapshot` belong to the owner, who alone uses `emptySpans`, `cache`,
 /// `ahead` and `view`; `checkpoint` may run on another thread beside them, `reclaim` and `discard` on a third.
 open class OverlaidEngine: StorageEngine, @unchecked Sendable {
-    private typealias Closed = [(writes: RecentWrites, size: RecentSize)]
-
-    /// The writes that a read sees.
-    private struct View {
-        let active: RecentWrites
-        let closed: Closed
-
-        func find(_ key: UnsafeRawBufferPointer) -> RecentAnswer {
-            var answer = active.find(key)
-            for layer in closed {
-                guard case .unknown = answer else { break }
-                answer = layer.writes.find(key)
-            }
-            return answer
-        }
-
-        /// Under the lock of the layers.
-        func freeze() -> [FrozenWrites] {
-            ([active] + closed.map(\.writes)).filter { !$0.isEmpty }.map { $0.freeze() }
-        }
-    }
-
     private struct Layers {
-        var active = RecentWrites()
-        /// Closed ones that the store has still to take, the newest first.
-        var closed: Closed = []
+        var recent = RecentLayers()
         /// The store had no room for the last ones.
         var lacksRoom = false
         /// The first failure of a checkpoint that does not pass; final.
         var failure: DatabaseError?
         var stalls = StallClock()
 
-        var memoryBytes: Int { closed.reduce(active.size.memoryBytes) { $0 + $1.size.memoryBytes } }
+        var memoryBytes: Int { recent.memoryBytes }
+        var closed: RecentLayers.Closed { recent.closed }
 
-        mutating func closeActive() {
-            guard !active.isEmpty else { return }
-            closed.insert((active, active.size), at: 0)
-            active = RecentWrites()
-        }
-
-        var view: View { View(active: active, closed: closed) }
+        mutating func closeActive() { recent = recent.closingActive() }
     }
 
     private let base: any BaseStore
@@ -80,12 +51,12 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private let cache: RecordCache?
     private let ahead: ReadAhead?
     /// Of the owner's read that is under way.
-    @exclusivity(unchecked) private var view: View?
+    @exclusivity(unchecked) private var view: RecentLayers?
     private let isClosed = Atomic<Bool>(false)
 
     /// `readers`: they help the owner to read ahead; without them nothing is.
     public init(above base: any BaseStore, _ bounds: OverlayBounds, readers: Helpers? = nil) {
-        ahead = readers.map(ReadAhead.init)
+        ahead = readers.map { ReadAhead($0, in: base) }
         self.base = base
         self.bounds = bounds
         cache = RecordCache(bytes: bounds.cacheBytes)
@@ -95,6 +66,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
 
     public final func close() {
         guard !isClosed.exchange(true, ordering: .acquiringAndReleasing) else { return }
+        ahead?.close()
         base.close()
     }
 
@@ -103,8 +75,8 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     public final func apply(_ batch: EngineBatch) throws(DatabaseError) {
         let outcome: Result<Int, DatabaseError> = layers.withLock { layers in
             if let failure = layers.failure { return .failure(failure) }
-            layers.active.apply(batch)
-            if base.isFull(layers.active.size, behind: layers.closed.map(\.size)) {
+            layers.recent.active.apply(batch)
+            if base.isFull(layers.recent.active.size, behind: layers.closed.map(\.size)) {
                 layers.closeActive()
             }
             return .success(layers.memoryBytes)
@@ -174,7 +146,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
             let written = layers.withLock { layers in
                 layers.lacksRoom = false
                 defer { if layers.memoryBytes <= bounds.heldUpBytes { layers.stalls.end() } }
-                return layers.closed.removeLast()
+                return exchange(&layers.recent, with: layers.recent.droppingOldest())
             }
             withExtendedLifetime(written) {}
             bytes += writes.size.byteCount
@@ -205,7 +177,9 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     // changes from where they were seen to where they are seen again. Reads inside of it see the same writes, for the
     // store may lend them its state of then.
 
-    private func read<R>(_ body: (View) throws(DatabaseError) -> R) throws(DatabaseError) -> R {
+    private func read<R>(_ body: (RecentLayers) throws(DatabaseError) -> R) throws(DatabaseError)
+        -> R
+    {
         let isOuter = beginRead()
         defer { if isOuter { view = nil } }
         return try body(view!)
@@ -214,7 +188,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     /// Sets `view`, which holds the memory of what is found. False when it is inside of another read.
     private func beginRead() -> Bool {
         guard case nil = view else { return false }
-        view = layers.withLock { $0.view }
+        view = layers.withLock { $0.recent }
         return true
     }
 
@@ -224,7 +198,8 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         // Without a closure: callers do not know the type of the engine, so that none here is specialised.
         let isOuter = beginRead()
         defer { if isOuter { view = nil } }
-        switch view!.find(key) {
+        let hashed = HashedKey(key)
+        switch view!.find(hashed) {
         case .value(let value): return body(value)
         case .deleted: return body(nil)
         case .unknown: break
@@ -236,29 +211,23 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
             if let value { cache?.keep(key, value) }
             return body(value)
         }
-        if let finding = ahead?.take(key) {
+        if let finding = ahead?.take(hashed) {
             guard let value = finding.value else { return body(nil) }
             return value.withUnsafeBytes(answer)
         }
         let began = Instant.monotonic
         return try base.get(key) { value in
-            ahead?.pace.didLookUp(taking: .monotonic - began)
+            ahead?.didLookUp(taking: .monotonic - began)
             return answer(value)
         }
     }
 
     public final var wantsReadAhead: Bool { ahead?.pace.isWanted ?? false }
 
+    public final var readAheadCount: Int { ahead?.pace.keyCount ?? 0 }
+
     public final func readAhead(_ wanted: WantedKeys) -> Int {
-        let view = layers.withLock { $0.view }
-        var seen = Set<Bytes>()
-        let stored = wanted.filter { key in
-            key.withUnsafeBytes { bytes in
-                guard case .unknown = view.find(bytes) else { return false }
-                return cache?.has(bytes) != true && seen.insert(key).inserted
-            }
-        }
-        return ahead?.lookUp(stored, in: base) ?? 0
+        ahead?.begin(wanted, below: layers.withLock { $0.recent }, cache) ?? 0
     }
 
     public final func scan(
@@ -289,7 +258,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     }
 
     public final func snapshot() throws(DatabaseError) -> any EngineSnapshot {
-        let writes = layers.withLock { $0.view.freeze() }
+        let writes = layers.withLock { $0.recent.freeze() }
         return OverlaidSnapshot(writes, try base.state())
     }
 
@@ -320,7 +289,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         }
         layers.withLock { layers in
             let bytes = layers.memoryBytes
-            let liveBytes = layers.closed.reduce(layers.active.size.byteCount) {
+            let liveBytes = layers.closed.reduce(layers.recent.active.size.byteCount) {
                 $0 + $1.size.byteCount
             }
             statistics.unflushedBytes = UInt64(bytes)

@@ -1,103 +1,106 @@
-// Keys that are looked up in a store together, on several threads, just before they are read.
+// Keys that other threads look up in a store, just ahead of the owner who reads them.
 
 import Glibc
 import KVBase
 import StorageAPI
-import Synchronization
 import Threads
 
-/// Invariant: what it has of a key is what the engine has. It is given only keys that no recent write has, nothing is
-/// applied during a round, and it hears of every batch. The engine's owner alone uses it.
+/// Invariant: what it hands out of a key is what the engine has. A round gets only keys that no recent write has, so no
+/// checkpoint changes them in the store; and it gives up those of every later batch. The engine's owner alone uses it.
 final class ReadAhead {
-    struct Finding {
-        var key: Bytes
-        /// Nil: there is no record.
-        var value: Bytes?
-    }
+    /// While a helper is at a key, the owner looks up so many later ones at most: its turn has to end.
+    private static let laterKeysMax = 4
 
-    /// Of values, beyond which no further look-up begins.
-    static let bytesMax = 4 << 20
-
-    @exclusivity(unchecked) var pace = ReadAheadPace(
+    @exclusivity(unchecked) private(set) var pace = ReadAheadPace(
         processors: sysconf(Int32(_SC_NPROCESSORS_ONLN)))
     private let helpers: Helpers
-    /// Of the last round, by the hash of the key.
-    @exclusivity(unchecked) private var findings: [UInt64: Finding] = [:]
+    private let base: any BaseStore
+    @exclusivity(unchecked) private var last: (round: ReadRound, threads: Int)?
+    /// Of the look-ups since it began.
+    private var longest = Nanoseconds.zero
 
-    init(_ helpers: Helpers) { self.helpers = helpers }
+    init(_ helpers: Helpers, in base: any BaseStore) { (self.helpers, self.base) = (helpers, base) }
 
-    /// Forgets the last round, and makes another one if that pays. Returns how many keys it has looked up.
-    func lookUp(_ wanted: WantedKeys, in base: any BaseStore) -> Int {
-        if !findings.isEmpty { findings = [:] }
+    /// Ends the last round, and begins another one if that pays. Returns how many keys it has.
+    func begin(_ wanted: WantedKeys, below recent: RecentLayers, _ cache: RecordCache?) -> Int {
+        let former = last?.round
+        endRound()
         pace.didGather()
-        let threads = min(pace.threads(for: wanted.keys.count), helpers.countMax + 1)
+        let lacking = Self.keys(of: wanted, unlessIn: recent, cache)
+        let threads = min(pace.threads(for: lacking.count), helpers.countMax + 1)
         guard threads > 1 else { return 0 }
-        let round = Round(wanted)
-        helpers.share(with: threads - 1) {
+        let round = ReadRound(lacking, of: wanted, after: former)
+        (last, longest) = ((round, threads), .zero)
+        helpers.offer(to: threads - 1) { [base, weak round] in
+            guard let round, round.hasMore else { return }
             // Others do the work of one that cannot begin.
-            try? base.withOtherReader(round.work)
-        } own: {
-            round.work(base)
+            try? base.withOtherReader { while round.lookUpNext(in: $0) {} }
         }
-        let done = round.done.withLock { $0 }
-        guard let longest = done.map(\.time).max() else { return 0 }
-        findings.reserveCapacity(done.count)
-        for (finding, time) in done {
-            findings[finding.key.withUnsafeBytes { stableHash($0) }] = finding
-            pace.didLookUp(taking: time)
-        }
-        pace.didShare(among: threads, longestLookUp: longest)
-        return done.count
+        return round.count
     }
 
-    /// Hands out what was found of the key, once.
-    func take(_ key: UnsafeRawBufferPointer) -> Finding? {
-        guard !findings.isEmpty, let finding = findings.removeValue(forKey: stableHash(key)),
-            finding.key.withUnsafeBytes({ compareBytes($0, key) == 0 })
-        else { return nil }
+    /// Memory is fetched for all keys before it is looked at for one.
+    private static func keys(
+        of wanted: WantedKeys, unlessIn recent: RecentLayers, _ cache: RecordCache?
+    ) -> [ReadRound.Key] {
+        let all = (0..<wanted.count).map { place in
+            wanted.withKey(at: place) { bytes in
+                let key = HashedKey(bytes)
+                recent.prefetch(key)
+                cache?.prefetch(bytes)
+                return (place: place, hash: key.hash)
+            }
+        }
+        return all.filter { place, hash in
+            wanted.withKey(at: place) { bytes in
+                guard case .unknown = recent.find(HashedKey(bytes, hash: hash)) else {
+                    return false
+                }
+                return cache?.has(bytes) != true
+            }
+        }
+    }
+
+    /// Hands out what was found of a key, once. Nil: the owner has to look it up.
+    func take(_ key: HashedKey) -> SharedLookUp.Finding? {
+        guard let round = last?.round, let lookUp = round.lookUp(of: key) else { return nil }
+        var laterKeys = 0
+        while laterKeys < Self.laterKeysMax, lookUp.isUnderWay, round.lookUpNext(in: base) {
+            laterKeys += 1
+        }
+        if pace.waitsForHelpers { lookUp.wait() }
+        guard let finding = lookUp.take() else { return nil }
+        didLookUp(taking: finding.time)
         return finding
+    }
+
+    func didLookUp(taking time: Nanoseconds) {
+        pace.didLookUp(taking: time)
+        longest = max(longest, time)
     }
 
     /// The engine has taken a batch.
     func follow(_ batch: EngineBatch) {
-        guard !findings.isEmpty else { return }
-        // No next round would forget them.
-        guard pace.isWanted else { return findings.removeAll() }
+        guard let round = last?.round else { return }
+        // No next round would give its memory back.
+        guard pace.isWanted else { return endRound() }
         batch.forEachOperation { operation in
             switch operation {
-            case .put(let key, _), .delete(let key): findings[stableHash(key)] = nil
-            case .deleteRange: findings = [:]
+            case .put(let key, _), .delete(let key): _ = round.lookUp(of: HashedKey(key))?.take()
+            case .deleteRange: endRound()
             }
         }
     }
-}
 
-/// What the threads share: each takes the next key until none is left.
-private final class Round: Sendable {
-    typealias Done = [(finding: ReadAhead.Finding, time: Nanoseconds)]
+    /// No helper reads the store afterwards.
+    func close() {
+        endRound()
+        helpers.withdrawAll()
+    }
 
-    let done = Mutex(Done())
-    private let wanted: WantedKeys
-    private let end = Instant.monotonic + ReadAheadPace.roundMax
-    private let next = Atomic<Int>(0)
-    private let byteCount = Atomic<Int>(0)
-
-    init(_ wanted: WantedKeys) { self.wanted = wanted }
-
-    func work(_ reader: any BaseReader) {
-        var own = Done()
-        defer { done.withLock { $0 += own } }
-        while byteCount.load(ordering: .relaxed) < ReadAhead.bytesMax {
-            let (place, began) = (next.add(1, ordering: .relaxed).oldValue, Instant.monotonic)
-            guard place < (began <= end ? wanted.keys.count : wanted.urgentCount) else { return }
-            let key = wanted.keys[place]
-            let finding = try? key.withUnsafeBytes { bytes in
-                try reader.get(bytes) { ReadAhead.Finding(key: key, value: $0.map { Bytes($0) }) }
-            }
-            // Whoever reads the key meets the error, and knows what to do about it.
-            guard let finding else { return }
-            byteCount.add(finding.value?.count ?? 0, ordering: .relaxed)
-            own.append((finding, .monotonic - began))
-        }
+    private func endRound() {
+        guard let (round, threads) = last.take() else { return }
+        round.end()
+        pace.didShare(among: threads, longestLookUp: longest)
     }
 }

@@ -4,14 +4,16 @@ import KVBase
 
 /// Goes by how long look-ups in the store have taken lately, and so needs to know neither disk nor caches.
 struct ReadAheadPace {
-    /// No further look-up begins after it, but for those that cannot be put off.
-    static let roundMax = Nanoseconds.milliseconds(20)
+    /// A look-up that takes longer has waited behind too many others.
+    static let lookUpMax = Nanoseconds.milliseconds(20)
     /// Quicker ones cost less than to hand them over.
-    static let lookUpMin = Nanoseconds.microseconds(15)
+    static let lookUpMin = Nanoseconds.microseconds(3)
     /// About the processor time of one that reads a file. What it takes beyond that, it waits.
     static let lookUpWork = Nanoseconds.microseconds(20)
     /// The least work for which a thread is woken.
     static let shareMin = Nanoseconds.microseconds(200)
+    /// Of look-ups, that a round is to have: a share for each of 20 threads.
+    static let roundWork = shareMin * 20
     /// Of look-ups, for each time that keys are gathered: a few slow ones do not make all the quick ones pay for that.
     static let gatheringPrice = Nanoseconds.microseconds(200)
     static let creditMax = Nanoseconds.milliseconds(10)
@@ -28,6 +30,12 @@ struct ReadAheadPace {
 
     var isWanted: Bool { average >= Self.lookUpMin && credit >= Self.gatheringPrice }
 
+    /// Otherwise the owner repeats a look-up that a helper has not ended: that one may have lost its processor.
+    var waitsForHelpers: Bool { average >= Self.shareMin }
+
+    /// How many keys make a good round.
+    var keyCount: Int { Int(Self.roundWork.count / max(average, Self.lookUpMin).count) }
+
     mutating func didLookUp(taking time: Nanoseconds) {
         average = Nanoseconds((average.count * (Self.memory - 1) + time.count) / Self.memory)
         credit = min(Self.creditMax, credit + time)
@@ -41,9 +49,9 @@ struct ReadAheadPace {
         return min(threadsMax, useful, keys, keys * Int(average.count) / Int(Self.shareMin.count))
     }
 
-    /// A disk that does one thing at a time gains nothing by more threads, and the owner waits for all that have begun.
+    /// A disk that does one thing at a time gains nothing by more threads, and the owner waits behind all that have begun.
     mutating func didShare(among threads: Int, longestLookUp: Nanoseconds) {
         threadsMax =
-            longestLookUp > Self.roundMax ? max(2, threads / 2) : max(threadsMax, threads + 1)
+            longestLookUp > Self.lookUpMax ? max(2, threads / 2) : max(threadsMax, threads + 1)
     }
 }

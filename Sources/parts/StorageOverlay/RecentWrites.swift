@@ -5,7 +5,7 @@ import KVBase
 import StorageAPI
 
 /// What is known of a key.
-public enum RecentAnswer {
+enum RecentAnswer {
     /// Valid as long as the writes are held.
     case value(UnsafeRawBufferPointer)
     /// Deleted here: what is older does not count.
@@ -22,6 +22,22 @@ public struct RecentSize: Hashable, Sendable {
     public var byteCount = 0
     /// In use, with what was replaced.
     public var memoryBytes = 0
+}
+
+/// A key with its place in any `RecentWrites`.
+struct HashedKey {
+    let bytes: UnsafeRawBufferPointer
+    /// Seeded anew by each process, so that nobody can choose keys that meet.
+    let hash: Int
+
+    init(_ bytes: UnsafeRawBufferPointer) {
+        var hasher = Hasher()
+        hasher.combine(bytes: bytes)
+        self.init(bytes, hash: hasher.finalize())
+    }
+
+    /// `hash`: as it was for the same bytes.
+    init(_ bytes: UnsafeRawBufferPointer, hash: Int) { (self.bytes, self.hash) = (bytes, hash) }
 }
 
 /// Changes are appended to memory that never moves, and a hash table leads from a key to its newest one. They are
@@ -84,9 +100,9 @@ public final class RecentWrites: @unchecked Sendable {
 
     private func add(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer?) {
         let record = RecentRecord(order: order, key: key, value: value, in: &memory)
-        let hash = Self.hash(key)
-        rangekeeper_prefetch(slots.baseAddress! + (hash & (slots.count - 1)))
-        added.append((record, hash))
+        let hashed = HashedKey(key)
+        prefetch(hashed)
+        added.append((record, hashed.hash))
         if added.count == Self.addedMax { enterAdded() }
     }
 
@@ -117,8 +133,14 @@ public final class RecentWrites: @unchecked Sendable {
 
     // MARK: Reading
 
-    public func find(_ key: UnsafeRawBufferPointer) -> RecentAnswer {
-        if keys > 0, let record = slots[place(of: key, Self.hash(key))].record {
+    /// The key will be looked for soon.
+    func prefetch(_ key: HashedKey) {
+        rangekeeper_prefetch(slots.baseAddress! + (key.hash & (slots.count - 1)))
+    }
+
+    func find(_ hashed: HashedKey) -> RecentAnswer {
+        let key = hashed.bytes
+        if keys > 0, let record = slots[place(of: key, hashed.hash)].record {
             guard let value = record.value,
                 deleted.isEmpty
                     || deleted.part(around: key).map({ $0.order < record.order }) ?? true
@@ -148,13 +170,6 @@ public final class RecentWrites: @unchecked Sendable {
             runs.removeLast()
         }
         runs.append(run)
-    }
-
-    /// Seeded anew by each process, so that nobody can choose keys that meet.
-    private static func hash(_ key: UnsafeRawBufferPointer) -> Int {
-        var hasher = Hasher()
-        hasher.combine(bytes: key)
-        return hasher.finalize()
     }
 
     /// The key's slot, or the free one that it would get.

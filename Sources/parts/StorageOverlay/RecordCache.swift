@@ -1,5 +1,6 @@
 // Records that were read from a store lately, for stores in which a look-up is dear.
 
+import CPrefetch
 import Glibc
 import KVBase
 import StorageAPI
@@ -79,6 +80,14 @@ final class RecordCache {
 
     func has(_ key: UnsafeRawBufferPointer) -> Bool { find(key) != nil }
 
+    /// The key will be looked for soon.
+    func prefetch(_ key: UnsafeRawBufferPointer) {
+        guard head > tail, key.count <= Self.recordBytesMax else { return }
+        let bucket = bucket(of: stableHash(key))
+        rangekeeper_prefetch(slots.baseAddress! + bucket.lowerBound)
+        rangekeeper_prefetch(slots.baseAddress! + bucket.upperBound - 1)
+    }
+
     private func find(
         _ key: UnsafeRawBufferPointer
     ) -> (place: Int, value: UnsafeMutableRawBufferPointer)? {
@@ -138,6 +147,7 @@ final class RecordCache {
     /// The engine has taken a batch. `isLent`: somebody still looks at a value, which must stay as it is.
     func follow(_ batch: EngineBatch, isLent: Bool) {
         guard head > tail else { return }
+        batch.forEachOperation { if case .put(let key, _) = $0 { prefetch(key) } }
         batch.forEachOperation { operation in
             switch operation {
             case .put(let key, let value): replace(key, by: isLent ? nil : value)

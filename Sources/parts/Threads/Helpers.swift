@@ -1,14 +1,14 @@
-// Threads that join in a short piece of work, while its owner waits for the end.
+// Threads that take a part of their owner's work, if they come in time.
 
 import KVBase
 
 /// They are started when they are first wanted, and then stay: to wake one costs far less.
 ///
-/// `@unchecked`: one thread at a time calls `share`.
+/// `@unchecked`: one thread at a time calls it.
 public final class Helpers: @unchecked Sendable {
     public let countMax: Int
     private let name: String
-    private let offer = Offer()
+    private let offers = Offers()
     private var threads: [NamedThread] = []
 
     /// The threads are called `name-1` and so on.
@@ -18,44 +18,51 @@ public final class Helpers: @unchecked Sendable {
     }
 
     deinit {
-        offer.close()
+        offers.close()
         for thread in threads { thread.join() }
     }
 
-    /// Does `own`, while up to `count` helpers do `theirs`, and returns when all who began have ended. None begins once
-    /// `own` has ended: so that must be able to do all the work, and nobody waits for a helper that got no processor.
-    public func share(with count: Int, theirs: @escaping @Sendable () -> Void, own: () -> Void) {
+    /// Has up to `count` helpers do `work`, once they are done with earlier offers, and returns at once. Perhaps none
+    /// does: so the owner must be able to do all the work, and never waits for a helper that got no processor.
+    public func offer(to count: Int, _ work: @escaping @Sendable () -> Void) {
         while threads.count < min(count, countMax),
             let thread = try? NamedThread(
-                name: "\(name)-\(threads.count + 1)", { [offer] in offer.serve() })
+                name: "\(name)-\(threads.count + 1)", { [offers] in offers.serve() })
         {
             threads.append(thread)
         }
-        offer.make(theirs, places: min(count, threads.count))
-        own()
-        offer.withdraw()
+        offers.add(work, places: min(count, threads.count))
     }
+
+    /// Returns when all who began have ended. No other begins before the next offer.
+    public func withdrawAll() { offers.withdrawAll() }
 }
 
 /// `@unchecked`: the monitor guards all that changes.
-private final class Offer: @unchecked Sendable {
+private final class Offers: @unchecked Sendable {
+    /// So many wait only for helpers that hang.
+    private static let countMax = 1_024
+
     private let monitor = Monitor()
     private let lastEnded = Semaphore()
-    /// Nil once it is withdrawn.
-    private var work: (@Sendable () -> Void)?
-    private var freePlaces = 0
+    /// One for each helper that is wanted, the oldest first.
+    private var waiting: [@Sendable () -> Void] = []
     private var working = 0
+    private var isAwaited = false
     private var isClosed = false
 
-    func make(_ work: @escaping @Sendable () -> Void, places: Int) {
-        monitor.locked { (self.work, freePlaces) = (work, places) }
+    func add(_ work: @escaping @Sendable () -> Void, places: Int) {
+        monitor.locked {
+            waiting += repeatElement(work, count: min(places, Self.countMax - waiting.count))
+        }
         for _ in 0..<places { monitor.wakeOne() }
     }
 
-    func withdraw() {
+    func withdrawAll() {
         let waits = monitor.locked {
-            (work, freePlaces) = (nil, 0)
-            return working > 0
+            waiting = []
+            isAwaited = working > 0
+            return isAwaited
         }
         if waits { lastEnded.wait() }
     }
@@ -68,21 +75,20 @@ private final class Offer: @unchecked Sendable {
     func serve() {
         while let taken = take() {
             taken()
-            let isAwaited = monitor.locked {
+            let isLast = monitor.locked {
                 working -= 1
-                return working == 0 && work == nil
+                return working == 0 && exchange(&isAwaited, with: false)
             }
-            if isAwaited { lastEnded.signal() }
+            if isLast { lastEnded.signal() }
         }
     }
 
     private func take() -> (@Sendable () -> Void)? {
         monitor.locked {
-            while freePlaces == 0, !isClosed { monitor.wait() }
+            while waiting.isEmpty, !isClosed { monitor.wait() }
             guard !isClosed else { return nil }
-            freePlaces -= 1
             working += 1
-            return work
+            return waiting.removeFirst()
         }
     }
 }

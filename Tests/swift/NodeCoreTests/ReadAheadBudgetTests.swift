@@ -6,7 +6,7 @@ import Testing
 @Suite struct ReadAheadBudgetTests {
     private func admitted(_ parts: [Bytes]...) -> [Bool] {
         var budget = ReadAheadBudget(keys: 3)
-        return parts.map { budget.admit($0) }
+        return parts.map { budget.admit(keys: $0.count, bytes: $0.joined().count) }
     }
 
     @Test func whatReadsNothingCountsToo() {

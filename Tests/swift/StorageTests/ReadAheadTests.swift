@@ -14,6 +14,7 @@ import Threads
 
 @Suite struct ReadAheadTests {
     private let directory = TemporaryDirectory()
+    private let helpers = Helpers(name: "read", countMax: 3)
 
     /// With 100 records in its store, and aware that look-ups are slow.
     private func open(
@@ -26,23 +27,44 @@ import Threads
                 : try TreeStore(path: path, options: BTreeOptions()))
         let engine = OverlaidEngine(
             above: store, OverlayBounds(bytesMax: 64 << 20, cacheBytes: cacheBytes),
-            readers: Helpers(name: "read", countMax: 3))
+            readers: helpers)
         var batch = EngineBatch()
         for number in 0..<100 { batch.put(Self.key(number), value) }
         try engine.apply(batch)
         try engine.checkpoint()
         #expect(!engine.wantsReadAhead)
-        for _ in 0..<64 { _ = try engine.value(of: [0]) }
+        for _ in 0..<128 { _ = try engine.value(of: [0]) }
         #expect(engine.wantsReadAhead)
         return (engine, store)
     }
 
     private static func key(_ number: Int) -> Bytes { bytes("key \(1_000 + number)") }
 
-    private static func wanted(_ parts: [Int]...) -> WantedKeys {
+    private static func wanted(_ numbers: some Sequence<Int>) -> WantedKeys {
         var wanted = WantedKeys()
-        for part in parts { wanted.add(part.map(key)) }
+        for number in numbers { key(number).withUnsafeBytes { wanted.add($0) } }
+        wanted.endPart()
         return wanted
+    }
+
+    /// Lets a helper do a whole round. Returns how many keys it has looked up.
+    @discardableResult
+    private func readAhead(_ numbers: Range<Int>, _ engine: OverlaidEngine, _ store: SlowStore)
+        -> Int
+    {
+        let before = store.reads
+        guard engine.readAhead(Self.wanted(numbers)) > 0 else { return 0 }
+        wait { store.reads > before }
+        helpers.withdrawAll()
+        return store.reads - before
+    }
+
+    private func wait(until isDone: () -> Bool) {
+        for _ in 0..<30_000 {
+            if isDone() { return }
+            usleep(1_000)
+        }
+        Issue.record("waited in vain")
     }
 
     @Test(arguments: [EngineKind.lsm, .btree], [0, 64 << 10])
@@ -71,7 +93,9 @@ import Threads
             }
             try engine.apply(batch)
             // Until then the recent writes hide what was found.
-            if random.chance(2, in: 3) { try engine.checkpoint() }
+            if random.chance(1, in: 2) { try engine.checkpoint() }
+            let beside = try NamedThread(name: "checkpoint") { try? engine.checkpoint() }
+            defer { beside.join() }
             for number in numbers {
                 try #require(
                     try engine.value(of: Self.key(number)) == model[number],
@@ -88,12 +112,11 @@ import Threads
         var batch = EngineBatch()
         batch.put(Self.key(81), [2])
         try engine.apply(batch)
-        let before = store.disk.state.withLock { $0.reads }
+        let before = store.reads
         let numbers = Array(80..<120) + [82]
         #expect(engine.readAhead(Self.wanted(numbers)) == 38)
         for number in numbers { _ = try engine.value(of: Self.key(number)) }
-        let reads = store.disk.state.withLock { $0.reads } - before
-        #expect(reads == 38)
+        #expect(store.reads - before == 38)
     }
 
     @Test(arguments: [EngineKind.lsm, .btree]) func otherThreadsTakePart(kind: EngineKind) throws {
@@ -101,7 +124,8 @@ import Threads
         defer { engine.close() }
         let isShared = (0..<200).contains { _ in
             let before = store.ownReads
-            let count = engine.readAhead(Self.wanted(Array(0..<100)))
+            let count = engine.readAhead(Self.wanted(0..<100))
+            for number in 0..<100 { _ = try? engine.value(of: Self.key(number)) }
             return store.ownReads - before < count
         }
         #expect(isShared)
@@ -111,22 +135,123 @@ import Threads
         let (engine, store) = try open()
         defer { engine.close() }
         store.disk.state.withLock { $0.damaged = Self.key(20) }
-        #expect(engine.readAhead(Self.wanted(Array(0..<40))) >= 20)
+        #expect(readAhead(0..<40, engine, store) >= 20)
         #expect(throws: DatabaseError.self) { try engine.value(of: Self.key(20)) }
         #expect(try engine.value(of: Self.key(39)) == [1])
     }
 
-    @Test func whatCanBePutOffIsLeftWhenTheTimeIsOver() throws {
+    @Test func theOwnerLooksNothingUpForWhatItDoesNotRead() throws {
         let (engine, store) = try open()
         defer { engine.close() }
-        store.disk.state.withLock { $0.delay = ReadAheadPace.roundMax }
-        #expect(engine.readAhead(Self.wanted(Array(0..<6), Array(6..<100))) == 6)
+        store.disk.state.withLock { $0.delay = ReadAheadPace.lookUpMax }
+        let before = store.ownReads
+        #expect(engine.readAhead(Self.wanted(0..<100)) == 100)
+        #expect(store.ownReads == before)
+        #expect(try engine.value(of: Self.key(99)) == [1])
+        #expect(store.ownReads - before <= 5)
     }
 
     @Test func largeValuesEndARound() throws {
-        let (engine, _) = try open(value: Bytes(repeating: 1, count: ReadAhead.bytesMax / 16))
+        let value = Bytes(repeating: 1, count: ReadRound.bytesMax / 16)
+        let (engine, store) = try open(value: value)
         defer { engine.close() }
-        #expect((16..<20).contains(engine.readAhead(Self.wanted(Array(0..<100)))))
+        #expect((16..<20).contains(readAhead(0..<100, engine, store)))
+        let before = store.reads
+        _ = engine.readAhead(Self.wanted(0..<100))
+        usleep(20_000)
+        #expect(store.reads == before, "what the next one takes over counts too")
+    }
+
+    @Test func aRoundTakesOverWhatTheLastHasFound() throws {
+        let (engine, store) = try open()
+        defer { engine.close() }
+        #expect(readAhead(0..<40, engine, store) == 40)
+        #expect(readAhead(20..<60, engine, store) == 20)
+        let before = store.reads
+        for number in 20..<60 { #expect(try engine.value(of: Self.key(number)) == [1]) }
+        #expect(store.reads == before)
+    }
+
+    @Test(arguments: [EngineKind.lsm, .btree], [false, true])
+    func whatIsWrittenLaterCountsOnceTheStoreHasIt(kind: EngineKind, hasNextRound: Bool) throws {
+        let (engine, store) = try open(kind)
+        defer { engine.close() }
+        #expect(readAhead(90..<110, engine, store) == 20)
+        var batch = EngineBatch()
+        batch.put(Self.key(95), [2])
+        batch.delete(Self.key(96))
+        batch.put(Self.key(105), [3])
+        try engine.apply(batch)
+        try engine.checkpoint()
+        if hasNextRound { _ = engine.readAhead(Self.wanted(90..<110)) }
+        #expect(try [95, 96, 105].map { try engine.value(of: Self.key($0)) } == [[2], nil, [3]])
+    }
+
+    @Test func quickLookUpsDoNotWaitForAHelperThatHasStopped() throws {
+        let (engine, store) = try open()
+        let gate = Latch<Bool>()
+        defer { engine.close() }
+        defer { gate.open(true) }
+        store.gateOfHelpers.withLock { $0 = gate }
+        let before = store.reads
+        #expect(engine.readAhead(Self.wanted(0..<40)) == 40)
+        wait { store.reads > before }
+        store.disk.state.withLock { $0.delay = .zero }
+        // Until those of the slow disk are forgotten, and any during which this thread had no processor.
+        wait {
+            for _ in 0..<100 { _ = try? engine.value(of: [0]) }
+            return engine.readAheadCount > 40
+        }
+        #expect(try engine.value(of: Self.key(0)) == [1])
+        #expect(gate.wait(.zero) == nil, "the helper was waited for")
+    }
+
+    @Test(arguments: [EngineKind.lsm, .btree])
+    func whatAHelperBringsOfAKeyThatWasWrittenMeanwhileIsIgnored(kind: EngineKind) throws {
+        let (engine, store) = try open(kind)
+        defer { engine.close() }
+        let gate = Latch<Bool>()
+        store.gateOfHelpers.withLock { $0 = gate }
+        let before = store.reads
+        #expect(engine.readAhead(Self.wanted(0..<40)) == 40)
+        wait { store.reads > before }
+        var batch = EngineBatch()
+        batch.put(Self.key(0), [2])
+        try engine.apply(batch)
+        try engine.checkpoint()
+        gate.open(true)
+        helpers.withdrawAll()
+        let reads = store.reads
+        #expect(try [0, 1].map { try engine.value(of: Self.key($0)) } == [[2], [1]])
+        #expect(store.reads == reads + 1, "other findings outlast a checkpoint")
+    }
+
+    @Test func theStoreIsClosedWhenNoHelperReadsIt() throws {
+        let (engine, store) = try open()
+        store.disk.state.withLock { $0.delay = .milliseconds(100) }
+        let before = store.reads
+        #expect(engine.readAhead(Self.wanted(0..<100)) == 100)
+        wait { store.reads > before }
+        engine.close()
+        let inside = store.helpersInside.withLock { $0.atClose }
+        #expect(inside == 0 && store.reads - before < 100)
+    }
+}
+
+@Suite struct WantedKeysTests {
+    @Test func aPartIsKeptWholeOrNotAtAll() {
+        var wanted = WantedKeys()
+        var told: [[Int]] = []
+        for (part, isKept) in [(["a", "bc"], true), (["def"], false), ([], true), (["g"], true)] {
+            for key in part { bytes(key).withUnsafeBytes { wanted.add($0) } }
+            wanted.endPart { keys, bytes in
+                told.append([keys, bytes])
+                return isKept
+            }
+        }
+        #expect(told == [[2, 3], [1, 3], [0, 0], [1, 1]])
+        let keys = (0..<wanted.count).map { wanted.withKey(at: $0) { Bytes($0) } }
+        #expect(keys == ["a", "bc", "g"].map { bytes($0) })
     }
 }
 
@@ -148,10 +273,16 @@ import Threads
     }
 
     @Test func quickLookUpsAndSingleKeysAreNotShared() {
-        #expect(!pace(lookUps: .microseconds(5)).isWanted)
+        #expect(!pace(lookUps: .microseconds(2)).isWanted)
         #expect(pace(lookUps: .microseconds(100)).isWanted)
         #expect(pace(lookUps: .microseconds(100)).threads(for: 3) == 1)
         #expect(pace(lookUps: .seconds(1)).threads(for: 1) == 1)
+    }
+
+    @Test func theQuickerLookUpsAreTheMoreKeysMakeARound() {
+        let (quick, slow) = (pace(lookUps: .microseconds(8)), pace(lookUps: .milliseconds(1)))
+        #expect(quick.isWanted && quick.keyCount > 64 && slow.keyCount < 64)
+        #expect(quick.threads(for: 40) == 1 && quick.threads(for: quick.keyCount) > 1)
     }
 
     @Test func gatheringInVainEnds() {
@@ -175,26 +306,36 @@ import Threads
 /// Makes look-ups slow, counts them, and lets one fail.
 private class SlowReader: BaseReader, @unchecked Sendable {
     final class Disk: Sendable {
-        let state = Mutex((reads: 0, delay: Nanoseconds.microseconds(200), damaged: Bytes()))
+        let state = Mutex((reads: 0, delay: Nanoseconds.microseconds(300), damaged: Bytes()))
     }
 
     let disk: Disk
     private(set) var ownReads = 0
     private let reader: any BaseReader
+    private let gate: Latch<Bool>?
 
-    init(_ reader: any BaseReader, on disk: Disk) { (self.reader, self.disk) = (reader, disk) }
+    /// Its look-ups hang until `gate` opens.
+    init(_ reader: any BaseReader, on disk: Disk, behind gate: Latch<Bool>? = nil) {
+        (self.reader, self.disk, self.gate) = (reader, disk, gate)
+    }
+
+    /// That all threads have begun.
+    var reads: Int { disk.state.withLock { $0.reads } }
 
     func get<R>(
         _ key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer?) -> R
     ) throws(DatabaseError) -> R {
+        // First, so that a helper which hangs has what was there before.
+        let value = try reader.get(key) { $0.map { Bytes($0) } }
         let (_, delay, damaged) = disk.state.withLock {
             $0.reads += 1
             return $0
         }
         ownReads += 1
-        usleep(useconds_t(delay.count / 1_000))
+        if delay > .zero { usleep(useconds_t(delay.count / 1_000)) }
+        if gate?.wait(.seconds(30)) == nil { gate?.open(false) }
         guard Bytes(key) != damaged else { throw DatabaseError(.damaged, "a wrong checksum") }
-        return try reader.get(key, body)
+        return value?.withUnsafeBytes(body) ?? body(nil)
     }
 
     func withCursor(
@@ -206,6 +347,9 @@ private class SlowReader: BaseReader, @unchecked Sendable {
 }
 
 private final class SlowStore: SlowReader, BaseStore, @unchecked Sendable {
+    let gateOfHelpers = Mutex<Latch<Bool>?>(nil)
+    /// Helpers that read it now; and those that did when it was closed.
+    let helpersInside = Mutex((now: 0, atClose: 0))
     private let store: any BaseStore
 
     init(_ store: any BaseStore) {
@@ -214,7 +358,10 @@ private final class SlowStore: SlowReader, BaseStore, @unchecked Sendable {
     }
 
     func withOtherReader(_ body: (any BaseReader) -> Void) throws(DatabaseError) {
-        try store.withOtherReader { body(SlowReader($0, on: disk)) }
+        helpersInside.withLock { $0.now += 1 }
+        defer { helpersInside.withLock { $0.now -= 1 } }
+        let gate = gateOfHelpers.withLock { $0 }
+        try store.withOtherReader { body(SlowReader($0, on: disk, behind: gate)) }
     }
 
     func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError) {
@@ -231,5 +378,9 @@ private final class SlowStore: SlowReader, BaseStore, @unchecked Sendable {
     var statistics: EngineStatistics { store.statistics }
     func didCheckpoint(bytes: Int) {}
     func endWaiting() {}
-    func close() { store.close() }
+
+    func close() {
+        helpersInside.withLock { $0.atClose = $0.now }
+        store.close()
+    }
 }

@@ -65,7 +65,7 @@ import Testing
     }
 
     private static func answer(_ writes: RecentWrites, _ key: Bytes) -> Bytes?? {
-        switch key.withUnsafeBytes({ writes.find($0) }) {
+        switch key.withUnsafeBytes({ writes.find(HashedKey($0)) }) {
         case .value(let value): .some(Bytes(value))
         case .deleted: .some(nil)
         case .unknown: nil

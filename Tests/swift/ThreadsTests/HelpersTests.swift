@@ -1,4 +1,4 @@
-// Threads that join in: all have ended when the owner goes on.
+// Threads that join in: all have ended when the owner has withdrawn its offers.
 
 import Glibc
 import KVBase
@@ -12,32 +12,49 @@ import Threads
         let began = Semaphore()
         let ended = Mutex(0)
         let allBegan = Latch<Bool>()
-        helpers.share(with: asked) {
+        helpers.offer(to: asked) {
             began.signal()
             _ = allBegan.wait()
             usleep(10_000)
             ended.withLock { $0 += 1 }
-        } own: {
-            for _ in 0..<min(asked, 3) { began.wait() }
-            allBegan.open(true)
         }
+        for _ in 0..<min(asked, 3) { began.wait() }
+        allBegan.open(true)
+        helpers.withdrawAll()
         let count = ended.withLock { $0 }
         #expect(count == min(asked, 3))
     }
 
-    @Test func noneWorksOnceTheOwnerGoesOn() {
+    @Test func noneWorksOnceTheOffersAreWithdrawn() {
         let helpers = Helpers(name: "helper", countMax: 4)
         let state = Mutex((round: 0, late: 0))
         for round in 0..<300 {
-            helpers.share(with: round % 5) {
+            helpers.offer(to: round % 5) {
                 usleep(20)
                 state.withLock { if $0.round != round { $0.late += 1 } }
-            } own: {
-                if round % 3 == 0 { usleep(20) }
             }
+            if round % 3 == 0 { usleep(20) }
+            helpers.withdrawAll()
             state.withLock { $0.round += 1 }
         }
         let late = state.withLock { $0.late }
         #expect(late == 0)
+    }
+
+    @Test func offersWaitInTheirOrderForAHelperThatIsAtWork() {
+        let helpers = Helpers(name: "helper", countMax: 1)
+        let (allOffered, ended) = (Latch<Bool>(), Semaphore())
+        let done = Mutex<[Int]>([])
+        for number in 0..<3 {
+            helpers.offer(to: 1) {
+                _ = allOffered.wait()
+                done.withLock { $0.append(number) }
+                ended.signal()
+            }
+        }
+        allOffered.open(true)
+        for _ in 0..<3 { ended.wait() }
+        let order = done.withLock { $0 }
+        #expect(order == [0, 1, 2])
     }
 }

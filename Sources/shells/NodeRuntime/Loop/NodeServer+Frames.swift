@@ -15,7 +15,7 @@ extension NodeServer {
     static let engineShare = Nanoseconds.milliseconds(20)
 
     /// Writes wait for the end of the turn; reads are answered now. What the turn has no time for is read in the next
-    /// ones, as if it were still on its way: so the order of a connection stays. Where look-ups are slow all
+    /// ones, as if it were still on its way: so the order of a connection stays. While engines read ahead all
     /// wait for the end of the turn, so that the records of many frames are read ahead together.
     func receiveRequests(
         _ reader: inout ByteReader, isLed: Bool, _ session: RouterSession
@@ -99,11 +99,12 @@ extension NodeServer {
 
     /// Sessions that were served go behind the others, so that each has its turn.
     private func readRound(until end: Instant) {
-        let chosen = unreadSessions.prefix(readAheadCount)
+        let chosen = unreadSessions.prefix(readAheadMin)
         unreadSessions.removeFirst(chosen.count)
         let open = chosen.filter(sessions.isOpen)
-        let counts = wantsReadAhead ? readAhead(for: open, until: end) : open.map { _ in Int.max }
-        let until = timeToUseReadAhead(before: end)
+        let counts = wantsReadAhead ? readAhead(for: open) : open.map { _ in Int.max }
+        // To gather long keys may have taken the whole share, and would again in the next turn.
+        let until = max(end, now + .milliseconds(2))
         var unserved: [RouterSession] = []
         for (session, count) in zip(open, counts) where sessions.isOpen(session) {
             var allowance = Allowance(end: until, requests: count)

@@ -1,4 +1,4 @@
-// Where look-ups are slow, engines are told beforehand what the next requests and entries will read.
+// Where many look-ups go to files, engines are told beforehand what the next requests and entries will read.
 
 import KVBase
 import Metrics
@@ -9,72 +9,73 @@ import ShardCore
 import StorageAPI
 
 extension NodeServer {
-    /// Keys in one round: a few for each thread, so that they end at about the same time.
-    var readAheadCount: Int { max(64, 4 * settings.readThreads) }
+    /// Keys in one round at least: a few for each thread, so that they end at about the same time.
+    var readAheadMin: Int { max(64, 4 * settings.readThreads) }
+
+    func readAheadCount(of engine: any StorageEngine) -> Int {
+        max(readAheadMin, engine.readAheadCount)
+    }
 
     /// So many bytes count as a step: a large transaction brings no keys, and is decoded all the same.
     fileprivate static let stepBytes = 4 << 10
 
     var wantsReadAhead: Bool { disks.contains { $0.wantsReadAhead } }
 
-    /// Until when what was just read ahead may be used, even if that has taken the whole share up to `end`.
-    func timeToUseReadAhead(before end: Instant) -> Instant { max(end, now + .milliseconds(2)) }
-
     func readAhead(_ wanted: WantedKeys, in engine: any StorageEngine) {
         metrics.readsAhead.increment(by: UInt64(engine.readAhead(wanted)))
     }
 
-    /// For the first unread requests of the sessions, in equal parts. Returns for how many of each. After `end` no
-    /// second engine begins.
-    func readAhead(for sessions: [RouterSession], until end: Instant) -> [Int] {
+    /// For the first unread requests of the sessions, in equal parts. Returns for how many of each.
+    func readAhead(for sessions: [RouterSession]) -> [Int] {
         var rounds = disks.flatMap(\.allEngines).filter(\.wantsReadAhead).map {
-            (engine: $0, wanted: WantedKeys())
+            Round(engine: $0)
         }
-        var first: Int?
-        var budget = ReadAheadBudget(keys: readAheadCount)
+        let count = rounds.map { readAheadCount(of: $0.engine) }.min() ?? readAheadMin
+        var budget = ReadAheadBudget(keys: count)
         let counts = sessions.map { session in
-            session.unread.look(atMost: readAheadCount / sessions.count) {
+            session.unread.look(atMost: count / sessions.count) {
                 (reader, frame) throws(DatabaseError) in
                 guard !budget.isSpent else { return false }
                 let before = reader.remaining
-                guard let (store, keys) = try keysRead(&reader, isLed: frame.isLed) else {
-                    return true
+                let place = try addKeysRead(&reader, isLed: frame.isLed, to: &rounds)
+                let steps = (before - reader.remaining) / Self.stepBytes
+                guard let place else { return budget.admit(keys: 0, bytes: 0, steps: steps) }
+                return rounds[place].wanted.endPart {
+                    budget.admit(keys: $0, bytes: $1, steps: steps)
                 }
-                guard budget.admit(keys, steps: (before - reader.remaining) / Self.stepBytes) else {
-                    return false
-                }
-                if !keys.isEmpty,
-                    let place = rounds.firstIndex(where: { $0.engine === store.engine })
-                {
-                    rounds[place].wanted.add(keys)
-                    first = first ?? place
-                }
-                return true
             }
         }
-        if let first { rounds.swapAt(0, first) }
-        for (engine, wanted) in rounds {
-            readAhead(wanted, in: engine)
-            if now > end { break }
-        }
+        for round in rounds { readAhead(round.wanted, in: round.engine) }
         return counts
     }
 
-    /// By the next request; nil when it is for no replica that would take it.
-    private func keysRead(
-        _ reader: inout ByteReader, isLed: Bool
-    ) throws(DatabaseError) -> (ReplicaStore, [Bytes])? {
+    private struct Round {
+        let engine: any StorageEngine
+        var wanted = WantedKeys()
+    }
+
+    /// By the next request. Returns the place of its round; nil when it has none, or no replica would take it.
+    private func addKeysRead(
+        _ reader: inout ByteReader, isLed: Bool, to rounds: inout [Round]
+    ) throws(DatabaseError) -> Int? {
+        func place(of replica: GroupReplica) -> Int? {
+            replica.isFailed ? nil : rounds.firstIndex { $0.engine === replica.store.engine }
+        }
         guard isLed else {
             let request = try QuorumRequest(from: &reader)
-            guard let replica = ranges[request.replica], !replica.isFailed else { return nil }
-            return (replica.store, replica.store.keysRead(taking: request))
+            guard let replica = ranges[request.replica], let place = place(of: replica) else {
+                return nil
+            }
+            replica.store.addKeysRead(taking: request, to: &rounds[place].wanted)
+            return place
         }
         _ = try reader.readUInt32()
         let operation = try Operation(from: &reader)
-        guard let replica = replicas[operation.group], !replica.isFailed,
-            replica.isLeader || operation.flags.contains(.stale)
+        guard let replica = replicas[operation.group],
+            replica.isLeader || operation.flags.contains(.stale), let place = place(of: replica)
         else { return nil }
-        return (replica.store, replica.store.keysRead(taking: operation))
+        replica.store.addKeysRead(taking: operation, to: &rounds[place].wanted)
+        return place
     }
 
     /// For the backlog of `replica` from the entry at `place` on, and then for those that apply after it in this turn:
@@ -83,9 +84,9 @@ extension NodeServer {
     {
         let engine = replica.store.engine
         var wanted = WantedKeys()
-        var budget = ReadAheadBudget(keys: readAheadCount)
+        var budget = ReadAheadBudget(keys: readAheadCount(of: engine))
         replica.gather(from: place, into: &wanted, &budget)
-        for other in others.prefix(readAheadCount)
+        for other in others.prefix(readAheadMin)
         where other.store.engine === engine && other.backlog.isDue {
             other.gather(from: 0, into: &wanted, &budget)
         }
@@ -97,19 +98,21 @@ extension GroupReplica {
     fileprivate func gather(
         from place: Int, into wanted: inout WantedKeys, _ budget: inout ReadAheadBudget
     ) {
+        let isAwaited = isAwaited
         for entry in backlog.entries[place...] {
             guard !budget.isSpent else { return }
-            var (keys, steps) = ([Bytes](), 0)
+            var steps = 0
             entry.payload.withUnsafeBytes { payload in
                 guard entry.kind == .command, var batch = try? CommandBatch(payload) else { return }
                 while steps < batch.count, let step = try? batch.next() {
-                    keys += store.keysRead(applying: step, isAwaited: isAwaited)
+                    store.addKeysRead(applying: step, isAwaited: isAwaited, to: &wanted)
                     steps += 1
                 }
             }
-            guard budget.admit(keys, steps: max(steps, entry.payload.count / NodeServer.stepBytes))
-            else { return }
-            wanted.add(keys)
+            steps = max(steps, entry.payload.count / NodeServer.stepBytes)
+            guard wanted.endPart(if: { budget.admit(keys: $0, bytes: $1, steps: steps) }) else {
+                return
+            }
             backlog.readAheadThrough = entry.index
         }
     }

@@ -57,19 +57,14 @@ extension GroupReplica {
         let before = store.state.applied
         var count = 0
         let began = node.now
-        var end = began + NodeServer.engineShare
+        let end = began + NodeServer.engineShare
         if isAwaited { node.metrics.applyWait.observe(began - backlog.firstCame) }
         do throws(DatabaseError) {
             while count < backlog.entries.count, !changes.asksForDigest, room > 0 {
                 let entry = backlog.entries[count]
                 if count > 0, entry.isLargeTransaction { break }
                 if entry.index > backlog.readAheadThrough, store.engine.wantsReadAhead {
-                    guard count == 0 || node.now - began <= NodeServer.engineShare else {
-                        room = 0
-                        break
-                    }
                     node.readAhead(from: count, of: self, then: others)
-                    end = node.timeToUseReadAhead(before: end)
                 }
                 changes.fetched = backlog.fetched.take()
                 defer { changes.fetched = nil }

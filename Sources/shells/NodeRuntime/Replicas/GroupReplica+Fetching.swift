@@ -54,15 +54,20 @@ extension GroupReplica {
     }
 
     private func fetchRound(_ fetched: inout FetchedRecords, until end: Instant) {
+        var count = node.readAheadCount(of: store.engine)
         if store.engine.wantsReadAhead {
             var wanted = WantedKeys()
-            for key in fetched.wanted.prefix(node.readAheadCount) { wanted.add([key]) }
+            var budget = ReadAheadBudget(keys: count)
+            for key in fetched.wanted {
+                key.withUnsafeBytes { wanted.add($0) }
+                guard wanted.endPart(if: { budget.admit(keys: $0, bytes: $1) }) else { break }
+            }
+            count = wanted.count
             node.readAhead(wanted, in: store.engine)
         }
-        let until = node.timeToUseReadAhead(before: end)
-        for _ in 0..<node.readAheadCount {
+        for _ in 0..<count {
             fetched.findNext { try store.engine.value(of: $0) }
-            if fetched.wanted.isEmpty || node.now > until { return }
+            if fetched.wanted.isEmpty || node.now > end { return }
         }
     }
 }

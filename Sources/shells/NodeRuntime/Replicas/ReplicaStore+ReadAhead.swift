@@ -7,37 +7,42 @@ import KVBase
 import NodeCore
 import QuorumCore
 import ShardCore
+import StorageAPI
 
 extension ReplicaStore {
     /// While it is taken in. Puts and deletes look only when they are applied.
-    func keysRead(taking operation: Operation) -> [Bytes] {
+    func addKeysRead(taking operation: Operation, to wanted: inout WantedKeys) {
         switch operation.code {
-        case .get, .look, .update, .updateName: keys(of: operation)
-        case .transact: Self.small(operation)?.operations.flatMap(keys(of:)) ?? []
-        case .put, .delete, .list: []
+        case .get, .look, .update, .updateName: addKey(of: operation, to: &wanted)
+        case .transact:
+            for one in Self.small(operation)?.operations ?? [] { addKey(of: one, to: &wanted) }
+        case .put, .delete, .list: break
         }
     }
 
-    func keysRead(taking request: QuorumRequest) -> [Bytes] {
-        request.content.mayChange ? [] : keys(request.content, in: request.shard)
+    func addKeysRead(taking request: QuorumRequest, to wanted: inout WantedKeys) {
+        if !request.content.mayChange { addKey(request.content, in: request.shard, to: &wanted) }
     }
 
     /// `isAwaited`: somebody hears from this replica whether there was a record before.
-    func keysRead(applying step: LoggedStep, isAwaited: Bool) -> [Bytes] {
+    func addKeysRead(applying step: LoggedStep, isAwaited: Bool, to wanted: inout WantedKeys) {
         switch step {
         case .write(let operation) where operation.code == .transact:
-            return Self.small(operation).map { recordsRead(by: $0) + versionsRead(by: $0) } ?? []
+            guard let transaction = Self.small(operation) else { return }
+            for key in recordsRead(by: transaction) + versionsRead(by: transaction) {
+                key.withUnsafeBytes { wanted.add($0) }
+            }
         case .write(let operation):
             let onlyTells =
                 (operation.code == .put || operation.code == .delete)
                 && !operation.flags.contains(.conditional)
-            guard operation.dependsOnPrevious, isAwaited || !onlyTells else { return [] }
-            return keys(of: operation)
+            guard operation.dependsOnPrevious, isAwaited || !onlyTells else { return }
+            addKey(of: operation, to: &wanted)
         case .range(let step):
-            guard case .request(let content) = step.action else { return [] }
-            return keys(content, in: step.shard)
+            guard case .request(let content) = step.action else { return }
+            addKey(content, in: step.shard, to: &wanted)
         // Copies come in the order of their keys, so that one block serves many.
-        case .importRecord, .command: return []
+        case .importRecord, .command: break
         }
     }
 
@@ -78,8 +83,14 @@ extension ReplicaStore {
         return [Bytes(key.bytes)]
     }
 
-    private func keys(_ content: QuorumRequest.Content, in shard: ShardID) -> [Bytes] {
-        guard case .key(let key, _) = content, let held = ranges?[shard] else { return [] }
-        return [StorageLayout.key(id, held.shard.table, key)]
+    private func addKey(of operation: Operation, to wanted: inout WantedKeys) {
+        if (try? locate(operation)) != nil { wanted.add(key.bytes) }
+    }
+
+    private func addKey(
+        _ content: QuorumRequest.Content, in shard: ShardID, to wanted: inout WantedKeys
+    ) {
+        guard case .key(let key, _) = content, let held = ranges?[shard] else { return }
+        StorageLayout.key(id, held.shard.table, key).withUnsafeBytes { wanted.add($0) }
     }
 }

@@ -1,0 +1,80 @@
+// Look-ups that threads share: each takes the next one, until none is left.
+
+import KVBase
+import StorageAPI
+import Synchronization
+import Threads
+
+/// For any thread.
+final class ReadRound: Sendable {
+    /// One of the wanted keys, and its `HashedKey.hash`.
+    typealias Key = (place: Int, hash: Int)
+
+    /// Of values, beyond which no further look-up begins.
+    static let bytesMax = 4 << 20
+
+    /// In the order in which they will be read.
+    private let lookUps: [SharedLookUp]
+    private let byHash: [Int: SharedLookUp]
+    private let next = Atomic<Int>(0)
+    private let byteCount: Atomic<Int>
+
+    /// Each of the keys counts once. Takes over what `former` has begun of them: a turn may have ended in its midst.
+    init(_ keys: [Key], of wanted: WantedKeys, after former: ReadRound?) {
+        var byHash = [Int: SharedLookUp](minimumCapacity: keys.count)
+        var heldBytes = 0
+        lookUps = keys.compactMap { place, hash in
+            guard byHash[hash] == nil else { return nil }
+            return wanted.withKey(at: place) { bytes in
+                if let begun = former?.lookUp(of: HashedKey(bytes, hash: hash)),
+                    let byteCount = begun.heldByteCount
+                {
+                    heldBytes += byteCount
+                    byHash[hash] = begun
+                    return nil
+                }
+                let lookUp = SharedLookUp(bytes)
+                byHash[hash] = lookUp
+                return lookUp
+            }
+        }
+        self.byHash = byHash
+        byteCount = Atomic(heldBytes)
+    }
+
+    /// Of the look-ups that it has not taken over.
+    var count: Int { lookUps.count }
+
+    var hasMore: Bool {
+        next.load(ordering: .relaxed) < count && byteCount.load(ordering: .relaxed) < Self.bytesMax
+    }
+
+    /// No further look-up begins.
+    func end() { next.store(count, ordering: .relaxed) }
+
+    func lookUp(of key: HashedKey) -> SharedLookUp? {
+        byHash[key.hash].flatMap { compareBytes($0.key, key.bytes) == 0 ? $0 : nil }
+    }
+
+    /// False when there is none, or it fails: whoever reads the key meets the error, and knows what to do about it.
+    func lookUpNext(in reader: any BaseReader) -> Bool {
+        guard let lookUp = beginNext() else { return false }
+        let began = Instant.monotonic
+        let finding = lookUp.key.withUnsafeBytes { key in
+            try? reader.get(key) { value in
+                SharedLookUp.Finding(value: value.map { Bytes($0) }, time: .monotonic - began)
+            }
+        }
+        byteCount.add(finding?.value?.count ?? 0, ordering: .relaxed)
+        lookUp.end(with: finding)
+        return finding != nil
+    }
+
+    private func beginNext() -> SharedLookUp? {
+        while hasMore {
+            let place = next.add(1, ordering: .relaxed).oldValue
+            if place < count, lookUps[place].begin() { return lookUps[place] }
+        }
+        return nil
+    }
+}

@@ -1,0 +1,49 @@
+// All writes that a store lacks.
+
+/// The sets of recent writes that a read sees. Other sets make another one: so a read holds one reference.
+///
+/// `@unchecked`: see `RecentWrites`.
+final class RecentLayers: @unchecked Sendable {
+    typealias Closed = [(writes: RecentWrites, size: RecentSize)]
+
+    /// Takes the next batch.
+    let active: RecentWrites
+    /// The newest first.
+    let closed: Closed
+
+    init(active: RecentWrites = RecentWrites(), closed: Closed = []) {
+        self.active = active
+        self.closed = closed
+    }
+
+    var memoryBytes: Int { closed.reduce(active.size.memoryBytes) { $0 + $1.size.memoryBytes } }
+
+    func closingActive() -> RecentLayers {
+        guard !active.isEmpty else { return self }
+        return RecentLayers(closed: [(active, active.size)] + closed)
+    }
+
+    /// The store has taken the oldest.
+    func droppingOldest() -> RecentLayers {
+        RecentLayers(active: active, closed: closed.dropLast())
+    }
+
+    func prefetch(_ key: HashedKey) {
+        active.prefetch(key)
+        for layer in closed { layer.writes.prefetch(key) }
+    }
+
+    func find(_ key: HashedKey) -> RecentAnswer {
+        var answer = active.find(key)
+        for layer in closed {
+            guard case .unknown = answer else { break }
+            answer = layer.writes.find(key)
+        }
+        return answer
+    }
+
+    /// Excludes `apply` and other calls of itself, as that of `RecentWrites` does.
+    func freeze() -> [FrozenWrites] {
+        ([active] + closed.map(\.writes)).filter { !$0.isEmpty }.map { $0.freeze() }
+    }
+}
