@@ -189,6 +189,7 @@ figures: build .build/venv failover scale scale-metadata ## docs/benchmarks.md i
 	$(PYTEST) -s Tests/integration/test_stalls.py
 	$(MEASURE)_growth.py
 	$(MEASURE)_reads.py
+	$(MEASURE)_threads.py
 	$(MEASURE)_operations.py
 	$(MEASURE)_levels.py
 	$(MEASURE)_restore.py --gigabytes 1
