@@ -104,7 +104,8 @@ struct NodeMetrics: Sendable {
             "kvnode_engine_batches_total", "Atomic batches written to engines.")
         readsAhead = registry.counter(
             "kvnode_engine_reads_ahead_total",
-            "Keys that were given to several threads to look up, because many were not in memory.")
+            "Keys that were given to several threads to look up, because many had to be read from files."
+        )
         peerMessages = registry.counter(
             "kvnode_peer_messages_total", "Replication messages received from other nodes.")
         leaderChanges = LeadershipReason.allCases.map { reason in
