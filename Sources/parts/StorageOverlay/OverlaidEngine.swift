@@ -227,7 +227,9 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     public final var readAheadCount: Int { ahead?.pace.keyCount ?? 0 }
 
     public final func readAhead(_ wanted: WantedKeys) -> Int {
-        ahead?.begin(wanted, below: layers.withLock { $0.recent }, cache) ?? 0
+        // Inside of a read the store may lend the owner a state from before the keys left the recent writes.
+        guard case nil = view else { return 0 }
+        return ahead?.begin(wanted, below: layers.withLock { $0.recent }, cache) ?? 0
     }
 
     public final func scan(

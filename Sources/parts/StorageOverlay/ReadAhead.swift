@@ -92,7 +92,7 @@ final class ReadAhead {
         }
     }
 
-    /// No helper reads the store afterwards.
+    /// No helper reads the store afterwards. Waits for those at other engines too.
     func close() {
         endRound()
         helpers.withdrawAll()

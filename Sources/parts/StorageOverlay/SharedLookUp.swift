@@ -58,10 +58,11 @@ final class SharedLookUp: Sendable {
         awaited?.signal()
     }
 
-    /// For the owner. Returns when it is not under way.
+    /// For the owner. Returns when it is not under way; nobody begins with it afterwards.
     func wait() {
         let ended = Semaphore()
         let isUnderWay = stage.withLock { stage in
+            if case .open = stage { stage = .over }
             guard case .underWay = stage else { return false }
             stage = .underWay(ended)
             return true

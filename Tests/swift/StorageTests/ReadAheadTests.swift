@@ -148,7 +148,7 @@ import Threads
         #expect(engine.readAhead(Self.wanted(0..<100)) == 100)
         #expect(store.ownReads == before)
         #expect(try engine.value(of: Self.key(99)) == [1])
-        #expect(store.ownReads - before <= 5)
+        #expect(store.ownReads - before <= 1)
     }
 
     @Test func largeValuesEndARound() throws {
@@ -156,10 +156,12 @@ import Threads
         let (engine, store) = try open(value: value)
         defer { engine.close() }
         #expect((16..<20).contains(readAhead(0..<100, engine, store)))
-        let before = store.reads
-        _ = engine.readAhead(Self.wanted(0..<100))
-        usleep(20_000)
-        #expect(store.reads == before, "what the next one takes over counts too")
+        let wanted = Self.wanted(0..<100)
+        let keys = (0..<100).map { ($0, wanted.withKey(at: $0) { HashedKey($0).hash }) }
+        let first = ReadRound(keys, of: wanted, after: nil)
+        while first.lookUpNext(in: store) {}
+        let next = ReadRound(keys, of: wanted, after: first)
+        #expect(next.count == 100 - 16 && !next.hasMore, "what it takes over counts too")
     }
 
     @Test func aRoundTakesOverWhatTheLastHasFound() throws {
@@ -172,18 +174,29 @@ import Threads
         #expect(store.reads == before)
     }
 
-    @Test(arguments: [EngineKind.lsm, .btree], [false, true])
-    func whatIsWrittenLaterCountsOnceTheStoreHasIt(kind: EngineKind, hasNextRound: Bool) throws {
+    enum Course: CaseIterable {
+        case oneRound, roundBefore, roundAfter, rangeDeleted, noLongerWanted
+    }
+
+    @Test(arguments: [EngineKind.lsm, .btree], Course.allCases)
+    func whatIsWrittenLaterCountsOnceTheStoreHasIt(kind: EngineKind, course: Course) throws {
         let (engine, store) = try open(kind)
         defer { engine.close() }
         #expect(readAhead(90..<110, engine, store) == 20)
+        let again = { engine.readAhead(Self.wanted(90..<110)) }
+        if course == .roundBefore { #expect(again() == 0) }
+        while course == .noLongerWanted, engine.wantsReadAhead { #expect(again() == 0) }
         var batch = EngineBatch()
         batch.put(Self.key(95), [2])
-        batch.delete(Self.key(96))
+        if course == .rangeDeleted {
+            batch.deleteRange(Self.key(96), Self.key(97))
+        } else {
+            batch.delete(Self.key(96))
+        }
         batch.put(Self.key(105), [3])
         try engine.apply(batch)
         try engine.checkpoint()
-        if hasNextRound { _ = engine.readAhead(Self.wanted(90..<110)) }
+        if course == .roundAfter { #expect(again() == 3) }
         #expect(try [95, 96, 105].map { try engine.value(of: Self.key($0)) } == [[2], nil, [3]])
     }
 
@@ -202,12 +215,25 @@ import Threads
             for _ in 0..<100 { _ = try? engine.value(of: [0]) }
             return engine.readAheadCount > 40
         }
+        let own = store.ownReads
         #expect(try engine.value(of: Self.key(0)) == [1])
+        #expect(store.ownReads - own == 5, "four later keys, and then its own")
         #expect(gate.wait(.zero) == nil, "the helper was waited for")
     }
 
-    @Test(arguments: [EngineKind.lsm, .btree])
-    func whatAHelperBringsOfAKeyThatWasWrittenMeanwhileIsIgnored(kind: EngineKind) throws {
+    @Test func noRoundBeginsInsideOfARead() throws {
+        let (engine, _) = try open(.btree)
+        defer { engine.close() }
+        let count = try Self.key(0).withUnsafeBytes { key in
+            try engine.get(key) { _ in engine.readAhead(Self.wanted(0..<40)) }
+        }
+        #expect(count == 0)
+    }
+
+    @Test(arguments: [EngineKind.lsm, .btree], [false, true])
+    func whatAHelperBringsOfAKeyThatWasWrittenMeanwhileIsIgnored(
+        kind: EngineKind, isTakenOver: Bool
+    ) throws {
         let (engine, store) = try open(kind)
         defer { engine.close() }
         let gate = Latch<Bool>()
@@ -215,11 +241,13 @@ import Threads
         let before = store.reads
         #expect(engine.readAhead(Self.wanted(0..<40)) == 40)
         wait { store.reads > before }
+        if isTakenOver { #expect(engine.readAhead(Self.wanted(0..<40)) == 39) }
         var batch = EngineBatch()
         batch.put(Self.key(0), [2])
         try engine.apply(batch)
         try engine.checkpoint()
         gate.open(true)
+        wait { store.reads == before + 40 }
         helpers.withdrawAll()
         let reads = store.reads
         #expect(try [0, 1].map { try engine.value(of: Self.key($0)) } == [[2], [1]])
