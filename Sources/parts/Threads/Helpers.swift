@@ -23,7 +23,7 @@ public final class Helpers: @unchecked Sendable {
     }
 
     /// Has up to `count` helpers do `work`, once they are done with earlier offers, and returns at once. Perhaps none
-    /// does: so the owner must be able to do all the work, and never waits for a helper that got no processor.
+    /// does: so the owner must be able to do all the work.
     public func offer(to count: Int, _ work: @escaping @Sendable () -> Void) {
         while threads.count < min(count, countMax),
             let thread = try? NamedThread(

@@ -7,7 +7,7 @@ extern "C" {
 #endif
 
 /// A thread spins for a moment before it sleeps for a lock of a cache that is made with `options`, a
-/// `rocksdb_lru_cache_options_t`. Each look-up takes such locks a dozen times, for much less than it takes to wake up.
+/// `rocksdb_lru_cache_options_t`. Such a lock is held for less time than a thread takes to wake up.
 void rangekeeper_cache_spins(void *options);
 
 #ifdef __cplusplus
