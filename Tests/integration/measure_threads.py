@@ -21,6 +21,7 @@ import time
 from conftest import Cluster
 from fake_cluster import GET, HELLO, HIGHEST, PUT, REQUESTS, RESPONSES, WANTS_PREVIOUS, frame, hello
 from measuring import Work, bench, playground
+from turn_watch import worked
 
 #: The first table fits the cache of records, the other is in files of the page cache.
 RECORDS = (50_000, 1_000_000)
@@ -87,7 +88,7 @@ def thread_microseconds(node: dict) -> collections.Counter[str]:
     for task in pathlib.Path(f"/proc/{node['pid']}/task").iterdir():
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             name = (task / "comm").read_text().strip().partition("-")[0]
-            times[name] += int((task / "schedstat").read_text().split()[0]) // 1_000
+            times[name] += round(worked(task) * 1e6)
     return times
 
 
