@@ -88,7 +88,7 @@ enum ForecastChild {
         var limit = rlimit(rlim_cur: 0, rlim_max: 0)
         setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &limit)
         // It fails by itself before the kernel has to choose whom to end, and is the first choice then.
-        let bytes = rlim_t(ProcessMemory.bytesMax() / 2)
+        let bytes = rlim_t(ProcessLimits.memoryBytes() / 2)
         limit = rlimit(rlim_cur: bytes, rlim_max: bytes)
         setrlimit(__rlimit_resource_t(RLIMIT_DATA.rawValue), &limit)
         let score = open("/proc/self/oom_score_adj", O_WRONLY)

@@ -24,7 +24,7 @@ extension NodeServer {
             let keeper = try ChangeKeeper(
                 place.archive(of: cluster.identity.cluster),
                 spool: ChangeSpool(in: disk.path, bytesMax: settings.backupSpoolBytes),
-                memoryBytes: ProcessMemory.bytesMax(), metrics: metrics, log: log, now: now)
+                memoryBytes: ProcessLimits.memoryBytes(), metrics: metrics, log: log, now: now)
             capture = ChangeCapture(keeper, changes, loop)
             for replica in replicas.elements {
                 keeper.begin(replica.backedUpGroup, at: replica.store.state.applied)

@@ -4,17 +4,21 @@ import Testing
 
 @testable import Daemon
 
-@Suite struct ProcessMemoryTests {
+@Suite struct ProcessLimitsTests {
     private let root = TemporaryDirectory()
 
     private func limit(_ path: String, _ files: [String: String]) throws -> UInt64 {
+        try group(path, files).memoryBytesMax ?? .max
+    }
+
+    private func group(_ path: String, _ files: [String: String]) throws -> ControlGroup {
         for (name, text) in files {
             let file = URL(filePath: root.path).appending(path: name)
             try FileManager.default.createDirectory(
                 at: file.deletingLastPathComponent(), withIntermediateDirectories: true)
             try text.write(to: file, atomically: true, encoding: .utf8)
         }
-        return ProcessMemory.limit(of: "4:memory:/other\n0::\(path)\n", in: root.path)
+        return ControlGroup("4:memory:/other\n0::\(path)\n", in: root.path)
     }
 
     @Test func theLowestLimitAroundTheProcessCounts() throws {
@@ -36,7 +40,21 @@ import Testing
     }
 
     @Test func withoutControlGroupsTheMachineIsTheLimit() {
-        #expect(ProcessMemory.limit(of: "", in: root.path) == .max)
-        #expect(ProcessMemory.bytesMax() > 64 << 20)
+        #expect(ControlGroup("", in: root.path).memoryBytesMax == nil)
+        #expect(ProcessLimits.memoryBytes() > 64 << 20)
+        #expect((1...ProcessInfo.processInfo.processorCount).contains(ProcessLimits.processors()))
+    }
+
+    @Test func theLowestQuotaOfProcessorTimeCountsRoundedUp() throws {
+        #expect(try group("/a/b", ["a/b/cpu.max": "max 100000\n"]).processorsMax == nil)
+        #expect(try group("/a/b", ["a/cpu.max": "400000 100000\n"]).processorsMax == 4)
+        #expect(try group("/a/b", ["a/b/cpu.max": "250000 100000\n"]).processorsMax == 3)
+        #expect(try group("/a/b", ["cpu.max": "1000 100000\n"]).processorsMax == 1)
+    }
+
+    @Test func processorsThatAreAllowedAreCounted() {
+        let status = "Name:\tkvnode\nCpus_allowed:\t80,0000000d\nCpus_allowed_list:\t0,2-3,39\n"
+        #expect(ProcessLimits.allowedProcessors(status) == 4)
+        #expect(ProcessLimits.allowedProcessors("Name:\tkvnode\n") == nil)
     }
 }

@@ -1,0 +1,28 @@
+// How much of the machine this process may have: all of it, or less where its service, slice or container is limited.
+
+import Glibc
+
+public enum ProcessLimits {
+    /// What is only held for a while must not take it all.
+    public static func memoryBytes() -> UInt64 {
+        let pages = UInt64(clamping: sysconf(Int32(_SC_PHYS_PAGES)))
+        return min(
+            pages * UInt64(sysconf(Int32(_SC_PAGESIZE))), ControlGroup.own.memoryBytesMax ?? .max)
+    }
+
+    /// That its threads can keep busy at once.
+    public static func processors() -> Int {
+        let counts = [
+            sysconf(Int32(_SC_NPROCESSORS_ONLN)), ControlGroup.own.processorsMax,
+            allowedProcessors(ProcessFiles.content("/proc/self/status") ?? ""),
+        ]
+        return max(1, counts.compactMap { $0 }.min() ?? 1)
+    }
+
+    /// By affinity and cpuset. `status`: as /proc/self/status, which has them as a mask in hexadecimal.
+    static func allowedProcessors(_ status: String) -> Int? {
+        let name = "Cpus_allowed:"
+        return status.split(separator: "\n").first { $0.hasPrefix(name) }?.dropFirst(name.count)
+            .reduce(0) { $0 + ($1.hexDigitValue ?? 0).nonzeroBitCount }
+    }
+}
