@@ -21,13 +21,14 @@ import time
 from conftest import Cluster
 from fake_cluster import GET, HELLO, HIGHEST, PUT, REQUESTS, RESPONSES, WANTS_PREVIOUS, frame, hello
 from measuring import Work, bench, playground
+from test_node_commands import do
 from turn_watch import worked
 
-#: The first table fits the cache of records, the other is in files of the page cache.
-RECORDS = (50_000, 1_000_000)
+#: Engines and records. The first table fits the cache of records, the others are in files of the page cache.
+TABLES = (("lsm", 50_000), ("btree", 50_000), ("lsm", 1_000_000))
 ROUTERS, ROUTER_ROLE = 8, 2
 #: Requests in a frame. Each router has one frame under way.
-FRAME = 128
+FRAME = 512
 FRAME_HEADER, RESPONSE_HEADER = struct.Struct("<I4xB3x"), 28
 PROCESSORS_RECKONED = 8
 
@@ -59,7 +60,7 @@ def drive(node: dict, frames: list[bytes], answer_bytes: int, seconds: float) ->
                     place, missing[router] = place + 1, FRAME
                     router.sendall(frames[place % len(frames)])
             for router in select.select(routers, [], [], 1)[0]:
-                came = router.recv(1 << 16)
+                came = router.recv(1 << 17)
                 assert came, "the node has closed the connection"
                 answers, unread[router] = take_answers(unread[router] + came, answer_bytes)
                 missing[router] -= answers
@@ -114,7 +115,7 @@ def compare(clusters: list[Cluster], work: Work, workload: str, rounds: int) -> 
     # For as long as the helper works the loop does too; the rest of its time is shared by nobody.
     reckoned = alone / (loop - helper + 2 * helper / PROCESSORS_RECKONED)
     ratios = statistics.quantiles(two[0] / one[0] for one, two in zip(*results, strict=True))
-    return (f"| {work.records:,} | {workload} | {alone_rate:,.0f} | {alone:.1f} | {rate:,.0f} | {loop:.1f} | {helper:.1f} | "
+    return (f"{work.records:,} | {workload} | {alone_rate:,.0f} | {alone:.1f} | {rate:,.0f} | {loop:.1f} | {helper:.1f} | "
             f"{ratios[1]:.2f} ({ratios[0]:.2f}-{ratios[2]:.2f}) | {reckoned:.1f} |")
 
 
@@ -122,20 +123,21 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=30, choices=range(2, 1_000), metavar="N")
     rounds = parser.parse_args().rounds
-    print(f"| records | requests | 1 thread, in a second | loop us | 2 threads | loop us | helper us | ratio | reckoned for {PROCESSORS_RECKONED} |\n"
-          "|---|---|---|---|---|---|---|---|---|")
-    for records in RECORDS:
+    print(f"| engine | records | requests | 1 thread, in a second | loop us | 2 threads | loop us | helper us | ratio | reckoned for {PROCESSORS_RECKONED} |\n"
+          "|---|---|---|---|---|---|---|---|---|---|")
+    for engine, records in TABLES:
         work = Work(records=records, connections=16)
         with contextlib.ExitStack() as stack:
             clusters = [stack.enter_context(playground("--nodes", "1", "--replicas", "1", "--groups", "1", KVNODE_READ_THREADS=threads))
                         for threads in ("1", "2")]
             for cluster in clusters:
+                do(cluster, "table", "create", "bench", "--engine", engine)
                 bench(cluster, work, "load", "--pipeline", 4, "--batch", 50)
                 # So everything is in table files.
                 cluster.down()
                 cluster.up()
             for workload in ("get", "put"):
-                print(compare(clusters, work, workload, rounds), flush=True)
+                print(f"| {engine} |", compare(clusters, work, workload, rounds), flush=True)
 
 
 if __name__ == "__main__":

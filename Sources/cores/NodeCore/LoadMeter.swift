@@ -146,7 +146,21 @@ public struct LoadMeter: Sendable {
             slots[place].reads.total += 1
         }
         untilSample -= 1
-        if untilSample == 0 { sample(place, routedKey) }
+        guard untilSample == 0 else { return }
+        // Evenly from 1 to twice the interval less one: the interval on average.
+        untilSample = 1 + generator.below(2 * Self.sampleInterval - 1)
+        sample(place, routedKey)
+    }
+
+    public mutating func count(_ reads: ReadTally, group: GroupID) {
+        for run in reads.runs {
+            guard let place = place(of: run.shard, group) else { continue }
+            slots[place].bytes &+= UInt64(run.receivedBytes + run.sentBytes)
+            slots[place].reads.total += UInt64(run.count)
+        }
+        for (shard, key) in reads.samples {
+            if let place = place(of: shard, group) { key.withUnsafeBytes { sample(place, $0) } }
+        }
     }
 
     /// Counts one page of a list as a read of each of its shards. In a RANGE table it falls on the key
@@ -215,8 +229,6 @@ public struct LoadMeter: Sendable {
     }
 
     private mutating func sample(_ place: Int, _ routedKey: UnsafeRawBufferPointer) {
-        // Evenly from 1 to twice the interval less one: the interval on average.
-        untilSample = 1 + generator.below(2 * Self.sampleInterval - 1)
         guard routedKey.count <= ShardLoad.sampledKeyBytesMax else {
             keysSkipped += 1
             return

@@ -263,14 +263,14 @@ public struct StoredRecord {
     public var headByteCount: Int { body.count - value.content.count }
 }
 
-/// A buffer in which storage keys are put together without allocation. One per event loop.
+/// A buffer in which storage keys are put together without allocation.
 public final class StorageKey {
     private let buffer: UnsafeMutableRawBufferPointer
     private var count = 0
 
-    public init() {
+    public init(keyBytesMax: Int = Limits.keyBytesMax) {
         buffer = .allocate(
-            byteCount: StorageLayout.keyPrefixByteCount + 2 + Limits.keyBytesMax, alignment: 8)
+            byteCount: StorageLayout.keyPrefixByteCount + 2 + keyBytesMax, alignment: 8)
     }
 
     deinit { buffer.deallocate() }
@@ -287,7 +287,7 @@ public final class StorageKey {
     @usableFromInline
     var content: UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: buffer[..<count]) }
 
-    /// Builds the key of a record. Precondition: `key` is within the limit.
+    /// Builds the key of a record. Precondition: `key` is within `keyBytesMax`.
     public func set(
         _ store: StoreID, _ table: TableID, _ partitioning: Partitioning,
         key: UnsafeRawBufferPointer

@@ -44,6 +44,10 @@ public struct UnconfirmedAnswers: Sendable {
 
     public func hasRead(of group: GroupID) -> Bool { groups[group] != nil }
 
+    public func hasRead(ofKey key: UnsafeRawBufferPointer) -> Bool {
+        !reads.isEmpty && keys[stableHash(key)] != nil
+    }
+
     /// Begins with a read. If its answer has to wait, the waiter gets a number, and its replica is to be given the event.
     ///
     /// One without a lease waits rather than being refused, or the writes behind it would overtake it. One with a lease
@@ -51,9 +55,8 @@ public struct UnconfirmedAnswers: Sendable {
     public mutating func ask(
         _ group: GroupID, key: UnsafeRawBufferPointer, isLeased: Bool, _ waiter: inout Waiter
     ) -> Event? {
-        if isLeased, reads.isEmpty { return nil }
+        if isLeased, !hasRead(ofKey: key) { return nil }
         let hash = stableHash(key)
-        if isLeased, keys[hash] == nil { return nil }
         repeat { lastNumber &+= 1 } while lastNumber == 0 || reads[lastNumber] != nil
         reads[lastNumber] = (group, hash, .asked)
         keys[hash, default: 0] += 1

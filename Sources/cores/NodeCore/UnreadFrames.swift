@@ -50,16 +50,56 @@ public struct UnreadFrames {
         return count
     }
 
+    /// Has `body` read the requests that begin in the first `bytesMax`, and takes those out that it has dealt with.
+    /// Returns how many of them stay. One that cannot be read is the last and counts, as in `look`.
+    public mutating func sift(
+        bytesMax: Int, _ body: (inout ByteReader, Label) throws(DatabaseError) -> Bool
+    ) -> Int {
+        var (count, room, place) = (0, bytesMax, head)
+        while place < frames.count, room > 0 {
+            let label = frames[place].label
+            var staying: [Range<Int>] = []
+            let passed = frames[place].rest.withUnsafeBytes { bytes in
+                var (reader, passed) = (ByteReader(bytes), 0)
+                while !reader.isAtEnd, passed < room {
+                    guard let isDone = try? body(&reader, label) else {
+                        (count, room) = (count + 1, 0)
+                        break
+                    }
+                    let end = bytes.count - reader.remaining
+                    if !isDone { staying.append(passed..<end) }
+                    passed = end
+                }
+                return passed
+            }
+            keep(staying, ofFirst: passed, in: place)
+            (count, room, place) = (count + staying.count, room - passed, place + 1)
+        }
+        dropReadFrames()
+        return count
+    }
+
+    /// Those that stay move up to the rest of the frame, which may be far too long to be moved in each round.
+    private mutating func keep(_ staying: [Range<Int>], ofFirst passed: Int, in place: Int) {
+        var frame = exchange(&frames[place].rest, with: [])
+        var start = passed
+        frame.withUnsafeMutableBytes { bytes in
+            for range in staying.reversed() {
+                start -= range.count
+                guard start != range.lowerBound else { continue }
+                UnsafeMutableRawBufferPointer(rebasing: bytes[start...])
+                    .copyMemory(from: UnsafeRawBufferPointer(rebasing: bytes[range]))
+            }
+        }
+        if start < frame.count { frames[place].rest = frame.dropFirst(start) }
+        byteCount -= start
+    }
+
     /// Gives frame after frame to `body`, until that leaves some of one.
     public mutating func read(
         _ body: (inout ByteReader, Label) throws(DatabaseError) -> Void
     ) throws(DatabaseError) {
-        defer {
-            if 2 * head >= frames.count {
-                frames.removeFirst(head)
-                head = 0
-            }
-        }
+        defer { dropReadFrames() }
         while head < frames.count {
             let (frame, label) = frames[head]
             let left = try frame.withUnsafeBytes { bytes in
@@ -74,5 +114,12 @@ public struct UnreadFrames {
             guard left == 0 else { return }
             head += 1
         }
+    }
+
+    private mutating func dropReadFrames() {
+        while head < frames.count, frames[head].rest.isEmpty { head += 1 }
+        guard 2 * head >= frames.count else { return }
+        frames.removeFirst(head)
+        head = 0
     }
 }

@@ -51,6 +51,9 @@ public protocol StorageEngine: EngineReader {
     /// no result. Returns how many they got. For the owner, also with no keys: so the engine learns that gathering them is in vain.
     func readAhead(_ wanted: WantedKeys) -> Int
 
+    /// Nil when nothing is at hand. For any thread, while the owner stands still.
+    func quickReader() -> (any QuickReader)?
+
     /// Makes everything that was applied before the call durable. Blocks for as long as the disk
     /// takes.
     func checkpoint() throws(DatabaseError)
@@ -176,6 +179,7 @@ extension StorageEngine {
     public var wantsReadAhead: Bool { false }
     public var readAheadCount: Int { 0 }
     public func readAhead(_ wanted: WantedKeys) -> Int { 0 }
+    public func quickReader() -> (any QuickReader)? { nil }
 
     /// There may be nothing that is given back without room.
     public func discard(

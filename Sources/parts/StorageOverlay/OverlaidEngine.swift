@@ -26,7 +26,7 @@ public struct OverlayBounds: Sendable {
 }
 
 /// Threads: `apply`, `get`, `scan`, `readAhead` and `snapshot` belong to the owner, who alone uses `emptySpans`, `cache`,
-/// `ahead` and `view`; `checkpoint` may run on another thread beside them, `reclaim` and `discard` on a third.
+/// `ahead` and `view`, but for `QuickReader`s; `checkpoint` may run on another thread beside them, `reclaim` and `discard` on a third.
 open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private struct Layers {
         var recent = RecentLayers()
@@ -230,6 +230,13 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         // Inside of a read the store may lend the owner a state from before the keys left the recent writes.
         guard case nil = view else { return 0 }
         return ahead?.begin(wanted, below: layers.withLock { $0.recent }, cache) ?? 0
+    }
+
+    public final func quickReader() -> (any QuickReader)? {
+        let recent = layers.withLock { $0.recent }
+        // Where there is a cache the owner is to meet what that lacks, and keep it.
+        let store = cache == nil && !wantsReadAhead ? try? base.state() : nil
+        return OverlaidQuickReader(recent, cache, store)
     }
 
     public final func scan(

@@ -1,6 +1,5 @@
 // Keys that other threads look up in a store, just ahead of the owner who reads them.
 
-import Glibc
 import KVBase
 import StorageAPI
 import Threads
@@ -11,15 +10,17 @@ final class ReadAhead {
     /// While a helper is at a key, the owner looks up so many later ones at most: its turn has to end.
     private static let laterKeysMax = 4
 
-    @exclusivity(unchecked) private(set) var pace = ReadAheadPace(
-        processors: sysconf(Int32(_SC_NPROCESSORS_ONLN)))
+    @exclusivity(unchecked) private(set) var pace: ReadAheadPace
     private let helpers: Helpers
     private let base: any BaseStore
     @exclusivity(unchecked) private var last: (round: ReadRound, threads: Int)?
     /// Of the look-ups since it began.
     private var longest = Nanoseconds.zero
 
-    init(_ helpers: Helpers, in base: any BaseStore) { (self.helpers, self.base) = (helpers, base) }
+    init(_ helpers: Helpers, in base: any BaseStore) {
+        (self.helpers, self.base) = (helpers, base)
+        pace = ReadAheadPace(processors: helpers.processors)
+    }
 
     /// Ends the last round, and begins another one if that pays. Returns how many keys it has.
     func begin(_ wanted: WantedKeys, below recent: RecentLayers, _ cache: RecordCache?) -> Int {
@@ -56,7 +57,7 @@ final class ReadAhead {
                 guard case .unknown = recent.find(HashedKey(bytes, hash: hash)) else {
                     return false
                 }
-                return cache?.has(bytes) != true
+                return cache?.peek(bytes) == nil
             }
         }
     }

@@ -10,7 +10,7 @@ import Synchronization
 /// buckets leads to them; a full bucket forgets its oldest. So keys that meet cost look-ups in the store, and no more.
 ///
 /// Invariant: what it has of a key is what the engine has, for it hears of every batch. The engine's owner alone uses
-/// it, but for `usage`.
+/// it, but for `usage` and quick readers.
 final class RecordCache {
     private struct Slot {
         var hash: UInt64
@@ -73,12 +73,18 @@ final class RecordCache {
 
     /// Valid until the next `keep` or `follow`.
     func value(of key: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
-        guard let (_, value) = find(key) else { return nil }
+        guard let value = peek(key) else { return nil }
         hits.store(hits.load(ordering: .relaxed) + 1, ordering: .relaxed)
-        return UnsafeRawBufferPointer(value)
+        return value
     }
 
-    func has(_ key: UnsafeRawBufferPointer) -> Bool { find(key) != nil }
+    /// The same without counting it: this writes nothing.
+    func peek(_ key: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
+        find(key).map { UnsafeRawBufferPointer($0.value) }
+    }
+
+    /// Of a quick reader, at its end.
+    func count(hits count: UInt64) { hits.add(count, ordering: .relaxed) }
 
     /// The key will be looked for soon.
     func prefetch(_ key: UnsafeRawBufferPointer) {
@@ -98,11 +104,8 @@ final class RecordCache {
             let record = ring.baseAddress! + slots[place].position % ring.count
             let (keyCount, valueCount) = record.loadUnaligned(as: (UInt16, UInt16).self)
             let own = UnsafeRawBufferPointer(start: record + Self.headBytes, count: Int(keyCount))
-            guard compareBytes(own, key) == 0 else { continue }
-            guard !isDeleted(key, keptAt: slots[place].position) else {
-                slots[place].position = 0
-                return nil
-            }
+            guard compareBytes(own, key) == 0, !isDeleted(key, keptAt: slots[place].position)
+            else { continue }
             let value = record + Self.headBytes + key.count
             return (place, UnsafeMutableRawBufferPointer(start: value, count: Int(valueCount)))
         }

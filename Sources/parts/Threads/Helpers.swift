@@ -7,13 +7,16 @@ import KVBase
 /// `@unchecked`: one thread at a time calls it.
 public final class Helpers: @unchecked Sendable {
     public let countMax: Int
+    /// That they and their owner have.
+    public let processors: Int
     private let name: String
     private let offers = Offers()
     private var threads: [NamedThread] = []
 
     /// The threads are called `name-1` and so on.
-    public init(name: String, countMax: Int) {
+    public init(name: String, countMax: Int, processors: Int) {
         self.name = name
+        self.processors = processors
         self.countMax = countMax
     }
 
@@ -32,6 +35,23 @@ public final class Helpers: @unchecked Sendable {
             threads.append(thread)
         }
         offers.add(work, places: min(count, threads.count))
+    }
+
+    /// Does `work` for each of `0..<parts`, with those of `count` helpers that come in time, and returns when all is
+    /// done: with how long the owner has waited for them at the end.
+    public func share(parts: Int, with count: Int, _ work: (Int) -> Void) -> Nanoseconds {
+        guard count > 0, parts > 0 else {
+            for part in 0..<parts { work(part) }
+            return .zero
+        }
+        return withoutActuallyEscaping(work) { work in
+            withUnsafePointer(to: work) { work in
+                let shared = SharedParts(count: parts, work)
+                offer(to: count) { shared.takeAll() }
+                shared.takeAll()
+                return shared.wait()
+            }
+        }
     }
 
     /// Returns when all who began have ended. No other begins before the next offer.

@@ -65,8 +65,8 @@ public enum NodeMain {
             help: "Memory for what LSM engines have read, blocks and records, all disks together."),
         Setting(
             "read.threads", .integer(1...64), default: "16",
-            help: "Most records that are looked up at a time when they are not in the cache. More"
-                + " helps on network disks; with 1 they are looked up one after the other."),
+            help: "Most threads that read records at a time. More than there are processors helps"
+                + " on network disks; with 1 the event loop reads alone."),
         Setting(
             "slow.request", .duration(.zero...(.seconds(3_600))), default: "500ms", reloads: true,
             help: "A request that takes longer is logged, with the time of each stage; 0 logs none."

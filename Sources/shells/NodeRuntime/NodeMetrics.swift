@@ -20,6 +20,7 @@ struct NodeMetrics: Sendable {
     let appliedEntries: Counter
     let engineBatches: Counter
     let readsAhead: Counter
+    let laneReads: Counter
     let peerMessages: Counter
     let snapshotsSent: Counter
     let snapshotsNotSent: Counter
@@ -106,6 +107,9 @@ struct NodeMetrics: Sendable {
             "kvnode_engine_reads_ahead_total",
             "Keys that were given to several threads to look up, because many had to be read from files."
         )
+        laneReads = registry.counter(
+            "kvnode_lane_reads_total",
+            "Reads that were answered in lanes, many at a time, on one thread or several.")
         peerMessages = registry.counter(
             "kvnode_peer_messages_total", "Replication messages received from other nodes.")
         leaderChanges = LeadershipReason.allCases.map { reason in

@@ -326,7 +326,8 @@ public final class RPCConnection {
         certificate = newest
     }
 
-    private func refuse(_ error: DatabaseError) {
+    /// Closes for what the other side has said, which is counted and logged.
+    public func refuse(_ error: DatabaseError) {
         guard !isDialled else { return close(error) }
         transport.didRefuse(remoteAddress, error)
         close(error, linger: Self.linger)

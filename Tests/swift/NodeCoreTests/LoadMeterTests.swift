@@ -70,6 +70,25 @@ private struct MeteredNode {
 
     // MARK: Rates
 
+    @Test func readsThatWereCountedElsewhereHaveTheirRateAndTheirKeys() throws {
+        var node = MeteredNode([Self.shard()], seed: 1)
+        var report = node.report()
+        for _ in 0..<20 {
+            var tally = ReadTally()
+            for _ in 0..<4_000 {
+                Self.key(node.generator.below(1_000)).withUnsafeBytes {
+                    tally.add(node.shards[0].shard, $0, received: 8, sent: 100, &node.generator)
+                }
+            }
+            node.meter.count(tally, group: node.group)
+            node.now = node.now + .seconds(1)
+            report = node.report()
+        }
+        #expect(report.shards.map(\.reads) == [4_000])
+        let median = try #require(report.shards[0].median)
+        #expect((40...60).contains(Self.percent(below: median, of: (0..<1_000).map(Self.key))))
+    }
+
     @Test func ratesAreThoseOfTheLastTenSeconds() {
         var node = MeteredNode([Self.shard()], seed: 1)
         _ = node.report()

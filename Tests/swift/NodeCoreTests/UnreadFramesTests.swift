@@ -45,6 +45,56 @@ import Testing
         #expect(frames.byteCount == 7)
     }
 
+    /// Requests of two bytes; those that begin with an even one are taken out.
+    @Test(arguments: 1...20 as ClosedRange<UInt64>) func siftingLeavesTheOthersInTheirOrder(
+        seed: UInt64
+    ) throws {
+        var random = SeededRandom(seed: seed)
+        var frames = UnreadFrames()
+        var model: [[UInt32]] = []
+        for number in 0..<200 as Range<UInt32> {
+            for _ in 0..<random.below(3) {
+                let bytes = (0..<2 + 2 * random.below(5)).map { _ in UInt8(random.below(256)) }
+                try append(bytes, number, to: &frames)
+                model += stride(from: 0, to: bytes.count, by: 2).map {
+                    [UInt32(bytes[$0]), UInt32(bytes[$0 + 1]), number]
+                }
+            }
+            let bytesMax = Int(random.below(16))
+            let left = frames.sift(bytesMax: bytesMax) { (reader, _) throws(DatabaseError) in
+                try reader.readRaw(2)[0] % 2 == 0
+            }
+            let looked = model.prefix((bytesMax + 1) / 2)
+            let staying = looked.filter { $0[0] % 2 == 1 }
+            model.replaceSubrange(looked.indices, with: staying)
+            #expect(left == staying.count && frames.byteCount == 2 * model.count)
+            let count = Int(random.below(3))
+            var read: [[UInt32]] = []
+            try frames.read { (reader, frame) throws(DatabaseError) in
+                while !reader.isAtEnd, read.count < count {
+                    read.append(try reader.readRaw(2).map { UInt32($0) } + [frame.received])
+                }
+            }
+            try #require(read == Array(model.prefix(count)))
+            model.removeFirst(read.count)
+        }
+    }
+
+    @Test func siftingEndsAtWhatCannotBeRead() throws {
+        var frames = UnreadFrames()
+        for bytes: Bytes in [[2, 1, 4, 0, 6], [8]] { try append(bytes, 0, to: &frames) }
+        let left = frames.sift(bytesMax: 100) { (reader, _) throws(DatabaseError) in
+            let byte = try reader.readUInt8()
+            guard byte > 0 else { throw DatabaseError(.malformed, "no request") }
+            return byte % 2 == 0
+        }
+        var rest: Bytes = []
+        try frames.read { (reader, _) throws(DatabaseError) in
+            rest += try reader.readRaw(reader.remaining)
+        }
+        #expect(left == 2 && rest == [1, 0, 6, 8])
+    }
+
     @Test func moreThanTheBoundIsRefused() throws {
         var frames = UnreadFrames()
         try append(Bytes(repeating: 0, count: UnreadFrames.bytesMax), 0, to: &frames)

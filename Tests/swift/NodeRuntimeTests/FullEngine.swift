@@ -40,6 +40,7 @@ final class FullEngine: StorageEngine {
         try engine.scan(from: from, to: to, passing: deletedMax, body)
     }
 
+    func quickReader() -> (any QuickReader)? { engine.quickReader() }
     func snapshot() throws(DatabaseError) -> any EngineSnapshot { try engine.snapshot() }
     func checkpoint() throws(DatabaseError) { try engine.checkpoint() }
     func reclaim(_ ranges: [KeyRange]) {}

@@ -14,7 +14,7 @@ import Threads
 
 @Suite struct ReadAheadTests {
     private let directory = TemporaryDirectory()
-    private let helpers = Helpers(name: "read", countMax: 3)
+    private let helpers = Helpers(name: "read", countMax: 3, processors: 2)
 
     /// With 100 records in its store, and aware that look-ups are slow.
     private func open(
@@ -103,6 +103,13 @@ import Threads
             }
         }
         #expect(lookedUp > 200)
+    }
+
+    @Test func aQuickReaderLeavesTheStoreAloneWhileKeysAreReadAhead() throws {
+        let (engine, _) = try open(.btree)
+        defer { engine.close() }
+        let isAtHand = Self.key(1).withUnsafeBytes { engine.quickReader()?.get($0) { _ in true } }
+        #expect(isAtHand == false)
     }
 
     @Test func eachKeyThatMemoryLacksIsLookedUpOnce() throws {

@@ -117,9 +117,9 @@ import Testing
             batch.deleteRange(start, start + Bytes(repeating: 0, count: keyBytes))
         }
         cache.follow(batch, isLent: false)
-        for key in [gone, other] { #expect(key.withUnsafeBytes { !cache.has($0) }) }
+        for key in [gone, other] { #expect(key.withUnsafeBytes { cache.peek($0) == nil }) }
         gone.withUnsafeBytes { cache.keep($0, $0) }
-        #expect(gone.withUnsafeBytes { cache.has($0) })
+        #expect(gone.withUnsafeBytes { cache.peek($0) != nil })
     }
 
     @Test func aValueStaysAsItIsWhileItIsLookedAt() throws {

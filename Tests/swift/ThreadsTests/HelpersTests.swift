@@ -8,7 +8,7 @@ import Threads
 
 @Suite struct HelpersTests {
     @Test(arguments: [0, 1, 3, 9]) func theyWorkAtOnceUpToTheirNumber(asked: Int) {
-        let helpers = Helpers(name: "helper", countMax: 3)
+        let helpers = Helpers(name: "helper", countMax: 3, processors: 2)
         let began = Semaphore()
         let ended = Mutex(0)
         let allBegan = Latch<Bool>()
@@ -26,7 +26,7 @@ import Threads
     }
 
     @Test func noneWorksOnceTheOffersAreWithdrawn() {
-        let helpers = Helpers(name: "helper", countMax: 4)
+        let helpers = Helpers(name: "helper", countMax: 4, processors: 2)
         let state = Mutex((round: 0, late: 0))
         for round in 0..<300 {
             helpers.offer(to: round % 5) {
@@ -41,8 +41,49 @@ import Threads
         #expect(late == 0)
     }
 
+    @Test(arguments: [0, 1, 3]) func eachPartIsDoneOnceWhenSharingReturns(count: Int) {
+        let helpers = Helpers(name: "helper", countMax: 3, processors: 2)
+        for parts in 0..<200 {
+            let done = Mutex<[Int]>([])
+            _ = helpers.share(parts: parts % 7, with: count) { part in
+                if parts % 3 == 0 { usleep(100) }
+                done.withLock { $0.append(part) }
+            }
+            let all = done.withLock { $0.sorted() }
+            #expect(all == Array(0..<parts % 7))
+        }
+    }
+
+    @Test func theOwnerWaitsForAPartThatAHelperHasTaken() {
+        let helpers = Helpers(name: "helper", countMax: 1, processors: 2)
+        let (owner, helperBegan) = (pthread_self(), Semaphore())
+        let ended = Atomic(false)
+        _ = helpers.share(parts: 2, with: 1) { _ in
+            guard pthread_self() != owner else { return helperBegan.wait() }
+            helperBegan.signal()
+            usleep(20_000)
+            ended.store(true, ordering: .relaxed)
+        }
+        let hasEnded = ended.load(ordering: .relaxed)
+        #expect(hasEnded)
+    }
+
+    @Test func theOwnerDoesAllPartsBesideAHelperThatHangs() {
+        let helpers = Helpers(name: "helper", countMax: 1, processors: 2)
+        let gate = Latch<Bool>()
+        helpers.offer(to: 1) { _ = gate.wait() }
+        var done: [Int] = []
+        _ = helpers.share(parts: 3, with: 1) { done.append($0) }
+        // It comes to the offer afterwards, and finds nothing.
+        let passed = Semaphore()
+        helpers.offer(to: 1) { passed.signal() }
+        gate.open(true)
+        passed.wait()
+        #expect(done == [0, 1, 2])
+    }
+
     @Test func offersWaitInTheirOrderForAHelperThatIsAtWork() {
-        let helpers = Helpers(name: "helper", countMax: 1)
+        let helpers = Helpers(name: "helper", countMax: 1, processors: 2)
         let (allOffered, ended) = (Latch<Bool>(), Semaphore())
         let done = Mutex<[Int]>([])
         for number in 0..<3 {

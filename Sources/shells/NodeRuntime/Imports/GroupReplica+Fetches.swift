@@ -152,7 +152,7 @@ extension GroupReplica {
         {
             return false
         }
-        answer(operation, waiter, record, excerpt)
+        answer(operation, waiter, ReadAnswer(record: record, excerpt: excerpt))
         return true
     }
 

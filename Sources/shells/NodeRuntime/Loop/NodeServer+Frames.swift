@@ -15,15 +15,21 @@ extension NodeServer {
     static let engineShare = Nanoseconds.milliseconds(20)
 
     /// Writes wait for the end of the turn; reads are answered now. What the turn has no time for is read in the next
-    /// ones, as if it were still on its way: so the order of a connection stays. While engines read ahead all
-    /// wait for the end of the turn, so that the records of many frames are read ahead together.
+    /// ones, as if it were still on its way: so the order of a connection stays. While engines read ahead, or
+    /// lanes are wanted, all wait for the end of the turn, so that many frames are dealt with together.
     func receiveRequests(
         _ reader: inout ByteReader, isLed: Bool, _ session: RouterSession
     ) throws(DatabaseError) {
-        if isLed { metrics.requestFrames.increment() }
+        if isLed {
+            metrics.requestFrames.increment()
+            lanePace.didReceive(bytes: reader.remaining)
+        }
+        let now = now
         let frame = (isLed, times.arrival(at: now, busyNanoseconds: loop.busyNanoseconds))
         let isFirst = session.unread.isEmpty
-        if isFirst, !wantsReadAhead {
+        // Not behind the timer of another session's backlog.
+        let isForLanes = !readsLater && lanePace.isWanted(unread: reader.remaining, at: now)
+        if isFirst, !wantsReadAhead, !isForLanes {
             var allowance = Allowance(end: shares.requests.end(from: now), requests: .max)
             try read(&reader, frame, session, &allowance)
             if !reader.isAtEnd { readLater() }
@@ -101,8 +107,12 @@ extension NodeServer {
     private func readRound(until end: Instant) {
         let chosen = unreadSessions.prefix(readAheadMin)
         unreadSessions.removeFirst(chosen.count)
-        let open = chosen.filter(sessions.isOpen)
-        let counts = wantsReadAhead ? readAhead(for: open) : open.map { _ in Int.max }
+        var open = chosen.filter(sessions.isOpen)
+        if lanePace.isWanted(unread: open.reduce(0) { $0 + $1.unread.byteCount }, at: now) {
+            open = answerInLanes(open, until: end)
+        }
+        guard !open.isEmpty else { return }
+        let counts = wantsReadAhead ? readAhead(for: open) : open.map { $0.leftByLane ?? .max }
         // To gather long keys may have taken the whole share, and would again in the next turn.
         let until = max(end, now + .milliseconds(2))
         var unserved: [RouterSession] = []
@@ -113,9 +123,10 @@ extension NodeServer {
                     try read(&reader, frame, session, &allowance)
                 }
             } catch {
-                session.connection.close(error)
+                session.connection.refuse(error)
                 continue
             }
+            session.didRead(count - allowance.requests)
             if allowance.requests == count {
                 unserved.append(session)
             } else if !session.unread.isEmpty {

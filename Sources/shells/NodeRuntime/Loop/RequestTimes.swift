@@ -79,11 +79,11 @@ struct RequestTimes {
         return now.microseconds &- UInt32(truncatingIfNeeded: waited.count / 1_000)
     }
 
-    mutating func note(_ waiter: Waiter, _ result: RequestResult) {
+    mutating func note(_ waiter: Waiter, _ result: RequestResult, count: Int = 1) {
         let request = AnsweredRequest(waiter: waiter, result: result)
         let first =
             answered.last?.isLike(request) == true ? runs.removeLast().lowerBound : answered.count
-        answered.append(request)
+        for _ in 0..<count { answered.append(request) }
         runs.append(first..<answered.count)
     }
 

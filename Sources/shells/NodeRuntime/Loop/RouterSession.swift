@@ -17,6 +17,9 @@ final class RouterSession {
     let generation: UInt32
     @exclusivity(unchecked) var postponed = PostponedRequests()
     var unread = UnreadFrames()
+    let lane = ReadLane()
+    /// So many of the first unread requests were passed over by the lane; nil for none.
+    private(set) var leftByLane: Int?
     /// Noted for the flush at the end of the turn.
     @exclusivity(unchecked) var isDirty = false
     private var output = ByteWriter()
@@ -49,6 +52,20 @@ final class RouterSession {
     /// Hands the collected frames to the connection, which sends them at the end of the turn.
     func flush() {
         isDirty = false
+        handOver()
+    }
+
+    func didRead(_ count: Int) { leftByLane = leftByLane.flatMap { $0 > count ? $0 - count : nil } }
+
+    /// Its responses go behind the answers that were given before.
+    func didRunLane(leaving left: Int) {
+        leftByLane = left > 0 ? left : nil
+        guard lane.responses.count > 0 else { return }
+        handOver()
+        connection.takeFrames(from: &lane.responses)
+    }
+
+    private func handOver() {
         endFrame()
         if output.count > 0 { connection.takeFrames(from: &output) }
     }

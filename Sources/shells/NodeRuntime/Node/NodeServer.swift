@@ -103,6 +103,9 @@ final class NodeServer: LoopService {
     var unreadSessions: [RouterSession] = []
     /// A timer is set for them. Otherwise they are read at the end of this turn.
     var readsLater = false
+    /// They look keys up ahead of the loop, and run lanes beside it.
+    let readers: Helpers
+    @exclusivity(unchecked) var lanePace: LanePace
     var isStopping = false
     /// Leaders take no more requests in: this node is about to end.
     @exclusivity(unchecked) var refusesRequests = false
@@ -129,9 +132,11 @@ final class NodeServer: LoopService {
         cluster = ClusterView(directories.known, diskCount: settings.dataDirectories.count)
         let recordCacheBytes = settings.cacheBytes / 4
         let cache = LSMCache(bytes: settings.cacheBytes - recordCacheBytes)
-        let readers =
-            settings.readThreads > 1
-            ? Helpers(name: "read", countMax: settings.readThreads - 1) : nil
+        let readers = Helpers(
+            name: "read", countMax: settings.readThreads - 1,
+            processors: ProcessLimits.processors())
+        self.readers = readers
+        lanePace = LanePace(threadsMax: min(settings.readThreads, readers.processors))
         var opening = directories
         disks = try opening.open {
             (index, path, expectExisting) throws(DatabaseError) in
@@ -139,7 +144,7 @@ final class NodeServer: LoopService {
             return try Disk(
                 index: index, path: path, expectExisting: expectExisting, cache: cache,
                 recordCacheBytes: recordCacheBytes / settings.dataDirectories.count,
-                readers: readers,
+                readers: readers.countMax > 0 ? readers : nil,
                 scrubBytesPerSecond: settings.scrubBytesPerSecond, metrics: metrics
             ) { done, total in
                 status.recovered(
@@ -258,6 +263,7 @@ final class NodeServer: LoopService {
             keepers.forgetChanges()
         }
         shares = TurnShares()
+        lanePace.endTurn()
         measureAnswers()
         sessions.flush()
         peers.flush()

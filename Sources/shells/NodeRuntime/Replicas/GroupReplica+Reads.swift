@@ -10,17 +10,16 @@ import ValueCore
 import WireProtocol
 
 extension GroupReplica {
-    /// What `takeRead` finds in the engine.
-    private enum Finding {
+    /// What `takeRead` makes of a `ReadFinding` while the engine lends the record.
+    private enum Step {
         /// Answered, or at its place between the writes of the key.
         case taken
         case comesAgain
-        /// It, or a field that is asked for, is over by this node's clock alone. Of the hash that may be left:
         case ending(recordBytes: Int)
         case damaged
     }
 
-    /// By which deadlines are judged now. Only records that have one, or fields, are worth a look at the clock.
+    /// By which deadlines are judged now.
     var readTime: ReadTime { ReadTime(floor: store.state.floor, clock: node.versionTime) }
 
     /// Answers a get or look now, or gives it its place between the writes of its key that are under way. False:
@@ -30,27 +29,14 @@ extension GroupReplica {
     ) throws(DatabaseError) -> Bool {
         let key = store.key.bytes
         let names = try operation.code == .look ? operation.fieldNames() : nil
-        let finding: Finding = try store.engine.get(key) { bytes in
-            var record: StoredRecord?
-            var excerpt: HashExcerpt?
-            if let bytes {
-                record = StoredRecord(bytes)
-                guard let found = record else { return .damaged }
-                if found.value.deadline != .never || found.value.kind == .hash {
-                    guard let (standing, fields) = try? readTime.standing(of: found.value, names)
-                    else { return .damaged }
-                    switch standing {
-                    case .there: excerpt = fields
-                    case .over: record = nil
-                    case .ending:
-                        return .ending(
-                            recordBytes: found.value.kind == .hash ? bytes.count : 0)
-                    }
-                }
+        let step: Step = try store.engine.get(key) { bytes in
+            let found: ReadAnswer
+            let presentBytes: Int
+            switch ReadFinding(bytes, for: operation, names, at: readTime) {
+            case .answer(let answer, let byteCount): (found, presentBytes) = (answer, byteCount)
+            case .ending(let recordBytes): return .ending(recordBytes: recordBytes)
+            case .damaged: return .damaged
             }
-            let presentBytes =
-                excerpt?.body.count
-                ?? (operation.flags.contains(.withoutValue) ? 0 : bytes?.count ?? 0)
             guard node.sessions[waiter]?.isBusy(for: presentBytes) != true else {
                 return .comesAgain
             }
@@ -62,13 +48,13 @@ extension GroupReplica {
                 : requests.read(
                     operation.bytes, keyHash: stableHash(key), presentBytes: presentBytes, waiter)
             switch place {
-            case .now: answer(operation, waiter, record, excerpt)
+            case .now: answer(operation, waiter, found)
             case .taken: break
             case .full: return .comesAgain
             }
             return .taken
         }
-        switch finding {
+        switch step {
         case .taken: return true
         case .comesAgain: return false
         case .ending(let recordBytes):
@@ -106,7 +92,9 @@ extension GroupReplica {
             try read.operation.withRawBytes { (bytes) throws(DatabaseError) in
                 var reader = ByteReader(bytes)
                 let operation = try Operation(from: &reader)
-                try store.read(operation, sequencer) { answer(operation, read.waiter, $0, $1) }
+                try store.read(operation, sequencer) {
+                    answer(operation, read.waiter, ReadAnswer(record: $0, excerpt: $1))
+                }
             }
         } catch {
             // A damaged record ends this replica, not the client: the next leader has another one.
@@ -120,23 +108,8 @@ extension GroupReplica {
         }
     }
 
-    /// Answers a get or look with the record of its key; nil: there is none, or it is over. `excerpt`: the fields that
-    /// it wants of a small hash.
-    func answer(
-        _ operation: Operation, _ waiter: Waiter, _ record: StoredRecord?, _ excerpt: HashExcerpt?
-    ) {
+    func answer(_ operation: Operation, _ waiter: Waiter, _ found: ReadAnswer) {
         node.metrics.gets.increment()
-        guard let record, !record.isTombstone else {
-            node.answer(waiter, flags: [], sequencer: .zero)
-            return
-        }
-        guard let excerpt else {
-            return node.answer(
-                waiter, flags: .found, sequencer: record.sequencer,
-                payload: record.answer(to: operation))
-        }
-        excerpt.body.withUnsafeBytes {
-            node.answer(waiter, flags: .found, sequencer: record.sequencer, payload: $0)
-        }
+        found.tell(operation) { node.answer(waiter, flags: $0, sequencer: $1, payload: $2) }
     }
 }

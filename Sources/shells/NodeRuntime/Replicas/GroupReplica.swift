@@ -132,6 +132,16 @@ final class GroupReplica {
             owned, group: group, isWrite: isWrite, bytes: bytes, routedKey: routedKey)
     }
 
+    func count(_ reads: ReadTally) {
+        for run in reads.runs {
+            admittedReads += UInt64(run.count)
+            node.tableLoads.add(
+                to: run.table, operations: UInt64(run.count), records: run.count,
+                received: run.receivedBytes, sent: run.sentBytes)
+        }
+        node.load.count(reads, group: group)
+    }
+
     /// Counts one page of a list.
     func countList(_ parts: [OwnedShard], from: Bytes) {
         admittedReads += 1

@@ -1,0 +1,34 @@
+// The requests of a connection that were passed over, so that none is overtaken by one for its key.
+
+import KVBase
+import ShardCore
+
+/// Knows keys by a few bits of their hash: a read may stay behind for another key's sake.
+public struct PassedKeys: Sendable {
+    private static let wordCount = 128
+
+    /// Empty until the first.
+    private var words: [UInt64] = []
+    /// One of them names its keys elsewhere.
+    private var hasAll = false
+
+    public init() {}
+
+    public mutating func add(_ operation: Operation) {
+        if operation.code == .transact || operation.code == .list { hasAll = true }
+        if words.isEmpty { words = Array(repeating: 0, count: Self.wordCount) }
+        let (word, bit) = Self.place(of: operation)
+        words[word] |= bit
+    }
+
+    public func precede(_ operation: Operation) -> Bool {
+        guard !words.isEmpty else { return false }
+        let (word, bit) = Self.place(of: operation)
+        return hasAll || words[word] & bit != 0
+    }
+
+    private static func place(of operation: Operation) -> (word: Int, bit: UInt64) {
+        let hash = stableHash(operation.key)
+        return (Int(hash / 64 % UInt64(wordCount)), 1 << (hash % 64))
+    }
+}

@@ -1,0 +1,36 @@
+// Reads of one group, counted away from the meter.
+
+import KVBase
+import ShardCore
+
+public struct ReadTally: Sendable {
+    /// Reads of one shard that came one after the other.
+    public struct Run: Sendable {
+        let shard: ShardID
+        public let table: TableID
+        public fileprivate(set) var count = 0
+        /// Of requests' keys and values, and of records.
+        public fileprivate(set) var receivedBytes = 0
+        public fileprivate(set) var sentBytes = 0
+    }
+
+    public private(set) var runs: [Run] = []
+    /// As many as `LoadMeter.count` would have drawn.
+    private(set) var samples: [(shard: ShardID, routedKey: Bytes)] = []
+
+    public init() {}
+
+    public mutating func add(
+        _ shard: Shard, _ routedKey: UnsafeRawBufferPointer, received: Int, sent: Int,
+        _ random: inout SeededRandom
+    ) {
+        if runs.last?.shard != shard.id { runs.append(Run(shard: shard.id, table: shard.table)) }
+        let last = runs.count - 1
+        runs[last].count += 1
+        runs[last].receivedBytes += received
+        runs[last].sentBytes += sent
+        if random.below(LoadMeter.sampleInterval) == 0 {
+            samples.append((shard.id, Bytes(routedKey)))
+        }
+    }
+}

@@ -1,0 +1,45 @@
+// What an overlaid engine has at hand: recent writes, cached records, and a store for as long as it is quick.
+
+import KVBase
+import StorageAPI
+import Threads
+
+final class OverlaidQuickReader: QuickReader {
+    /// The store is asked while its look-ups have taken no more than this each, and `slack` beside. Slower ones go to the
+    /// owner, who thereby learns to read ahead.
+    static let lookUpMax = Nanoseconds.microseconds(5)
+    static let slack = Nanoseconds.microseconds(50)
+
+    private let recent: RecentLayers
+    private let cache: RecordCache?
+    private let store: (any BaseState)?
+    @exclusivity(unchecked) private var credit = slack
+    @exclusivity(unchecked) private var hits: UInt64 = 0
+
+    /// `store`: a state from after `recent` was taken.
+    init(_ recent: RecentLayers, _ cache: RecordCache?, _ store: (any BaseState)?) {
+        (self.recent, self.cache, self.store) = (recent, cache, store)
+    }
+
+    deinit {
+        cache?.count(hits: hits)
+        store?.release()
+    }
+
+    func get(_ key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer?) -> Bool) -> Bool {
+        switch recent.find(HashedKey(key)) {
+        case .value(let value): return body(value)
+        case .deleted: return body(nil)
+        case .unknown: break
+        }
+        if let value = cache?.peek(key) {
+            guard body(value) else { return false }
+            hits += 1
+            return true
+        }
+        guard let store, credit > .zero else { return false }
+        let began = Instant.monotonic
+        defer { credit = credit + Self.lookUpMax - (.monotonic - began) }
+        return (try? store.get(key, body)) ?? false
+    }
+}

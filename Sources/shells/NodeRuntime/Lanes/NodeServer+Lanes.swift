@@ -1,0 +1,83 @@
+// A round of lanes: the loop and its helpers answer the plain reads of many connections side by side.
+
+import KVBase
+import Metrics
+import NodeCore
+import ReplicationCore
+import ShardCore
+import Threads
+
+extension NodeServer {
+    /// Returns the sessions of which the loop has to read in this round. Others that have more go behind those that wait.
+    func answerInLanes(_ sessions: [RouterSession], until end: Instant) -> [RouterSession] {
+        // What a lane has left is read before it looks again.
+        var forLoop = sessions.filter { $0.leftByLane != nil }
+        let fresh = sessions.filter { $0.leftByLane == nil }
+        let began = now
+        for (session, outcome) in zip(fresh, runLanes(of: fresh, from: began, until: end)) {
+            if let outcome { note(outcome, of: session, began: began) }
+            if outcome?.yield.left != 0 {
+                forLoop.append(session)
+            } else if !session.unread.isEmpty {
+                unreadSessions.append(session)
+            }
+        }
+        return forLoop
+    }
+
+    /// Nil for those that there was no time for.
+    ///
+    /// Meanwhile nothing of the node changes, so any thread may read it. One look at a lease does for all reads: they
+    /// came before it, and the engines stay as they are.
+    private func runLanes(of sessions: [RouterSession], from began: Instant, until end: Instant)
+        -> [ReadLane.Outcome?]
+    {
+        let clock = versionTime
+        let helpers = lanePace.helpers(for: sessions.map(\.unread.byteCount), at: began)
+        var outcomes = [ReadLane.Outcome?](repeating: nil, count: sessions.count)
+        let waited = outcomes.withUnsafeMutableBufferPointer { buffer in
+            readers.share(parts: sessions.count, with: helpers) { [buffer] place in
+                guard place == 0 || now <= end else { return }
+                buffer[place] = runLane(of: sessions[place], at: began, clock: clock)
+            }
+        }
+        let ended = now
+        lanePace.didShare(worked: ended - began - waited, waited: waited, at: ended)
+        return outcomes
+    }
+
+    /// On any thread.
+    private func runLane(of session: RouterSession, at now: Instant, clock: UInt64)
+        -> ReadLane.Outcome
+    {
+        let (postponed, unconfirmed) = (session.postponed, unconfirmed)
+        return session.lane.answer(
+            &session.unread, clock: clock,
+            waits: { postponed.precede($0) || unconfirmed.hasRead(ofKey: $0.key) },
+            leased: { refusesRequests ? nil : replicas[$0]?.leased(at: now) })
+    }
+
+    private func note(_ outcome: ReadLane.Outcome, of session: RouterSession, began: Instant) {
+        session.didRunLane(leaving: outcome.yield.left)
+        for (received, count) in outcome.frames {
+            let waiter = Waiter(
+                slot: session.slot, generation: session.generation, token: 0, received: received)
+            metrics.loopWait.observe(waiter.age(at: began), count: UInt64(count))
+            times.note(waiter, .ok, count: count)
+        }
+        for (group, reads) in outcome.tallies { replicas[group]?.count(reads) }
+        metrics.gets.increment(by: UInt64(outcome.yield.answered))
+        metrics.laneReads.increment(by: UInt64(outcome.yield.answered))
+        lanePace.didSift(outcome.yield, at: began)
+    }
+}
+
+extension GroupReplica {
+    /// Nil where `take` has more to do for a read than to answer it or to put it behind a write.
+    fileprivate func leased(at now: Instant) -> LeasedGroup? {
+        guard isLed, !isFailed, core.canServeReads(at: now), copies.fetches.isEmpty else {
+            return nil
+        }
+        return LeasedGroup(store: store, requests: requests)
+    }
+}
