@@ -155,6 +155,10 @@ def test_a_leader_that_hears_from_nobody_answers_no_read(cluster):
     with Direct(cluster) as router:
         others = [node["name"] for node in cluster.info["nodes"] if node["name"] != router.node["name"]]
         same_key = range(RECORDS, 100 * RECORDS, RECORDS)
+        # So they are cached, even behind a checkpoint. Lanes rest after that.
+        router.socket.sendall(frame(REQUESTS, router.gets(range(100))))
+        assert sorted(router.answers(100)) == right(range(100))
+        time.sleep(0.3)
         try:
             for name in others:
                 cluster.pause(name)
