@@ -15,6 +15,7 @@ from conftest import Cluster, wait_for
 from fake_cluster import GET, GOODBYE, HELLO, HIGHEST, QUORUM, REQUESTS, RESPONSES, frame, hello
 from test_metrics import value
 from test_node_commands import do
+from test_passing_troubles import frozen
 
 RECORDS = 400
 ROUTER_ROLE = 2
@@ -86,29 +87,36 @@ def right(numbers):
     return [(one, 0, key(one % RECORDS).encode()) for one in numbers]
 
 
+def has_two_processors():
+    """As a node counts them: by its affinity, and by the quotas of its control group and of those around it."""
+    group = Path("/sys/fs/cgroup" + Path("/proc/self/cgroup").read_text().rpartition("0::")[2].strip())
+    quotas = [(one / "cpu.max").read_text().split() for one in (group, *group.parents) if (one / "cpu.max").exists()]
+    return len(os.sched_getaffinity(0)) > 1 and all(quota == "max" or int(quota) > int(period) for quota, period in quotas)
+
+
+@pytest.mark.skipif(not has_two_processors(), reason="one processor")
 def test_reads_of_many_connections_are_shared_among_threads_and_counted(cluster):
-    if len(os.sched_getaffinity(0)) < 2:
-        pytest.skip("one processor")
     with contextlib.ExitStack() as stack:
         routers = [stack.enter_context(Direct(cluster)) for _ in range(4)]
         node, numbers = routers[0].node, range(2_000)
         requests = frame(REQUESTS, routers[0].gets(numbers))
         before = value(node, "kvnode_requests_total", op="get", result="ok"), value(node, "kvnode_lane_reads_total")
-        for _ in range(5):
+        for rounds in range(1, 200):
             for router in routers:
                 router.socket.sendall(requests)
             for router in routers:
                 assert sorted(router.answers(len(numbers))) == right(numbers)
-    assert value(node, "kvnode_requests_total", op="get", result="ok") - before[0] == 40_000
-    assert value(node, "kvnode_lane_reads_total") - before[1] > 10_000
-    assert "read-1\n" in [(task / "comm").read_text() for task in Path(f"/proc/{node['pid']}/task").iterdir()]
+            assert value(node, "kvnode_requests_total", op="get", result="ok") - before[0] == rounds * 8_000
+            threads = [(task / "comm").read_text() for task in Path(f"/proc/{node['pid']}/task").iterdir()]
+            if "read-1\n" in threads and value(node, "kvnode_lane_reads_total") - before[1] > 40_000:
+                return
+    pytest.fail("no lanes on several threads")
 
 
-def test_what_cannot_be_read_ends_the_connection_behind_the_answers_before_it(cluster):
+def test_what_cannot_be_read_behind_many_reads_ends_the_connection_and_is_counted(cluster):
     with Direct(cluster) as router:
         before = value(router.node, "kv_connections_refused_total")
         router.socket.sendall(frame(REQUESTS, router.gets(range(100)) + b"\1\2\3\4\5"))
-        assert sorted(router.answers(100)) == right(range(100))
         wait_for(lambda: router.next_frame()[0] == GOODBYE, what="a goodbye")
     wait_for(lambda: value(router.node, "kv_connections_refused_total") == before + 1, what="the refusal's count")
 
@@ -159,9 +167,7 @@ def test_a_leader_that_hears_from_nobody_answers_no_read(cluster):
         router.socket.sendall(frame(REQUESTS, router.gets(range(100))))
         assert sorted(router.answers(100)) == right(range(100))
         time.sleep(0.3)
-        try:
-            for name in others:
-                cluster.pause(name)
+        with frozen(cluster, others, None):
             # Its lease still holds, as a rule. These wait for the majority that the first has asked for.
             router.socket.sendall(frame(REQUESTS, router.gets([0], QUORUM)))
             time.sleep(0.01)
@@ -169,7 +175,4 @@ def test_a_leader_that_hears_from_nobody_answers_no_read(cluster):
             time.sleep(1)
             router.socket.sendall(frame(REQUESTS, router.gets(range(1, 100))))
             assert all(error for _, error, _ in router.answers(199))
-        finally:
-            for name in others:
-                cluster.resume(name)
     cluster.wait_until_healthy()

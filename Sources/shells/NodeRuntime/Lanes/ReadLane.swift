@@ -63,7 +63,9 @@ final class ReadLane {
         let left = frames.sift(bytesMax: LanePace.laneBytesMax) {
             (reader, frame) throws(DatabaseError) in
             guard frame.isLed else {
+                let before = reader.remaining
                 _ = try QuorumRequest(from: &reader)
+                outcome.yield.leftBytes += before - reader.remaining
                 return false
             }
             let token = try reader.readUInt32()

@@ -28,7 +28,8 @@ extension NodeServer {
         let frame = (isLed, times.arrival(at: now, busyNanoseconds: loop.busyNanoseconds))
         let isFirst = session.unread.isEmpty
         // Not behind the timer of another session's backlog.
-        let isForLanes = !readsLater && lanePace.isWanted(unread: reader.remaining, at: now)
+        let isForLanes =
+            isLed && !readsLater && lanePace.isWanted(unread: reader.remaining, at: now)
         if isFirst, !wantsReadAhead, !isForLanes {
             var allowance = Allowance(end: shares.requests.end(from: now), requests: .max)
             try read(&reader, frame, session, &allowance)
@@ -123,7 +124,7 @@ extension NodeServer {
                     try read(&reader, frame, session, &allowance)
                 }
             } catch {
-                session.connection.refuse(error)
+                if session.connection.isOpen { session.connection.refuse(error) }
                 continue
             }
             session.didRead(count - allowance.requests)
