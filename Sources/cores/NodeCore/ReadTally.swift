@@ -22,14 +22,14 @@ public struct ReadTally: Sendable {
 
     public mutating func add(
         _ shard: Shard, _ routedKey: UnsafeRawBufferPointer, received: Int, sent: Int,
-        _ random: inout SeededRandom
+        _ generator: inout SeededRandom
     ) {
         if runs.last?.shard != shard.id { runs.append(Run(shard: shard.id, table: shard.table)) }
         let last = runs.count - 1
         runs[last].count += 1
         runs[last].receivedBytes += received
         runs[last].sentBytes += sent
-        if random.below(LoadMeter.sampleInterval) == 0 {
+        if generator.below(LoadMeter.sampleInterval) == 0 {
             samples.append((shard.id, Bytes(routedKey)))
         }
     }
