@@ -15,6 +15,8 @@ extension GroupReplica {
     /// Checks what can be checked now, so that a stale request costs no log entry; applying checks
     /// again, since the group's state may change in between. False: enough answers wait, for the router's
     /// connection or for a majority, and the operation has to come again.
+    ///
+    /// `ReadLane` answers plain reads without coming here: what holds a read back has to hold it back there too.
     func take(_ operation: Operation, _ waiter: Waiter) -> Bool {
         guard isLed else {
             node.answer(
