@@ -20,14 +20,13 @@ from pathlib import Path
 
 import pytest
 import redis
+from harness import logs, tuning
+from harness.skips import require_privileges
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 PROGRAMS = ("kvctl", "kvnode", "kvrouter", "kvcontrollerd", "kvbench")
-#: Packages of released versions, and what these stored. The newest is the commit that users run.
-RELEASED = Path(os.environ.get("RELEASED", REPOSITORY.parent / "shared/released"))
-NEWEST_RELEASED = RELEASED / "412641b"
 PORT_SPAN = 60
 #: Which of how many processes of pytest-xdist this is.
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
@@ -49,30 +48,16 @@ def find_binaries():
         return Path(named).resolve()
     built = [REPOSITORY / ".build" / kind for kind in ("release", "debug")]
     built = [path for path in built if (path / "kvctl").exists()]
-    return max(built, key=lambda path: (path / "kvctl").stat().st_mtime, default=None)
+    return max(built, key=lambda path: (path / "kvctl").stat().st_mtime, default=REPOSITORY / ".build/release")
 
 
 BINARIES = find_binaries()
 
 
-def pytest_configure():
-    missing = [name for name in PROGRAMS if BINARIES is None or not (BINARIES / name).exists()]
-    if missing:
+def pytest_runtest_setup(item):
+    missing = [name for name in PROGRAMS if not (BINARIES / name).exists()]
+    if missing and not item.get_closest_marker("docs"):
         pytest.exit(f"not built: {', '.join(missing)} (see: make build)", returncode=3)
-
-
-#: Files with tests of minutes. They come first, so that no worker is left with one at the end.
-LONGEST = ("test_systemd", "test_runbooks", "test_migrate", "test_operations", "test_split", "test_storage", "test_stalls",
-           "test_upgrade", "test_upgrade_etcd")
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items):
-    further = set(Path(__file__).with_name("further.txt").read_text().splitlines())
-    for item in items:
-        if further & {item.nodeid, item.nodeid.partition("[")[0]}:
-            item.add_marker("further")
-    items.sort(key=lambda item: item.module.__name__ not in LONGEST)
 
 
 def run(program, *arguments, timeout=120, binaries=BINARIES, **options):
@@ -142,6 +127,7 @@ class Cluster:
 
     #: Whose kvctl is asked, and starts daemons.
     binaries = BINARIES
+    tuning = tuning.Tuning()
 
     def __init__(self, directory, *flags, port_base=None, environment=None):
         self.directory = Path(directory)
@@ -149,13 +135,18 @@ class Cluster:
         self.flags = flags
         #: For the daemons: kvctl hands it on to those that it starts.
         self.environment = environment or {}
+        self.tuning = tuning.current()
 
     # Starting and stopping
 
     def up(self):
+        is_new = not (self.directory / "playground.json").exists()
         result = self.kvctl("playground", "up", "--port-base", self.port_base, "--detach",
                             *self.flags)
         assert result.returncode == 0, f"{result.stderr}\n{self.log_tails()}"
+        for rule in self.tuning.rules_to_disable if is_new else ():
+            disabled = self.kvctl("config", "set", rule, "off")
+            assert disabled.returncode == 0, disabled.stderr
         return result
 
     def up_after(self, released):
@@ -200,7 +191,7 @@ class Cluster:
 
     def kvctl(self, *arguments, **options):
         return run("kvctl", *arguments, "--dir", self.directory, binaries=self.binaries,
-                   env=self.environment | options.pop("env", {}), **options)
+                   env=self.tuning.environment | self.environment | options.pop("env", {}), **options)
 
     def json(self, *arguments):
         """The JSON answer of a kvctl command, whatever its exit code."""
@@ -287,42 +278,7 @@ class Cluster:
         wait_for(check, seconds, "replicas without lag")
 
     def log_tails(self, lines=12):
-        parts = []
-        for log in sorted((self.directory / "logs").glob("*.log")):
-            tail = log.read_text(errors="replace").splitlines()[-lines:]
-            parts.append("\n".join([f"--- {log}", *tail]))
-        return "\n".join(parts)
-
-
-@pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item, call):
-    outcome = yield
-    report = outcome.get_result()
-    if report.failed:
-        for value in item.funcargs.values():
-            if isinstance(value, Cluster):
-                report.sections.append(("daemon logs", value.log_tails()))
-
-
-def need_released_versions():
-    """Only a developer may do without them."""
-    if not NEWEST_RELEASED.exists():
-        reason = f"LEFT OUT: there are no released versions in {RELEASED} (make test RELEASED=DIRECTORY)"
-        pytest.fail(reason) if os.environ.get("CI") == "true" else pytest.skip(reason)
-
-
-@pytest.fixture(scope="session")
-def released(tmp_path_factory):
-    """The unpacked packages of the newest released version. Its programs are in `programs`, beside each
-    other, where its kvctl looks for them."""
-    need_released_versions()
-    directory = tmp_path_factory.mktemp("released")
-    for package in NEWEST_RELEASED.glob("*.deb"):
-        subprocess.run(["dpkg-deb", "-x", package, directory], check=True)
-    (directory / "programs").mkdir()
-    for program in [*directory.glob("usr/bin/*"), *directory.glob("usr/sbin/*")]:
-        program.rename(directory / "programs" / program.name)
-    return directory
+        return logs.tails((self.directory / "logs").glob("*.log"), lines)
 
 
 @pytest.fixture(scope="session")
@@ -339,7 +295,8 @@ def packages(tmp_path_factory):
         # The list of what was made comes last.
         if not list(directory.glob("*.changes")):
             made = subprocess.run([REPOSITORY / "scripts/packages.sh", BINARIES, directory],
-                                  capture_output=True, text=True)
+                                  capture_output=True, text=True,
+                                  env=os.environ | {"DPKG_DEB_COMPRESSOR_TYPE": "gzip", "DPKG_DEB_COMPRESSOR_LEVEL": "1"})
             assert made.returncode == 0, made.stderr
     return directory
 
@@ -372,9 +329,9 @@ def fresh_cluster(tmp_path):
 
 
 @pytest.fixture
-def upgraded_cluster(tmp_path, released):
-    """The same, which was just upgraded from the newest released version."""
-    yield from _running(tmp_path / "cluster", released=released)
+def upgraded_cluster(tmp_path, first_release):
+    """The same, which was just upgraded from the first release."""
+    yield from _running(tmp_path / "cluster", released=first_release)
 
 
 class StallableCluster(Cluster):
@@ -458,8 +415,7 @@ def small_disk():
     mounted = []
 
     def mount(directory, size):
-        if os.geteuid() != 0:
-            pytest.skip("mounting a small file system needs root")
+        require_privileges()
         copy = directory.with_name(directory.name + "-copy")
         shutil.copytree(directory, copy)
         result = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", directory],

@@ -29,6 +29,7 @@ def named(prometheus, alert):
             if one["labels"]["alertname"] == alert]
 
 
+@pytest.mark.extended
 def test_killed_node(tmp_path, impatient_rules):
     cluster = Cluster(tmp_path / "cluster", "--nodes", "5", "--with-prometheus", "--rules",
                       impatient_rules)

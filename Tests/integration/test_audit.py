@@ -196,6 +196,7 @@ def test_words_are_looked_for_in_all_of_the_story(cluster):
     assert "at most 8 words" in cluster.kvctl("story", "--words", "a " * 9).stderr
 
 
+@pytest.mark.extended
 def test_now_is_compared_with_a_moment(cluster):
     """The differences are read from the words of decisions: each kind is made to happen."""
     change(cluster, "config set rebalance off", "config set repair off", "table create shape --split m", "table create gone",

@@ -58,6 +58,7 @@ def backed_up(tmp_path):
         cluster.kvctl("playground", "down")
 
 
+@pytest.mark.extended
 def test_every_change_is_in_the_backup_over_changes_of_the_acting_controller(backed_up):
     cluster, place = backed_up, backed_up.place
     made = set()
@@ -131,6 +132,7 @@ def test_a_flipped_bit_in_any_file_is_found_and_named(backed_up, tmp_path):
     assert result.returncode == 1 and not found["spans"], found
 
 
+@pytest.mark.extended
 def test_what_is_gone_from_the_place_is_noticed(tmp_path):
     place = tmp_path / "backup"
     cluster = Cluster(tmp_path / "cluster", "--backup-to", str(place))
@@ -265,6 +267,7 @@ def tell_how_far_they_are(cluster, double):
         double.objects[name] = whole
 
 
+@pytest.mark.extended
 def test_an_object_store_that_is_locked_busy_or_wants_new_keys(tmp_path):
     double = S3Double()
     double.is_locked, double.token = True, "first"
@@ -364,6 +367,7 @@ def test_a_file_that_is_no_object_ends_nobody(backed_up):
     wait_for(lambda: tables_in(place) == {"one", "two"}, 10, "both tables")
 
 
+@pytest.mark.extended
 def test_an_object_store_takes_signed_requests(tmp_path):
     double = S3Double()
     cluster = Cluster(tmp_path / "cluster", environment={

@@ -163,6 +163,7 @@ def test_a_useless_router_is_soon_out(site):
     site.wait_until("router-2", "UP")
 
 
+@pytest.mark.extended_cases("open", "password")
 def test_restarts_of_all_routers_cost_no_error(site):
     site.start("router-2")
     site.balance()

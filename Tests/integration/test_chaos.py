@@ -24,6 +24,7 @@ from pathlib import Path
 import pytest
 from conftest import Clock, Cluster, StallableCluster, fill_up, is_alive, preloadable, wait_for
 from failover import Prober
+from harness.skips import is_privileged
 from ledger import Bookkeeper, Comparer, Ledger
 from name_workload import Names
 from redis import Redis
@@ -150,7 +151,7 @@ class BatteredPlayground(ChaosCluster, Battered):
 @pytest.fixture
 def cluster(tmp_path, small_disk):
     directory = tmp_path / "cluster"
-    if os.geteuid() == 0:
+    if is_privileged():
         cluster = BatteredNetwork(directory)
         for name in cluster.named("node"):
             (directory / name).mkdir(parents=True)

@@ -198,6 +198,7 @@ def test_cache_of_django_redis(port, prefix):
 
 
 @pytest.mark.parametrize(("language", "by_tls"), [*((language, False) for language in PROGRAMS), ("go", True)])
+@pytest.mark.extended_cases("redis-om-False")
 def test_other_languages(language, by_tls, cluster, port, prefix):
     (program, option), probe, source = PROGRAMS[language]
     environment = LIBRARIES | os.environ

@@ -258,6 +258,7 @@ def test_the_setting_is_the_password_of_default(security, start):
     assert DENIED in said(lambda: router.redis(password="new").set("a", "1"))
 
 
+@pytest.mark.extended
 def test_guesses_wait_and_nobody_else_does(start):
     router = start(users=[ANNA, User("bert", "right", {"*": ALL})])
     known = router.redis(username="anna", password="right")

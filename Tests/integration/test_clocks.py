@@ -33,6 +33,7 @@ def findings(cluster):
 
 
 @pytest.mark.parametrize("metadata", ["embedded", "etcd"])
+@pytest.mark.extended_cases("embedded", "etcd")
 def test_offsets_are_measured_and_named(tmp_path, shifting_library, metadata):
     flags = [] if metadata == "embedded" else ["--metadata", "etcd"]
     if flags and ETCD is None:
@@ -132,6 +133,7 @@ def test_a_clock_that_jumps_ahead_ends_no_record(tmp_path):
         cluster.down("--wipe", "--yes")
 
 
+@pytest.mark.extended
 def test_wall_clocks_that_stand_still_stop_only_deadlines(tmp_path):
     clock = Clock(tmp_path / "clock", preloadable("stepped_clock", tmp_path))
     cluster = Cluster(tmp_path / "cluster", "--nodes", "3", "--spares", "0", "--groups", "1", environment=clock.environment)

@@ -1,4 +1,4 @@
-"""Programs, settings and boards written against the newest release go on working: what its programs tell of
+"""Programs, settings and boards written against a release go on working: what its programs tell of
 themselves, today's tell too. What kvctl answers on a cluster is compared by test_upgrade.py."""
 
 import re

@@ -85,6 +85,7 @@ def wait_until_known(page):
     expect(page.locator("main .waiting")).to_have_count(0)
 
 
+@pytest.mark.extended
 def test_each_page_fits_each_screen(page):
     for place in (*PAGES, "runbook?code=KVNodeDown&node=node-1", "story?compare=1000"):
         go(page, place)
@@ -96,6 +97,7 @@ def test_each_page_fits_each_screen(page):
                 assert page.evaluate("document.documentElement.scrollWidth") <= width, (place, width)
 
 
+@pytest.mark.extended
 def test_the_menu_shows_where_one_is_on_a_telephone(page):
     page.set_viewport_size({"width": 390, "height": 844})
     for place in PAGES:
@@ -358,6 +360,7 @@ def test_the_next_page_of_the_story_leaves_nothing_out(page):
     page.unroute_all(behavior="ignoreErrors")
 
 
+@pytest.mark.extended
 def test_a_held_time_does_not_hide_the_present_nor_a_controller_that_hangs(page):
     page.clock.install()
     go(page, "now?since=1000&until=2000")
@@ -452,6 +455,7 @@ def test_the_runbooks_of_alerts_only_look(page):
 
 
 # Last in this file: a node is gone afterwards.
+@pytest.mark.extended
 def test_the_steps_of_a_runbook_are_done_one_by_one(page, cluster):
     assert cluster.kvctl("config", "set", "repair", "off").returncode == 0
     cluster.wait_until_healthy()

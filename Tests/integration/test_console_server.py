@@ -191,6 +191,7 @@ def test_a_login_is_none_of_a_later_user_of_that_name(closed, browser):
     assert browser.post("call", {"verb": "nodes"})[0] == 401
 
 
+@pytest.mark.extended
 def test_plain_http_is_told_that_the_port_speaks_tls(closed):
     for _ in range(20):
         connection = http.client.HTTPConnection(acting(closed)["admin"], timeout=10)
@@ -226,6 +227,7 @@ def test_a_router_that_does_not_answer_is_named(closed, browser):
         closed.resume("router-2")
 
 
+@pytest.mark.extended
 def test_a_standby_sends_browsers_to_the_controller_that_acts(closed):
     place = f"https://{acting(closed)['admin']}/console/"
     for one in closed.json("controller", "list")["controllers"]:

@@ -168,6 +168,7 @@ def test_a_killed_acting_controller_is_replaced(controllers):
     controllers.check_nothing_was_decided_twice()
 
 
+@pytest.mark.extended
 def test_kills_during_table_creations(controllers):
     creator = Creator(controllers)
     creator.start()
@@ -208,6 +209,7 @@ def test_a_paused_acting_controller_is_deposed(controllers):
     controllers.check_nothing_was_decided_twice()
 
 
+@pytest.mark.extended
 def test_a_replacement_survives_its_controllers(controllers):
     assert controllers.kvctl("table", "create", "t").returncode == 0
     with controllers.redis() as client:
@@ -323,6 +325,7 @@ def restart_by_hand(cluster, name, daemon):
             stdin=subprocess.DEVNULL))
 
 
+@pytest.mark.extended
 def test_a_wiped_controller_is_removed_and_added_anew(controllers):
     assert controllers.kvctl("table", "create", "t").returncode == 0
     victim = next(name for name in NAMES if name != controllers.acting())
@@ -351,6 +354,7 @@ def test_a_wiped_controller_is_removed_and_added_anew(controllers):
     controllers.check_nothing_was_decided_twice()
 
 
+@pytest.mark.extended
 def test_an_addition_that_does_not_get_on_says_why(controllers):
     with socket.create_server(("127.0.0.1", 0)) as nobody:
         address = f"127.0.0.1:{nobody.getsockname()[1]}"
@@ -374,6 +378,7 @@ def test_an_addition_that_does_not_get_on_says_why(controllers):
     controllers.wait_for_members(*NAMES)
 
 
+@pytest.mark.extended
 def test_controllers_are_removed_while_a_majority_stays(controllers):
     # With one that does not answer, the two others are needed.
     acting = controllers.acting()
@@ -417,8 +422,6 @@ class ControllerNetwork(NetworkCluster, Controllers):
 
 @pytest.fixture
 def controller_network(tmp_path):
-    if os.geteuid() != 0:
-        pytest.skip("network namespaces need root")
     cluster = ControllerNetwork(tmp_path / "network")
     try:
         cluster.up()

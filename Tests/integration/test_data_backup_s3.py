@@ -126,6 +126,7 @@ def test_a_bucket_that_is_busy_slow_and_lets_nothing_go(tmp_path):
     double.close()
 
 
+@pytest.mark.extended
 def test_a_store_of_another_make(tmp_path):
     keys, seed = tmp_path / "keys", random.Random(7)
     with moto(tmp_path) as (endpoint, (first, second)):

@@ -17,6 +17,7 @@ def told(cluster, name):
     return [value(node, f"kv_data_backup_{name}") or 0 for node in cluster.info["nodes"]]
 
 
+@pytest.mark.extended
 def test_changes_wait_while_the_place_is_away(tmp_path):
     mount = tmp_path / "mount"
     mount.mkdir()
@@ -52,6 +53,7 @@ def test_changes_wait_while_the_place_is_away(tmp_path):
         cluster.kvctl("playground", "down")
 
 
+@pytest.mark.extended
 def test_a_gap_ends_with_new_copies(tmp_path):
     """What is written while backups are switched off never reaches them."""
     cluster, seed = BackedUp(tmp_path / "cluster"), random.Random(8)

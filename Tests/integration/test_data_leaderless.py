@@ -65,6 +65,7 @@ def test_a_dropped_table_comes_back_as_it_was(started):
     cluster.work("data-backup", "verify")
 
 
+@pytest.mark.extended
 def test_the_backup_leads_to_the_moment_at_which_it_was_asked_for(started):
     """Also of tables that nobody writes to, of which only a mark says that nothing is missing."""
     cluster = started("cluster", 3)

@@ -10,6 +10,7 @@ from test_data_capture import told
 pytestmark = pytest.mark.fault
 
 
+@pytest.mark.extended
 def test_a_restored_table_can_be_restored(tmp_path):
     cluster, seed = BackedUp(tmp_path / "cluster", "--nodes", "3", "--spares", "0"), random.Random(5)
     try:

@@ -31,6 +31,7 @@ def flip_byte(path, offset):
 
 
 @pytest.mark.parametrize("engine", ["LSM", "BTREE"])
+@pytest.mark.extended_cases("BTREE")
 def test_a_full_disk_takes_no_puts_and_goes_on_by_itself(small_log_cluster, small_disk, engine):
     cluster = small_log_cluster
     client = cluster.redis(timeout=30)
@@ -75,6 +76,7 @@ def test_a_full_disk_takes_no_puts_and_goes_on_by_itself(small_log_cluster, smal
     cluster.wait_until_healthy()
 
 
+@pytest.mark.extended
 def test_a_drain_makes_room_on_a_full_disk(small_log_cluster, small_disk):
     cluster = small_log_cluster
     # Nobody but the operator moves replicas.
@@ -149,6 +151,7 @@ def test_rot_amid_the_log_is_refused_with_a_code_of_its_own(fresh_cluster):
 
 
 @pytest.mark.parametrize("count", [1, 4])
+@pytest.mark.extended_cases("1", "4")
 def test_rot_in_a_table_file_is_never_served(small_log_cluster, count):
     """Whoever leads: the record itself, or an error until somebody else leads."""
     cluster = small_log_cluster
@@ -193,6 +196,7 @@ def test_rot_in_a_table_file_is_never_served(small_log_cluster, count):
     wait_for(read_all_or_error, 60, "all records")
 
 
+@pytest.mark.extended
 def test_a_compaction_that_found_no_room_is_made_again(tmp_path, small_disk):
     """The dropped table shares its file with more than the disk has room for."""
     for cluster in _running(tmp_path / "cluster", "--nodes", "1", "--spares", "0", "--replicas", "1"):

@@ -27,6 +27,7 @@ def load(cluster, records, *flags):
     assert result.returncode == 0, result.stdout + result.stderr
 
 
+@pytest.mark.extended
 def test_a_checkpoint_of_small_records_is_one_table_file(single):
     """They take more memory than log. Each further file would bring the next compaction nearer."""
     node = single.daemons["node-1"]
@@ -44,6 +45,7 @@ def test_a_checkpoint_of_small_records_is_one_table_file(single):
 
 
 @pytest.mark.parametrize("goes_back", [False, True], ids=["today", "released"])
+@pytest.mark.extended_cases("0.1-today", "0.3-today")
 def test_a_start_finds_the_end_of_a_reused_segment(upgraded, released, goes_back):
     directory = Path(upgraded.daemons["node-1"]["data"][0], "log")
 

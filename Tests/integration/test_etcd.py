@@ -179,6 +179,7 @@ def test_a_killed_acting_controller_is_replaced(controllers):
     controllers.check_nothing_was_decided_twice()
 
 
+@pytest.mark.extended
 def test_a_paused_acting_controller_is_deposed(controllers):
     first = controllers.wait_for_acting()
     controllers.pause(first)
@@ -191,6 +192,7 @@ def test_a_paused_acting_controller_is_deposed(controllers):
     controllers.check_nothing_was_decided_twice()
 
 
+@pytest.mark.extended
 def test_playground_keeps_its_metadata_over_a_restart(controllers):
     # More shards than one transaction of etcd has operations.
     create(controllers, "many", "--partition", "hash", "--vranges", "600")
@@ -223,6 +225,7 @@ def test_no_proxy_stands_before_etcd(tmp_path, etcd):
         close(cluster)
 
 
+@pytest.mark.extended
 def test_a_killed_leader_of_etcd(on_etcd, etcd):
     creator = Creator(on_etcd)
     creator.start()
@@ -289,6 +292,7 @@ class Client(threading.Thread):
         self.join()
 
 
+@pytest.mark.extended
 def test_etcd_down_for_a_while(on_etcd, etcd):
     create(on_etcd, "t")
     leader = on_etcd.group_of("t")["leader"]
@@ -358,6 +362,7 @@ def openssl(*arguments):
     subprocess.run(["openssl", *map(str, arguments)], check=True, capture_output=True)
 
 
+@pytest.mark.extended
 def test_tls_and_users(tmp_path):
     if shutil.which("openssl") is None:
         pytest.skip("no openssl to make certificates with")
@@ -433,6 +438,7 @@ def test_tls_and_users(tmp_path):
         etcd.close()
 
 
+@pytest.mark.extended
 def test_an_unknown_authority_of_etcd_is_named(cluster, tmp_path):
     """Also when the time runs out in the middle of the last attempt."""
     certificate, key = Authority(tmp_path / "pki").issue("node/etcd", ",IP:127.0.0.1")
@@ -446,6 +452,7 @@ def test_an_unknown_authority_of_etcd_is_named(cluster, tmp_path):
     assert said.returncode != 0 and "certificate" in said.stdout + said.stderr, said
 
 
+@pytest.mark.extended
 def test_an_etcd_that_was_restarted_knows_no_token(tmp_path):
     """Controllers get new ones by themselves."""
     etcd = Etcd(tmp_path / "etcd", members=1)

@@ -278,6 +278,7 @@ def lost(tmp_path):
         close(cluster)
 
 
+@pytest.mark.extended
 def test_etcd_restored_from_an_older_snapshot(lost, tmp_path):
     """Under running controllers, and again with controllers that are started after it. Then what the runbook
     says: the newest backup comes back, below the same prefix."""
@@ -330,6 +331,7 @@ def test_etcd_restored_from_an_older_snapshot(lost, tmp_path):
     lost.check_nothing_was_decided_twice()
 
 
+@pytest.mark.extended
 def test_the_prefix_deleted_in_etcd(lost):
     create(lost, "t")
     for name in NAMES:

@@ -147,6 +147,7 @@ class Session:
 
 
 @pytest.mark.parametrize("rounds", [2, pytest.param(16, marks=pytest.mark.long)])
+@pytest.mark.extended_cases("2")
 def test_a_controller_outlasts_what_etcd_answers(tmp_path, rounds):
     etcd = Etcd(tmp_path / "etcd", members=1, flags=["--bcrypt-cost", "4"])
     members = [EtcdGateway(etcd.clients[0]) for _ in range(3)]

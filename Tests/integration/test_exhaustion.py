@@ -42,6 +42,7 @@ class Tables:
             "KV.CREATE", f"long{next(self.numbers)}", "SPLIT", b"k" * 600_000)
 
 
+@pytest.mark.extended
 def test_a_node_that_starts_on_a_full_disk_goes_on_by_itself(patient_cluster, small_disk):
     cluster = patient_cluster
     client = cluster.redis()
@@ -95,6 +96,7 @@ def test_a_controller_on_a_full_disk_names_it_and_goes_on_by_itself(patient_clus
     assert client.hget("t", "k") == b"after"
 
 
+@pytest.mark.extended
 def test_a_controller_without_a_thread_makes_its_snapshot_later(patient_cluster, tmp_path):
     cluster, name = patient_cluster, "controller-1"
     refused = tmp_path / "refused"
@@ -143,6 +145,7 @@ def test_connections_leave_descriptors_to_a_controller(patient_cluster):
     assert cluster.pid(name) == pid and is_alive(pid)
 
 
+@pytest.mark.extended
 def test_memory_that_runs_out_costs_a_process_at_most(patient_cluster):
     """Where an allocation fails the process ends, and its next start finds all that it had."""
     cluster = patient_cluster

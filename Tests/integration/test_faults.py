@@ -75,6 +75,7 @@ def test_kill_of_all_processes_at_once(fresh_cluster, engine):
     fresh_cluster.wait_until_equal()
 
 
+@pytest.mark.extended
 def test_repeated_kills_of_random_processes(fresh_cluster):
     """Several deaths in a row, of every kind of process, each one started again."""
     seed = int(os.environ.get("RANGEKEEPER_SEED") or random.randrange(1 << 32))
@@ -98,6 +99,7 @@ def test_repeated_kills_of_random_processes(fresh_cluster):
     fresh_cluster.wait_until_equal()
 
 
+@pytest.mark.extended
 def test_failover_as_a_client_sees_it(fresh_cluster, record_property):
     create(fresh_cluster, "t")
     gaps = []
@@ -172,6 +174,7 @@ def test_paused_router_with_an_old_map(tmp_path):
         cluster.kvctl("playground", "down")
 
 
+@pytest.mark.extended
 def test_a_leader_dies_while_no_controller_answers(fresh_cluster):
     """The replicas nominate one of themselves, and the router finds it by asking. `kvctl status` asks
     the nodes."""
@@ -200,6 +203,7 @@ def test_a_leader_dies_while_no_controller_answers(fresh_cluster):
     fresh_cluster.wait_until_equal()
 
 
+@pytest.mark.extended
 def test_groups_of_five_survive_two_deaths(tmp_path):
     cluster = Cluster(tmp_path / "cluster", "--nodes", "5", "--spares", "0", "--replicas", "5")
     try:
@@ -369,6 +373,7 @@ def seed_of(default):
     return seed
 
 
+@pytest.mark.extended
 def test_names_while_leaders_and_routers_die_and_freeze(tmp_path):
     """Counters, conditional writes, deadlines, small hashes and transactions, while their table is split and moved."""
     seed = seed_of(1)

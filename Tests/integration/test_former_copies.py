@@ -35,6 +35,7 @@ def wait_until_gone(cluster, operation):
     assert "is deleted: 3 replicas of group" in why, why
 
 
+@pytest.mark.extended
 def test_the_copy_is_kept_for_its_time_over_a_change_of_controller(fresh_cluster):
     cluster = fresh_cluster
     with Traffic(cluster, records=2_000) as traffic:
@@ -143,6 +144,7 @@ def damage_a_follower(cluster, group):
     return node
 
 
+@pytest.mark.extended
 def test_a_replica_that_differs_stops_a_move(tree_cluster):
     cluster = tree_cluster
     operation, target = begin_move(cluster)
@@ -170,6 +172,7 @@ def test_a_replica_that_differs_stops_a_move(tree_cluster):
     assert cluster.redis().hget("table", "a000000") == MARKED
 
 
+@pytest.mark.extended
 def test_a_replica_that_differs_keeps_the_former_copy(tree_cluster):
     cluster = tree_cluster
     [shard] = shards(cluster)
@@ -190,6 +193,7 @@ def test_a_replica_that_differs_keeps_the_former_copy(tree_cluster):
 
 @pytest.mark.parametrize("engine", ["LSM", "BTREE"])
 @pytest.mark.parametrize("how", ["new", "restarted"])
+@pytest.mark.extended_cases("new-LSM", "restarted-BTREE", "restarted-LSM")
 def test_a_replica_that_applies_two_stays_at_once_has_all_records(fresh_cluster, how, engine):
     """The records of the first stay, its end, and the copy that comes back are all in the log that a
     replica reads in one go: the copy's records are the same as those that went."""

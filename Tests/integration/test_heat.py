@@ -124,6 +124,7 @@ def columns_with_load(address):
     return found
 
 
+@pytest.mark.extended
 def test_the_history_outlives_the_acting_controller(tmp_path):
     cluster = Cluster(tmp_path / "cluster", "--controllers", "3")
     cluster.up()

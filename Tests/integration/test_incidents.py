@@ -71,6 +71,7 @@ def operator(cluster, chromium):  # noqa: F811
     page.close()
 
 
+@pytest.mark.extended
 def test_one_reads_a_whole_table(cluster, operator):
     client = cluster.redis(timeout=30, client_name="analytics")
     assert len(client.hgetall("events")) == 12_000
@@ -85,6 +86,7 @@ def test_one_reads_a_whole_table(cluster, operator):
     assert "analytics" in one.types("who")
 
 
+@pytest.mark.extended
 def test_one_key_is_hot(cluster, operator):
     bench = subprocess.Popen(
         [BINARIES / "kvbench", f"--port={cluster.resp_port}", "--table=orders", "--workload=get", "--single-hot-key",
@@ -101,6 +103,7 @@ def test_one_key_is_hot(cluster, operator):
         bench.wait()
 
 
+@pytest.mark.extended
 def test_a_leader_hangs(cluster, operator):
     # Of a router's first write since the nodes started, the next leader cannot tell what became.
     cluster.redis().hset("orders", "a", "1")
@@ -121,6 +124,7 @@ def test_a_leader_hangs(cluster, operator):
     cluster.wait_until_healthy()
 
 
+@pytest.mark.extended
 def test_a_rack_is_lost(cluster, operator):
     lost = [node["name"] for node in cluster.json("nodes")["nodes"] if node["zone"] == "zone-2"]
     holder = next(node["name"] for node in cluster.json("nodes")["nodes"] if node["name"] in lost and node["replicas"])
@@ -139,6 +143,7 @@ def test_a_rack_is_lost(cluster, operator):
     cluster.wait_until_healthy()
 
 
+@pytest.mark.extended
 def test_a_setting_of_yesterday_evening(cluster, operator):
     lost = next(replica["node"] for replica in cluster.group_of("orders")["replicas"] if replica["role"] == "follower")
     cluster.kill(lost)

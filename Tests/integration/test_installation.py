@@ -10,7 +10,8 @@ import shutil
 import pytest
 import yaml
 from conftest import REPOSITORY, wait_for
-from machines import Machines, MachinesError
+from harness.skips import require_privileges
+from machines import Machines
 
 PAGE = (REPOSITORY / "Runbooks/install.md").read_text()
 #: Where people have their programs, and no build of today.
@@ -21,10 +22,8 @@ DATA = "/var/lib/rangekeeper"
 @contextlib.contextmanager
 def machines(directory, names, image=None):
     """Machines that end with the block. Their directories stay: a later one may have them as its image."""
-    try:
-        network = Machines(directory, names, image)
-    except MachinesError as error:
-        pytest.skip(str(error))
+    require_privileges()
+    network = Machines(directory, names, image)
     try:
         for machine in network.machines.values():
             machine.environment["PATH"] = PATH
@@ -203,6 +202,7 @@ def install(network, family):
 
 
 @pytest.mark.parametrize("family", ["IPv4", "IPv6"])
+@pytest.mark.extended_cases("IPv6")
 def test_the_page_makes_a_cluster_whose_addresses_may_change(image, tmp_path, family):
     with machines(tmp_path / "site", ["m1", "m2", "m3"], image) as network:
         readers = install(network, family)
@@ -330,6 +330,7 @@ def build(machine, context):
     return user
 
 
+@pytest.mark.extended
 def test_the_containers_make_a_cluster(packages, tmp_path):
     with machines(tmp_path / "build", ["image"]) as network:
         make_quick(network["image"])

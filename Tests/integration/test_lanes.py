@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from conftest import Cluster, wait_for
 from fake_cluster import GET, GOODBYE, HELLO, HIGHEST, QUORUM, REQUESTS, RESPONSES, frame, hello
+from harness.skips import ExpectedSkip
 from test_metrics import value
 from test_node_commands import do
 from test_passing_troubles import frozen
@@ -94,8 +95,9 @@ def has_two_processors():
     return len(os.sched_getaffinity(0)) > 1 and all(quota == "max" or int(quota) > int(period) for quota, period in quotas)
 
 
-@pytest.mark.skipif(not has_two_processors(), reason="one processor")
 def test_reads_of_many_connections_are_shared_among_threads_and_counted(cluster):
+    if not has_two_processors():
+        raise ExpectedSkip("needs two cores")
     with contextlib.ExitStack() as stack:
         routers = [stack.enter_context(Direct(cluster)) for _ in range(4)]
         node, numbers = routers[0].node, range(2_000)

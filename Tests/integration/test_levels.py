@@ -282,8 +282,9 @@ def test_a_new_cluster_comes_to_the_highest_level_by_itself(cluster):
     assert "upgrade:" not in cluster.kvctl("status").stdout
 
 
-def test_an_upgrade_is_held_finished_and_stays(cluster, released):
-    cluster.up_after(released)
+@pytest.mark.extended_cases("etcd")
+def test_an_upgrade_is_held_finished_and_stays(cluster, first_release):
+    cluster.up_after(first_release)
     cluster.wait_for_members(*NAMES)
     wait_for(lambda: cluster.phase() == "waiting", what="that all daemons are known")
     code, said = cluster.upgrade("status")
@@ -342,6 +343,7 @@ def test_an_upgrade_is_held_finished_and_stays(cluster, released):
 
 @pytest.mark.skipif(ETCD is None, reason="etcd is not installed (see: make deps)")
 @pytest.mark.parametrize("cluster", ["embedded"], indirect=True)
+@pytest.mark.extended_cases("embedded")
 def test_the_level_moves_with_the_metadata_and_survives_their_loss(cluster, tmp_path):
     cluster.up()
     cluster.wait_for_members(*NAMES)

@@ -77,6 +77,7 @@ def create(client, *words):
 
 
 @pytest.mark.fault
+@pytest.mark.extended
 def test_whatever_is_accepted_lives_a_whole_life(fresh_cluster):
     """Tables with as many shards, and as much of split points, as they may begin with, and the longest of
     names, keys and values: listed, cut, moved, copied to another node, read after the end of all daemons,
@@ -149,6 +150,7 @@ def fill_beside_long_keys(cluster, records, *form):
 
 
 @pytest.mark.fault
+@pytest.mark.extended
 def test_a_table_of_thousands_of_ranges_is_served_beside_long_keys(fresh_cluster):
     few = {b"%d" % number: b"v" for number in range(100)}
     client = fill_beside_long_keys(fresh_cluster, few, "PARTITION", "HASH", "VRANGES", 4096)

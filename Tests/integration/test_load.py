@@ -113,6 +113,7 @@ def test_a_hot_part_has_its_median(unruled_cluster):
         assert min(operations) * 4 > max(operations), halves
 
 
+@pytest.mark.extended
 def test_a_single_hot_key_is_named(unruled_cluster):
     cluster = unruled_cluster
     cluster.redis().execute_command("KV.CREATE", "single")
@@ -127,6 +128,7 @@ def test_a_single_hot_key_is_named(unruled_cluster):
         assert 75 <= percents[f'shard="{shard["id"]}"'] <= 100, percents
 
 
+@pytest.mark.extended
 def test_who_names_the_table_and_the_client_that_take_up_most(cluster):
     client = cluster.redis(client_name="analytics")
     client.hset("wide", mapping={key(number): "x" * 2_000 for number in range(500)})

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 from conftest import BINARIES, REPOSITORY, wait_for
-from machines import Machines, MachinesError, NoNamespaces
+from harness.skips import require_privileges
+from machines import Machines, MachinesError
 
 CONTROLLER = """\
 name = {name}
@@ -110,10 +111,8 @@ def site(tmp_path):
     sites = []
 
     def make(*names):
-        try:
-            sites.append(Site(tmp_path / "site", names))
-        except MachinesError as error:
-            pytest.skip(str(error))
+        require_privileges()
+        sites.append(Site(tmp_path / "site", names))
         return sites[0]
 
     yield make
@@ -122,10 +121,8 @@ def site(tmp_path):
 
 
 def test_a_network_that_is_in_use_is_refused(tmp_path):
-    try:
-        first = Machines(tmp_path / "first", ["m1"], network="10.176.0")
-    except NoNamespaces as error:
-        pytest.skip(str(error))
+    require_privileges()
+    first = Machines(tmp_path / "first", ["m1"], network="10.176.0")
     with closing(first), pytest.raises(MachinesError, match="in use"):
         Machines(tmp_path / "second", ["m1"], network="10.176.0").close()
 
@@ -263,6 +260,7 @@ def test_a_node_comes_back_with_another_address(site):
     site.wait_until_served()
 
 
+@pytest.mark.extended
 def test_all_machines_come_back_with_other_numbers(site):
     """Three controllers, in whose settings stand numbers."""
     site = site("m1", "m2", "m3")
@@ -293,6 +291,7 @@ def test_all_machines_come_back_with_other_numbers(site):
                       "controller-3": "10.0.0.30:7300"}
 
 
+@pytest.mark.extended
 def test_a_machine_that_was_cut_off_is_back_soon(site):
     """TCP alone sends again after ever longer pauses: nearly 6 s after a cut of 7 s, and 47 s after one of a minute."""
     site = site("m1", "m2", "m3")
@@ -351,6 +350,7 @@ def test_a_node_that_only_its_own_machine_reaches_is_refused(site):
              what="the reason on the node's page")
 
 
+@pytest.mark.extended
 def test_a_node_that_others_do_not_reach_is_a_finding(site):
     site = site("m1", "m2", "m3")
     site["m2"].block("tcp dport 7400")
@@ -377,6 +377,7 @@ def test_a_router_without_controllers_says_so(site):
     assert answer.endswith("503") and "no controller has answered" in answer, answer
 
 
+@pytest.mark.extended
 def test_a_controller_with_etcd_and_without_a_host_is_a_finding(site):
     site = site("m1", "m2")
     site.controllers = "m1:7300,m2:7300"

@@ -59,7 +59,7 @@ def unlocked(request, tmp_path):
     if request.param == "new":
         yield from running(cluster, cluster.up)
     else:
-        released = request.getfixturevalue("released")
+        released = request.getfixturevalue("first_release")
         yield from running(cluster, lambda: cluster.up_after(released))
 
 
@@ -69,6 +69,7 @@ def closed(tmp_path):
     yield from running(cluster, cluster.up)
 
 
+@pytest.mark.extended_cases("new", "upgraded")
 def test_doors_close_and_open_while_clients_work(unlocked):
     cluster = unlocked
     if "--open" not in cluster.flags:
@@ -120,6 +121,7 @@ def test_doors_close_and_open_while_clients_work(unlocked):
     clients.check()
 
 
+@pytest.mark.extended
 def test_another_authority_takes_over_while_clients_work(closed):
     closed.wait_until_risen()
     closed.give_credentials()
@@ -137,6 +139,7 @@ def test_another_authority_takes_over_while_clients_work(closed):
     closed.wait_until_healthy()
 
 
+@pytest.mark.extended
 def test_clients_that_were_given_the_next_authority_go_on_connecting(closed):
     closed.wait_until_risen()
     closed.give_credentials()
@@ -252,6 +255,7 @@ def test_a_node_without_a_token_says_what_it_lacks(closed, tmp_path):
         newcomer.wait_for_problem("give node-9 a token in join.token")
 
 
+@pytest.mark.extended
 def test_who_was_sent_away_stays_out_without_controllers(closed):
     """Every daemon remembers it."""
     closed.wait_until_risen()

@@ -232,6 +232,7 @@ def test_nodes_at_rest_sleep_until_something_is_due(fresh_cluster):
     wait_for(lambda: most_turns_per_second() < 110, 30, "nodes that rest")
 
 
+@pytest.mark.extended
 def test_leaderships_and_log_entries_tell_how_they_ended(fresh_cluster):
     cluster = fresh_cluster
 

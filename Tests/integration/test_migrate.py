@@ -244,6 +244,7 @@ def test_there_and_back_under_load(tmp_path):
         etcd.close()
 
 
+@pytest.mark.extended
 def test_settings_follow_when_the_operator_comes_to_it(tmp_path, etcd):
     with running(tmp_path, count=1) as cluster:
         create(cluster, "t")
@@ -301,6 +302,7 @@ def test_settings_follow_when_the_operator_comes_to_it(tmp_path, etcd):
     ("embedded", MOVED, "before", "etcd"),
     ("embedded", MOVED, "after", "embedded"),
 ], ids=["nothing-there", "not-marked", "marked", "valid", "not-closed", "closed"])
+@pytest.mark.extended_cases("closed", "marked", "not-closed", "not-marked", "nothing-there", "valid")
 def test_the_acting_controller_is_killed(tmp_path, etcd, to, pattern, when, ends):
     proxy = Proxy(etcd.clients[0])
     where = ["--etcd-endpoints", proxy.endpoint]
@@ -345,6 +347,7 @@ def test_the_acting_controller_is_killed(tmp_path, etcd, to, pattern, when, ends
         proxy.close()
 
 
+@pytest.mark.extended
 def test_while_the_backup_fails_nothing_is_moved(tmp_path, etcd):
     """It is told before anything stops."""
     backup = tmp_path / "backup"
@@ -372,6 +375,7 @@ def test_while_the_backup_fails_nothing_is_moved(tmp_path, etcd):
 
 
 @pytest.mark.parametrize("to", ["etcd", "embedded"])
+@pytest.mark.extended_cases("embedded", "etcd")
 def test_a_move_waits_for_a_backup_that_hangs(tmp_path, etcd, to):
     """For a while; then the old store goes on. What it did meanwhile is in the backup, and so is the move that follows."""
     double, where = S3Double(), ["--etcd-endpoints", etcd.endpoints]
@@ -398,6 +402,7 @@ def test_a_move_waits_for_a_backup_that_hangs(tmp_path, etcd, to):
         double.close()
 
 
+@pytest.mark.extended
 def test_etcd_ends_while_the_metadata_is_copied(tmp_path, etcd):
     """The old store goes on, under the same controller."""
     proxy = Proxy(etcd.clients[0])
@@ -442,6 +447,7 @@ def refused_threads(tmp_path_factory):
 
 
 @pytest.mark.parametrize("to", ["etcd", "embedded"])
+@pytest.mark.extended_cases("embedded", "etcd")
 def test_without_a_thread_nothing_is_moved(tmp_path, etcd, refused_threads, to):
     """At every step that needs one: it is told, in the audit log too, and the old store goes on."""
     environment, refused = refused_threads
@@ -472,6 +478,7 @@ def test_without_a_thread_nothing_is_moved(tmp_path, etcd, refused_threads, to):
             f"goes_on{number}" for number in range(len(threads))}
 
 
+@pytest.mark.extended
 def test_a_controller_without_a_thread_to_take_over_tries_again(tmp_path, refused_threads):
     environment, refused = refused_threads
     with running(tmp_path, count=1, environment=environment) as cluster:
@@ -486,6 +493,7 @@ def test_a_controller_without_a_thread_to_take_over_tries_again(tmp_path, refuse
         cluster.wait_for_acting()
 
 
+@pytest.mark.extended
 def test_a_controller_that_was_away_follows(tmp_path, etcd):
     with running(tmp_path) as cluster:
         create(cluster, "t")
@@ -515,6 +523,7 @@ def test_a_controller_that_was_away_follows(tmp_path, etcd):
             starting.kill()
 
 
+@pytest.mark.extended
 def test_a_mark_that_comes_during_a_look_around_is_not_missed(tmp_path):
     """A controller has read a head that was valid, and has no answer yet to the rest of what it looks for."""
     # Until then it begins no session, and is among the controllers only by that of its killed process.
@@ -545,6 +554,7 @@ def test_a_mark_that_comes_during_a_look_around_is_not_missed(tmp_path):
             process.wait(timeout=30)
 
 
+@pytest.mark.extended
 def test_what_cannot_be_done_is_refused_before_anything_stops(tmp_path, etcd):
     with running(tmp_path) as cluster:
         create(cluster, "t")
@@ -595,6 +605,7 @@ def test_to_the_service_manager_it_is_a_reload(tmp_path, etcd, manager):  # noqa
             daemon.process.wait()
 
 
+@pytest.mark.extended
 def test_restored_into_etcd(tmp_path, etcd):
     """From a backup, and from the nodes alone."""
     with running(tmp_path, RestoredControllers, count=1) as cluster:

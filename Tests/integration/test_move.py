@@ -412,6 +412,7 @@ def move(cluster, load, source, target, epoch):
     assert cluster.verify(target, epoch + 2) > 1_000
 
 
+@pytest.mark.extended_cases("btree", "lsm", "slow")
 def test_a_shard_moves_to_and_fro_under_load(cluster, load):
     more(load)
     for epoch in (1, 3, 5, 7):
@@ -421,6 +422,7 @@ def test_a_shard_moves_to_and_fro_under_load(cluster, load):
     check_all(load)
 
 
+@pytest.mark.extended_cases("lsm", "slow")
 def test_the_new_owners_leader_dies_in_the_copy(cluster, load):
     floor = cluster.fence(1, 1, to=2)
     victim = cluster.leader(2)
@@ -472,6 +474,7 @@ def test_a_split_half_moves(cluster, load):
     check_all(load)
 
 
+@pytest.mark.extended_cases("btree", "slow")
 def test_halves_are_merged_under_load(cluster, load):
     cluster.split(1, b"k01500", SHARD + 1)
     cluster.show((SHARD, b"", b"k01500", 1, 2), (SHARD + 1, b"k01500", None, 1, 2))
@@ -490,6 +493,7 @@ def test_halves_are_merged_under_load(cluster, load):
     assert cluster.verify(2, 5) == count
 
 
+@pytest.mark.extended_cases("btree", "slow")
 def test_a_copy_rests_when_it_is_told_to(cluster, load):
     floor = cluster.fence(1, 1, to=2)
     cluster.activate(2, 2, 1, floor)
@@ -552,6 +556,7 @@ def test_a_list_goes_on_behind_what_the_former_owner_deleted(cluster, router):
     assert client.hkeys("t") == keys[-500:]
 
 
+@pytest.mark.extended_cases("slow")
 def test_tombstones_of_a_finished_copy_are_forgotten(cluster, router):
     client = router.redis()
     keys = [b"k%05d" % number for number in range(2_000)]

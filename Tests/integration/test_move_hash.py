@@ -66,6 +66,7 @@ def split(cluster):
     cluster.show((SHARD, b"", HALF, 1, 2), (SHARD + 1, HALF, None, 1, 2))
 
 
+@pytest.mark.extended_cases("btree-slow", "lsm-slow")
 def test_a_hash_table_is_cut_between_virtual_ranges_only(cluster, load):
     body = struct.pack("<II", SHARD, 1)
     for key in (b"\x00\x08k", b"\x08", b""):
@@ -77,6 +78,7 @@ def test_a_hash_table_is_cut_between_virtual_ranges_only(cluster, load):
     check_all(load)
 
 
+@pytest.mark.extended_cases("btree-slow", "lsm-slow")
 def test_half_of_a_hash_table_moves_under_load(cluster, load, router):  # noqa: F811
     client = router.redis()
     split(cluster)
@@ -103,6 +105,7 @@ def test_half_of_a_hash_table_moves_under_load(cluster, load, router):  # noqa: 
     check_all(load)
 
 
+@pytest.mark.extended_cases("lsm-slow", "lsm")
 def test_a_move_of_a_hash_shard_is_turned_round(cluster, load, router):  # noqa: F811
     client = router.redis()
     floor = cluster.fence(1, 1, to=2)
@@ -123,6 +126,7 @@ def test_a_move_of_a_hash_shard_is_turned_round(cluster, load, router):  # noqa:
     check_all(load)
 
 
+@pytest.mark.extended_cases("lsm-slow", "lsm")
 def test_load_and_middle_of_a_hash_table_lie_between_virtual_ranges(cluster, load):
     """The leader reports both with its heartbeats, fit to split at."""
     def reported():

@@ -1,4 +1,4 @@
-"""What the newest released version does when it meets a form that it does not know: the reactions in
+"""What the first release does when it meets a form that it does not know: the reactions in
 Tests/formats.json that matter most, shown on its programs. A cluster of one replica of everything commits
 whatever is in its logs, so what a later version would have logged is added there."""
 
@@ -66,10 +66,10 @@ class Log:
 
 
 @pytest.fixture
-def single(tmp_path, released):
+def single(tmp_path, first_release):
     """One released daemon of each kind, and a table with a record."""
     cluster = Cluster(tmp_path / "cluster", "--nodes", "1", "--spares", "0", "--replicas", "1", "--groups", "1")
-    cluster.binaries = released / "programs"
+    cluster.binaries = first_release / "programs"
     try:
         cluster.up()
         cluster.redis().hset("table", "first", "1")
@@ -181,7 +181,7 @@ def dials_of_a_node(binaries, directory):
             node.wait()
 
 
-def test_an_unknown_frame_ends_the_connection_over_and_over(tmp_path, released):
+def test_an_unknown_frame_ends_the_connection_over_and_over(tmp_path, first_release):
     """Today's nodes do so after growing pauses."""
-    assert dials_of_a_node(released / "programs", tmp_path / "before") > 50
+    assert dials_of_a_node(first_release / "programs", tmp_path / "before") > 50
     assert dials_of_a_node(BINARIES, tmp_path / "today") < 15

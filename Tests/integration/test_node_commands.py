@@ -127,6 +127,7 @@ def test_maintenance_moves_leaders_and_ends(pool):
     refusal(pool, "node", "maintenance", leader, "--end")
 
 
+@pytest.mark.extended
 def test_removal_of_a_node(pool):
     assert "kvctl drain node-2" in refusal(pool, "node", "remove", "node-2", "--yes")
     assert "still runs" in refusal(pool, "node", "remove", "node-5", "--yes")
@@ -170,6 +171,7 @@ def test_names_are_completed_from_the_cluster(pool):
     assert "router-1" in completed(pool, "playground", "stop", "--dir", pool.directory, "")
 
 
+@pytest.mark.extended
 def test_a_node_that_no_controller_takes_says_so(pool, tmp_path):
     manager = Manager(tmp_path)
     controllers = ",".join(one["rpc"] for one in pool.json("controller", "list")["controllers"])
@@ -242,6 +244,7 @@ class Load:
             thread.join()
 
 
+@pytest.mark.extended
 def test_a_proposal_is_shown_dropped_and_applied(fresh_cluster):
     cluster = fresh_cluster
     for name, value in [("split.hot", "propose"), ("split.rate", "200"), ("split.sustain", "1s"),

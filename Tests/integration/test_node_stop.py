@@ -141,6 +141,7 @@ def test_nobody_to_hand_over_to(tmp_path):
         cluster.down("--wipe", "--yes")
 
 
+@pytest.mark.extended
 def test_nodes_stop_and_start_again_one_after_the_other(calm):
     """As an upgrade does it; the next one does not wait until the one before has caught up."""
     cluster = calm

@@ -96,6 +96,7 @@ def test_what_two_nodes_had_is_waited_for(cluster):
     wait_for(lambda: cluster.kvctl("doctor").returncode == 0, 30, "a healthy cluster")
 
 
+@pytest.mark.extended
 def test_what_no_node_has_is_given_up_by_an_operator(cluster):
     cluster.wait_until_risen()
     nodes = [one["node"] for one in cluster.group_of("t")["replicas"]]
@@ -110,6 +111,7 @@ def test_what_no_node_has_is_given_up_by_an_operator(cluster):
     wait_for(lambda: cluster.kvctl("doctor").returncode == 0, 60, "a healthy cluster")
 
 
+@pytest.mark.extended
 def test_a_revival_keeps_what_the_copy_has(cluster):
     """The one that is left whole has less."""
     cluster.wait_until_risen()
@@ -150,6 +152,7 @@ def test_replicas_that_were_deleted_since_are_deleted_again(cluster):
     assert node in [one["node"] for one in cluster.group_of("t")["replicas"]]
 
 
+@pytest.mark.extended
 def test_a_new_owner_that_is_lost_is_not_waited_for(tmp_path):
     slow_copies = {"KVNODE_COPY_RATE": "256KiB"}
     with contextmanager(_running)(tmp_path / "cluster", "--nodes", "5", "--spares", "2", environment=slow_copies) as cluster:

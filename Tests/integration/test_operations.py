@@ -1,7 +1,6 @@
 """Replicas change their places while clients write: replace, drain, transfer, and repair."""
 
 import json
-import os
 import shutil
 import subprocess
 import time
@@ -9,6 +8,7 @@ import time
 import pytest
 
 from conftest import _running, wait_for
+from harness.skips import require_privileges
 from test_storage import fill
 from workload import Inserts, Workload
 
@@ -48,6 +48,7 @@ def refusal(cluster, *arguments):
 
 @pytest.mark.parametrize("role", ["leader", "follower"])
 @pytest.mark.parametrize("engine", ["LSM", "BTREE"])
+@pytest.mark.extended_cases("BTREE-leader", "LSM-follower")
 def test_replace_of_a_live_node_under_load(fresh_cluster, role, engine):
     cluster = fresh_cluster
     create(cluster, "inserts", "ENGINE", engine)
@@ -77,6 +78,7 @@ def test_replace_of_a_live_node_under_load(fresh_cluster, role, engine):
     inserts.check()
 
 
+@pytest.mark.extended
 def test_planned_changes_of_leaders_cost_no_answer(fresh_cluster):
     """Clients wait a little when a leader hands over or is replaced; no answer is an error."""
     cluster = fresh_cluster
@@ -155,8 +157,9 @@ def test_dead_spares_are_passed_over(spares_cluster):
     inserts.check()
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="mounting a small disk needs root")
+@pytest.mark.extended
 def test_of_three_spares_the_one_that_is_neither_dead_nor_full_takes_over(tmp_path):
+    require_privileges()
     directory = tmp_path / "cluster"
     full = directory / "node-5"
     full.mkdir(parents=True)
@@ -204,6 +207,7 @@ def test_controller_killed_during_a_replace(fresh_cluster, delay):
 
 
 @pytest.mark.parametrize("delay", [0.0, 0.1, 0.3])
+@pytest.mark.extended_cases("0.0", "0.3")
 def test_cancel_leaves_the_cluster_as_it_was(fresh_cluster, delay):
     cluster = fresh_cluster
     create(cluster, "t")
@@ -272,6 +276,7 @@ def test_refusals_say_what_would_work(fresh_cluster):
 
 
 @pytest.mark.parametrize("engine", ["LSM", "BTREE"])
+@pytest.mark.extended_cases("BTREE")
 def test_replacement_that_needs_a_snapshot(small_log_cluster, engine):
     """The log alone no longer holds what the new replica needs."""
     cluster = small_log_cluster
@@ -301,6 +306,7 @@ def test_replacement_that_needs_a_snapshot(small_log_cluster, engine):
     assert group["leader"] not in holders(cluster)[group["id"]]
 
 
+@pytest.mark.extended
 def test_wiped_node_is_replaced_and_joins_anew(fresh_cluster):
     cluster = fresh_cluster
     create(cluster, "inserts")
@@ -340,6 +346,7 @@ def test_spare_killed_during_a_replace(spares_cluster, delay):
     cluster.wait_until_equal()
 
 
+@pytest.mark.extended
 def test_a_group_formed_short_is_filled(tmp_path):
     """Three nodes for a table that asks for five replicas: refused, then allowed; filled by hand
     and by repair from the spares, under load."""
@@ -382,6 +389,7 @@ def test_a_group_formed_short_is_filled(tmp_path):
         assert kinds.count("addReplica") == 2, kinds
 
 
+@pytest.mark.extended
 def test_an_empty_group_is_dissolved(fresh_cluster):
     """A group formed for a shard that left it again goes with all that it had on disks, under load;
     so does a group of one replica, which nobody can take its leader from."""

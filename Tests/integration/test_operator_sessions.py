@@ -246,6 +246,7 @@ def cluster(tmp_path):
         cluster.kvctl("playground", "down")
 
 
+@pytest.mark.extended
 def test_every_command_and_flag_ends_as_documented(cluster, tmp_path):
     source = random.Random(SEED)
     operator = Operator(cluster, tmp_path, source)

@@ -66,6 +66,7 @@ def go_on(pipelines, rounds=5):
     assert [one.error for one in pipelines if one.error] == []
 
 
+@pytest.mark.extended
 def test_planned_changes_of_leaders_cost_no_answer(fresh_cluster, pipelines):
     group = fresh_cluster.group_of("t")["id"]
     nodes = sorted(name for name in fresh_cluster.daemons if name.startswith("node-"))
@@ -80,6 +81,7 @@ def test_planned_changes_of_leaders_cost_no_answer(fresh_cluster, pipelines):
     assert max(one.slowest for one in pipelines) < 3
 
 
+@pytest.mark.extended
 def test_a_leader_that_freezes_costs_no_answer(fresh_cluster, pipelines):
     """What had reached it the next one carries out, unless it took effect already."""
     for _ in range(3):

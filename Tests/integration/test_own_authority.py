@@ -225,6 +225,7 @@ def test_a_certificate_ends_with_its_authority(site, tmp_path):
     assert 1 < (end - time.time()) / 86_400 <= 2
 
 
+@pytest.mark.extended
 def test_a_cluster_that_was_opened_can_be_closed_again(site):
     site.start_controller()
     site.start_node()

@@ -2,7 +2,6 @@
 replicas replaced, and clients write: the same run and the same checks as with kills and pauses. With either
 form of the metadata store; every daemon, the members of etcd among them, has a network of its own."""
 
-import os
 import shutil
 import time
 
@@ -34,8 +33,6 @@ class EtcdChaosNetwork(ChaosNetwork):
 @pytest.fixture(params=[ChaosNetwork, pytest.param(EtcdChaosNetwork, marks=pytest.mark.long)],
                 ids=["embedded", "etcd"])
 def network(tmp_path, request):
-    if os.geteuid() != 0:
-        pytest.skip("network namespaces need root")
     if request.param is EtcdChaosNetwork and ETCD is None:
         pytest.skip("etcd is not installed (see: make deps)")
     network = request.param(tmp_path / "network", ENVIRONMENT)

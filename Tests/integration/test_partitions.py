@@ -16,7 +16,8 @@ import pytest
 import redis
 
 from conftest import WORKER, BINARIES, Cluster, run, wait_for
-from machines import Machines, NoNamespaces, is_in_use
+from harness.skips import require_privileges
+from machines import Machines, is_in_use
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 from workload import Workload
@@ -47,11 +48,9 @@ class NetworkCluster(Cluster):
         self.unheard = {}
 
     def up(self):
+        require_privileges()
         (self.directory / "logs").mkdir(parents=True)
-        try:
-            self.machines = Machines(self.directory / "machines", self.HOSTS, network=self.net)
-        except NoNamespaces as error:
-            pytest.skip(str(error))
+        self.machines = Machines(self.directory / "machines", self.HOSTS, network=self.net)
         for name, number in self.HOSTS.items():
             self.machines[name].renumber(number)
         self.machines.name_all()
@@ -155,8 +154,6 @@ class SparedNetworkCluster(NetworkCluster):
 
 @pytest.fixture
 def spared_network(tmp_path):
-    if os.geteuid() != 0:
-        pytest.skip("network namespaces need root")
     cluster = SparedNetworkCluster(tmp_path / "cluster")
     try:
         cluster.up()
@@ -173,8 +170,6 @@ class HalvedNetworkCluster(NetworkCluster):
 
 @pytest.fixture
 def halved_network(tmp_path):
-    if os.geteuid() != 0:
-        pytest.skip("network namespaces need root")
     cluster = HalvedNetworkCluster(
         tmp_path / "cluster", {"KVCONTROLLERD_NODE_DOWN_AFTER": "1500ms"})
     try:
@@ -186,8 +181,6 @@ def halved_network(tmp_path):
 
 @pytest.fixture(scope="module")
 def network(tmp_path_factory):
-    if os.geteuid() != 0:
-        pytest.skip("network namespaces need root")
     cluster = NetworkCluster(tmp_path_factory.mktemp("network") / "cluster")
     try:
         cluster.up()
@@ -269,6 +262,7 @@ def test_cut_links(network, cut, is_served):
     assert len(terms) <= 3, "leadership changes without need"
 
 
+@pytest.mark.extended
 def test_a_follower_that_its_leader_cannot_reach_is_replaced(spared_network, record_property):
     """Both are well and reach the controller; only the link between them is broken."""
     network = spared_network
@@ -307,6 +301,7 @@ def test_a_follower_that_its_leader_cannot_reach_is_replaced(spared_network, rec
                      r"leader and got nothing for \d+ s", why), why
 
 
+@pytest.mark.extended
 def test_what_a_revived_group_lacks_is_kept_until_it_is_released(halved_network):
     """The majority of a group serves on where the controller does not hear it, while the rest is revived."""
     network = halved_network

@@ -216,6 +216,7 @@ def test_start_brings_a_killed_daemon_back(fresh_cluster):
     assert unknown.returncode == 2 and "did you mean node-2?" in unknown.stderr
 
 
+@pytest.mark.extended
 def test_start_does_not_punish_a_daemon_for_others(fresh_cluster):
     fresh_cluster.kill("controller-1", "node-2")
     result = fresh_cluster.kvctl("playground", "start", "node-2")
@@ -418,6 +419,7 @@ def test_unhealthy_cluster_exits_5(fresh_cluster):
     assert "node-1" in first_line and not first_line.startswith("healthy")
 
 
+@pytest.mark.extended
 def test_without_a_router_nothing_is_healthy(fresh_cluster):
     fresh_cluster.kill("router-1")
     for verb in ("status", "doctor"):

@@ -1,6 +1,5 @@
 """Tables without a leader on both sides of a broken network, with a router whose clock is behind."""
 
-import os
 
 import pytest
 from conftest import preloadable, wait_for
@@ -31,8 +30,6 @@ class TwoSides(NetworkCluster):
 
 @pytest.fixture
 def cluster(tmp_path):
-    if os.geteuid() != 0:
-        pytest.skip("network namespaces need root")
     cluster = TwoSides(tmp_path / "cluster")
     cluster.shifting = preloadable("shifted_clock", tmp_path)
     try:

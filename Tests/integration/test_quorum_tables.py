@@ -65,6 +65,7 @@ def test_kvctl_shows_and_replaces_what_is_kept(cluster, client):
     client.delete("kept-kvctl")
 
 
+@pytest.mark.extended
 def test_load_and_records_are_counted(cluster, client):
     client.execute_command("KV.CREATE", "counted", "CONSISTENCY", "QUORUM", "VRANGES", "2")
     client.hset("counted", mapping={number: "v" for number in range(30)})

@@ -31,6 +31,7 @@ def replicas(cluster):
     return [node["replicas"] for node in cluster.json("nodes")["nodes"]]
 
 
+@pytest.mark.extended
 def test_a_node_is_filled_while_requests_go_on(lopsided):
     cluster = lopsided
     assert replicas(cluster) == [4, 4, 4, 0]

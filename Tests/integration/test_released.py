@@ -3,13 +3,50 @@
 import subprocess
 
 import pytest
-from conftest import BINARIES, RELEASED, need_released_versions
+from conftest import BINARIES, Cluster
+from harness.releases import ARCHIVE, FIRST
+from harness.skips import ExpectedSkip
+from test_storage import fill
 
 pytestmark = pytest.mark.fault
 
 
-def test_every_record_that_was_stored_is_there():
-    need_released_versions()
-    opened = subprocess.run([RELEASED / "open", "--kvctl", BINARIES / "kvctl"],
+# The archives have fixed ports.
+@pytest.mark.shares_fixtures
+@pytest.mark.parametrize("flags", [[], ["--restore"]], ids=["opened", "restored"])
+def test_every_record_that_was_stored_is_there(flags):
+    if not (ARCHIVE / "open").exists():
+        raise ExpectedSkip("no archived data of releases: name its directory with RELEASED=")
+    opened = subprocess.run([ARCHIVE / "open", "--kvctl", BINARIES / "kvctl", *flags],
                             capture_output=True, text=True, check=False)
     assert opened.returncode == 0, opened.stdout + opened.stderr
+
+
+@pytest.mark.parametrize("end", ["killed", "stopped"])
+def test_data_written_by_a_release_opens(released, tmp_path, end):
+    """Needs only the packages, so it also runs after `make released`."""
+    cluster = Cluster(tmp_path / "cluster")
+    cluster.binaries = released / "programs"
+    try:
+        cluster.up()
+        client, tables = cluster.redis(), {}
+        for engine in ("LSM", "BTREE"):
+            client.execute_command("KV.CREATE", engine, "ENGINE", engine)
+            tables[engine] = fill(client, engine, 500)
+            client.hdel(engine, tables[engine].popitem()[0])
+        if released.name != FIRST:
+            cluster.wait_until_risen()
+            client.set("plain", "value", ex=3_600)
+            tables["inline:hash"] = {b"field": b"value"}
+            client.hset("inline:hash", mapping=tables["inline:hash"])
+        if end == "killed":
+            cluster.kill(*cluster.daemons)
+        cluster.down()
+        cluster.binaries = BINARIES
+        cluster.up()
+        client = cluster.redis()
+        assert {table: client.hgetall(table) for table in tables} == tables
+        if released.name != FIRST:
+            assert client.get("plain") == b"value" and 0 < client.ttl("plain") <= 3_600
+    finally:
+        cluster.kvctl("playground", "down")

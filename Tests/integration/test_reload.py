@@ -195,6 +195,7 @@ def test_a_copy_that_is_too_slow_is_made_faster(reloadable):
     assert show()["step"] == "done" and client.hlen("t") == 2000
 
 
+@pytest.mark.extended
 def test_the_times_of_a_backup(reloadable, tmp_path):
     place = f"[backup]\nto = {tmp_path}/backup\n"
     cluster = reloadable(kvcontrollerd=place)

@@ -1,7 +1,6 @@
 """Levels that a request names: reads of any replica, with their age, and writes that one or all replicas have."""
 
 import itertools
-import os
 import random
 import threading
 import time
@@ -136,6 +135,7 @@ class Counter:
 
 
 @pytest.mark.fault
+@pytest.mark.extended
 def test_ages_are_true_while_nodes_freeze(fresh_cluster):
     cluster = fresh_cluster
     cluster.wait_until_risen()
@@ -225,8 +225,6 @@ class ZonedNetworkCluster(NetworkCluster):
 
 @pytest.fixture
 def zoned_network(tmp_path):
-    if os.geteuid() != 0:
-        pytest.skip("network namespaces need root")
     cluster = ZonedNetworkCluster(tmp_path / "cluster")
     try:
         cluster.up()

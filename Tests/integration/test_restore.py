@@ -187,6 +187,7 @@ def test_an_older_backup_and_the_groups_give_the_metadata_back(restored):
     cluster.work("backup", "verify")
 
 
+@pytest.mark.extended
 def test_without_any_backup_the_nodes_give_the_metadata_back(restored):
     cluster = restored
     before(cluster)
@@ -219,6 +220,7 @@ def test_without_any_backup_the_nodes_give_the_metadata_back(restored):
     assert any("data-backup.keep" in finding["text"] for finding in found["findings"])
 
 
+@pytest.mark.extended
 def test_what_is_missing_is_said_and_not_restored_unasked(restored):
     cluster = restored
     before(cluster)

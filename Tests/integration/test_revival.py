@@ -80,6 +80,7 @@ def test_what_the_last_replica_has_is_served(cluster):
 
 
 @pytest.mark.parametrize("cluster", ["backed up"], indirect=True)
+@pytest.mark.extended
 def test_the_backup_has_what_a_revival_loses_and_does_not_bring_it_back(cluster):
     def stored():
         """A moment that can be restored."""

@@ -244,6 +244,7 @@ CHANGING = [page for page in ALERT_PAGES if any(kind == "changes" for kind, _ in
 
 
 @pytest.mark.parametrize("page", CHANGING, ids=lambda page: page.stem)
+@pytest.mark.extended
 def test_mitigation(page, tmp_path):
     cluster = backed_up(tmp_path / "cluster", "--nodes", "5", "--spares", "2")
     try:
@@ -263,6 +264,9 @@ def test_mitigation(page, tmp_path):
 
 
 @pytest.mark.parametrize("page", PROCEDURES, ids=lambda page: page.stem)
+@pytest.mark.extended_cases(
+    "back-up", "capacity-planning", "drain-for-maintenance", "lose-a-quorum", "lose-a-site", "replace-a-disk",
+    "restore-a-table", "restore", "rolling-upgrade", "rotate-certificates")
 def test_procedure(page, tmp_path):
     """A procedure from its first command to its last, on a cluster of its own."""
     cluster = backed_up(tmp_path / "cluster", "--nodes", "5", "--spares", "2")
@@ -297,6 +301,7 @@ def state_of(cluster, name):
 
 
 @pytest.mark.parametrize("page", ALERT_PAGES, ids=lambda page: page.stem)
+@pytest.mark.extended
 def test_diagnosis(page, request):
     is_broken = page.stem in BROKEN
     shell = (request.getfixturevalue(BROKEN[page.stem]) if is_broken

@@ -91,6 +91,7 @@ def test_rot_in_a_table_file_is_found_and_repaired(repaired_cluster):
     check_repaired(cluster, victim, records)
 
 
+@pytest.mark.extended
 def test_rot_in_the_tree_is_found_and_repaired(repaired_cluster):
     cluster = repaired_cluster
     records, victim = filled(cluster, engine="BTREE")
@@ -109,6 +110,7 @@ def test_rot_in_the_tree_is_found_and_repaired(repaired_cluster):
     check_repaired(cluster, victim, records)
 
 
+@pytest.mark.extended
 def test_a_read_of_rot_in_the_tree_is_not_answered(repaired_cluster):
     cluster = repaired_cluster
     records, _ = filled(cluster, engine="BTREE")

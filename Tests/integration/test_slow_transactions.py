@@ -68,10 +68,12 @@ def check_conditions(cluster, table):
     assert execute(cluster, pipeline) == [content(KEYS[0]), 1, 1, *[0] * (RECORDS - 1), 1, 0, b"new", content(KEYS[-1])]
 
 
+@pytest.mark.extended
 def test_conditions(cluster):
     check_conditions(cluster, "resting")
 
 
+@pytest.mark.extended
 def test_watched_records(cluster):
     pipeline = cluster.redis(timeout=70).pipeline()
     pipeline.watch(*("{one}" + key for key in KEYS))
@@ -79,6 +81,7 @@ def test_watched_records(cluster):
     assert execute(cluster, pipeline.incr("{one}count")) == [1]
 
 
+@pytest.mark.extended
 def test_a_change_of_the_last_watched_record(cluster):
     pipeline = cluster.redis(timeout=70).pipeline()
     pipeline.watch(*("{one}" + key for key in KEYS))
@@ -88,6 +91,7 @@ def test_a_change_of_the_last_watched_record(cluster):
         pipeline.incr("{one}other").execute()
 
 
+@pytest.mark.extended
 def test_too_much_is_refused_whatever_is_watched(cluster):
     """Once it has read too much, a replica goes on with the watched records. It must not mix the two up."""
     pipeline = cluster.redis(timeout=70).pipeline()
@@ -99,6 +103,7 @@ def test_too_much_is_refused_whatever_is_watched(cluster):
         pipeline.execute()
 
 
+@pytest.mark.extended
 def test_conditions_in_a_shard_that_moves(cluster):
     [shard] = cluster.json("shards", "moving")["shards"]
     source = cluster.group_of("moving")
@@ -110,6 +115,7 @@ def test_conditions_in_a_shard_that_moves(cluster):
 
 
 @pytest.mark.fault
+@pytest.mark.extended
 def test_replicas_stay_equal_while_leaders_change(cluster):
     """Each transaction raises two counters, with slow look-ups between them: a stale record would lose a step."""
     counts, unknown, ended = [], [], threading.Event()

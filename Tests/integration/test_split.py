@@ -162,6 +162,7 @@ def test_killed_during_a_split(slow_cluster, step, victim):
 
 
 @pytest.mark.parametrize("step", ["splitting", "switching", "copying"])
+@pytest.mark.extended_cases("splitting")
 def test_cancelled_during_a_split(slow_cluster, step):
     cluster = slow_cluster
     with Traffic(cluster) as traffic:
@@ -179,6 +180,7 @@ def test_cancelled_during_a_split(slow_cluster, step):
         assert {one["group"] for one in shards(cluster)} == {before}
 
 
+@pytest.mark.extended
 def test_paused_and_resumed_and_reversed(slow_cluster):
     cluster = slow_cluster
     with Traffic(cluster) as traffic:

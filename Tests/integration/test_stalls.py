@@ -10,6 +10,7 @@ import pytest
 import redis
 
 from conftest import _running, wait_for
+from harness.skips import is_privileged
 from test_faults import wait_for_progress
 from test_metrics import value
 from test_storage import follower_of
@@ -111,6 +112,7 @@ def test_a_stalled_leader_fences_itself_without_a_controller(stallable_cluster, 
     cluster.wait_until_equal(60)
 
 
+@pytest.mark.extended
 def test_an_ill_follower_is_left_alone_and_gets_well(stallable_cluster):
     cluster = stallable_cluster
     client = cluster.redis()
@@ -137,6 +139,7 @@ def test_an_ill_follower_is_left_alone_and_gets_well(stallable_cluster):
     cluster.wait_until_equal(60)
 
 
+@pytest.mark.extended
 def test_a_node_that_stays_ill_is_replaced(stallable_cluster):
     cluster = stallable_cluster
     cluster.redis().execute_command("KV.CREATE", "register")
@@ -163,7 +166,7 @@ def steady_cluster(tmp_path, small_disk):
     """In memory, for root: a disk that other tests keep busy stalls now and then, which rightly moves leaders."""
     directory = tmp_path / "cluster"
     directory.mkdir()
-    if os.geteuid() == 0:
+    if is_privileged():
         small_disk(directory, "8g")
     yield from _running(directory)
 
@@ -202,6 +205,7 @@ def test_large_answers_hold_up_nobody(steady_cluster):
     assert (after["leader"], after["term"]) == (before["leader"], before["term"])
 
 
+@pytest.mark.extended
 def test_a_follower_whose_engine_stalls_does_not_fill_its_memory(stallable_cluster):
     cluster = stallable_cluster
     assert cluster.kvctl("config", "set", "repair", "off").returncode == 0
@@ -242,6 +246,7 @@ class Flood(Clients):
             time.sleep(2)
 
 
+@pytest.mark.extended
 def test_a_load_above_what_the_disks_take_is_refused_and_does_not_pile_up(stallable_cluster):
     cluster = stallable_cluster
     client = cluster.redis(timeout=30)
@@ -277,6 +282,7 @@ def test_a_load_above_what_the_disks_take_is_refused_and_does_not_pile_up(stalla
     cluster.wait_until_healthy(60)
 
 
+@pytest.mark.extended
 def test_disks_that_do_not_keep_up_write_what_clients_still_wait_for(stallable_cluster):
     cluster = stallable_cluster
     cluster.redis().execute_command("KV.CREATE", "t")

@@ -98,6 +98,7 @@ def test_snapshot_is_repeated_when_the_receiver_dies(small_log_cluster):
 
 
 @pytest.mark.parametrize("engine", ["LSM", "BTREE"])
+@pytest.mark.extended_cases("BTREE", "LSM")
 def test_nothing_of_an_interrupted_snapshot_stays(small_log_cluster, engine):
     """A record that came with a snapshot which was interrupted, and that was deleted before the next
     one, must not come back."""
@@ -162,6 +163,7 @@ def test_dropped_table_gives_its_space_back(fresh_cluster, engine):
 
 
 @pytest.mark.parametrize("is_stopped", [False, True])
+@pytest.mark.extended_cases("False")
 def test_a_table_of_many_shards_is_compacted_away_at_once(tmp_path, is_stopped):
     """Also by a node that is stopped right behind the drop. It lies between two tables, in one file."""
     for cluster in _running(tmp_path / "cluster", "--nodes", "1", "--spares", "0", "--replicas", "1"):

@@ -10,10 +10,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from conftest import NEWEST_RELEASED, REPOSITORY, need_released_versions
+from conftest import REPOSITORY
+from harness.releases import COMMITS, packages_of, require_release
+from harness.skips import require_privileges
 
 HERE = Path(__file__).parent
 SECONDS = 1_200
+pytestmark = pytest.mark.timeout(SECONDS + 120)
 
 
 def checks(module):
@@ -21,13 +24,15 @@ def checks(module):
 
 
 def run_checks(module, packages, directory):
+    require_privileges()
     (directory / "module").write_text(module)
     (directory / "packages").mkdir()
     for package in packages.glob("*.deb"):
         shutil.copy(package, directory / "packages")
-    (directory / "released").mkdir()
-    for package in NEWEST_RELEASED.glob("*.deb"):
-        shutil.copy(package, directory / "released")
+    for version in COMMITS:
+        for package in packages_of(version):
+            (directory / "released" / version).mkdir(parents=True, exist_ok=True)
+            shutil.copy(package, directory / "released" / version)
     for file in (*(HERE / "systemd").glob("*.py"), HERE / "console_blocks.py"):
         shutil.copy(file, directory)
     shutil.copytree(REPOSITORY / "Runbooks", directory / "Runbooks")
@@ -55,12 +60,12 @@ def run_checks(module, packages, directory):
     return json.loads(file.read_text())
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def results(packages, tmp_path_factory):
     return run_checks("checks", packages, tmp_path_factory.mktemp("systemd"))
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def runbook_results(packages, tmp_path_factory):
     return run_checks("runbook_checks", packages, tmp_path_factory.mktemp("systemd"))
 
@@ -71,19 +76,21 @@ def test_under_systemd(name, results):
 
 
 @pytest.mark.parametrize("name", checks("runbook_checks"))
+@pytest.mark.extended
 def test_runbooks_under_systemd(name, runbook_results):
     assert_passed(name, runbook_results)
 
 
 def assert_passed(name, results):
-    if name.startswith("released"):
-        need_released_versions()
     assert name in results, "the container ended before this check"
     assert results[name]["passed"], results[name]["text"]
     # Figures, for those who ask pytest for them with -rP.
     print(results[name]["text"])
+    for version in COMMITS if name.startswith("released") else ():
+        require_release(version)
 
 
+@pytest.mark.extended
 def test_packages_have_no_errors(packages):
     if not shutil.which("lintian"):
         pytest.skip("no lintian")

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from conftest import BINARIES, wait_for
+from harness.releases import only_first_release
 from mixed_cluster import MixedCluster
 from test_metrics import fetch, programs
 from test_split import Traffic, assert_tiled, shards
@@ -168,6 +169,7 @@ def test_upgrade_and_way_back(mixed, order):
     assert old <= new, old - new
 
 
+@only_first_release
 def test_an_engine_ahead_of_its_log_is_a_loss_from_now_on(mixed):
     """The released programs leave one so when they end while they take a snapshot over, and go on from there.
     Today's tell that from a log that was put back, once they have started with the store."""
@@ -195,14 +197,14 @@ def test_an_engine_ahead_of_its_log_is_a_loss_from_now_on(mixed):
     wait_for(lambda: "replica stopped" in said.read_text(), what="the replica's end")
 
 
-def test_an_old_node_when_the_level_has_risen(upgraded_cluster, released, tmp_path):
+def test_an_old_node_when_the_level_has_risen(upgraded_cluster, first_release, tmp_path):
     """It is refused by name, loses nothing, and goes on when its new program is back."""
     cluster, data = upgraded_cluster, upgraded_cluster.directory / "node-2/data"
     with Traffic(cluster, records=2_000) as traffic:
         do(cluster, "upgrade", "finish", "--yes")
         do(cluster, "playground", "stop", "node-2")
         before = {path: path.read_bytes() for path in data.rglob("*") if path.is_file()}
-        cluster.binaries = released / "programs"
+        cluster.binaries = first_release / "programs"
         refused = cluster.kvctl("playground", "start", "node-2")
         cluster.binaries = BINARIES
         assert refused.returncode == 1 and "of another version" in refused.stderr, refused.stderr
@@ -210,7 +212,7 @@ def test_an_old_node_when_the_level_has_risen(upgraded_cluster, released, tmp_pa
         # One that has no data to tell by.
         log = tmp_path / "node-9.log"
         with log.open("w") as output, subprocess.Popen(
-                [released / "programs/kvnode", "--name=node-9", f"--data={tmp_path / 'node-9'}",
+                [first_release / "programs/kvnode", "--name=node-9", f"--data={tmp_path / 'node-9'}",
                  "--listen-rpc=127.0.0.1:0", f"--controllers={cluster.info['controllers'][0]['rpc']}"],
                 stderr=output) as newcomer:
             wait_for(lambda: "node-9 knows levels up to 1" in log.read_text(), what="the refusal")

@@ -2,11 +2,10 @@
 faults, while clients write, read, delete and compare, and an operator has shards and replicas moved. Then it meets a round
 of test_chaos, with logs and engines that the released programs have begun.
 
-`make upgrades` does so with one cluster, `make chaos MINUTES=60 SEED=7` with several.
+`make test-all` does so with one cluster, `make chaos MINUTES=60 SEED=7` with several.
 """
 
 import math
-import os
 import random
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -14,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from conftest import BINARIES, wait_for
+from harness.releases import FIRST
 from ledger import Comparer, Ledger
 from test_chaos import (
     MINUTES,
@@ -32,8 +32,7 @@ from test_faults import seed_of, wait_for_progress
 from test_metadata_chaos import Operator, light_traffic
 from test_storage import fill
 
-pytestmark = [pytest.mark.long, pytest.mark.fault,
-              pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")]
+pytestmark = [pytest.mark.long, pytest.mark.fault]
 
 #: `make chaos` upgrades one cluster for so many minutes of rounds.
 MINUTES_PER_UPGRADE = 20
@@ -46,13 +45,15 @@ class Upgraded(BatteredNetwork):
 
     def __init__(self, directory, released):
         super().__init__(directory)
-        self.programs = dict.fromkeys(self.HOSTS, released)
+        self.programs = dict.fromkeys(self.HOSTS, released / "programs")
+        self.release = released.name
 
     def command(self, name):
         if self.programs[name] == BINARIES:
             return super().command(name)
         # The first release has no backup of the data.
-        unset = [f"--unset={variable}" for variable in self.environment if "DATA_BACKUP" in variable]
+        unset = [f"--unset={variable}" for variable in self.environment
+                 if "DATA_BACKUP" in variable and self.release == FIRST]
         return ["env", *unset, *(self.programs[name] / word.name if getattr(word, "parent", None) == BINARIES else word
                                  for word in super().command(name))]
 
@@ -66,7 +67,7 @@ class Upgraded(BatteredNetwork):
 
 @pytest.fixture
 def cluster(tmp_path, released):
-    yield from Upgraded(tmp_path / "cluster", released / "programs").running()
+    yield from Upgraded(tmp_path / "cluster", released).running()
 
 
 def amid_two_faults(harm, what, step, spared=()):

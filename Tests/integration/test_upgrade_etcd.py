@@ -11,6 +11,7 @@ pytestmark = [pytest.mark.fault,
 
 
 @pytest.mark.parametrize("mixed", [("--metadata", "etcd")], ids=["etcd"], indirect=True)
+@pytest.mark.extended
 def test_upgrade_and_way_back(mixed):  # noqa: F811
     names, released = ORDERS["controllers-first"], mixed.binaries
     with Traffic(mixed, records=2_000) as traffic:

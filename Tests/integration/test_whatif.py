@@ -52,6 +52,7 @@ def test_a_kept_answer_may_have_any_numbers(cluster, tmp_path):
     assert compared.returncode == 0 and "replicas replaced" in compared.stdout, compared
 
 
+@pytest.mark.extended
 def test_a_node_dies_as_foretold(cluster, tmp_path):
     node, file = leader(cluster), tmp_path / "forecast.json"
     forecast = cluster.json("whatif", "--lose", node)

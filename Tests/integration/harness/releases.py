@@ -1,0 +1,60 @@
+"""Released versions, for compatibility and mixed-version tests. Tests/releases.txt lists them."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from harness.skips import ExpectedSkip
+
+REPOSITORY = Path(__file__).resolve().parents[3]
+#: Published packages and the data that they stored, in one directory per commit. Optional.
+ARCHIVE = Path(os.environ.get("RELEASED", REPOSITORY.parent / "shared/released"))
+#: Where `make released` puts the packages that it builds from git history.
+BUILT = REPOSITORY / ".build/released"
+#: The commit of each version, oldest first.
+COMMITS = dict(line.split() for line in (REPOSITORY / "Tests/releases.txt").read_text().splitlines()
+               if line and not line.startswith("#"))
+FIRST = next(iter(COMMITS))
+
+
+def packages_of(version: str) -> list[Path]:
+    """Empty if they are not on this machine."""
+    commit = COMMITS[version]
+    return sorted((ARCHIVE / commit).glob("*.deb")) or sorted((BUILT / commit).glob("*.deb"))
+
+
+def require_release(version: str) -> None:
+    if not packages_of(version):
+        raise ExpectedSkip(f"no packages of release {version}: `make released` builds them from git history")
+
+
+def _unpacked(version: str, factory: pytest.TempPathFactory) -> Path:
+    require_release(version)
+    directory = factory.getbasetemp() / "released" / version
+    if not (directory / "programs").exists():
+        directory.mkdir(parents=True, exist_ok=True)
+        for package in packages_of(version):
+            subprocess.run(["dpkg-deb", "-x", package, directory], check=True)
+        # kvctl looks for the daemons beside itself.
+        (directory / "programs").mkdir()
+        for program in [*directory.glob("usr/bin/*"), *directory.glob("usr/sbin/*")]:
+            program.rename(directory / "programs" / program.name)
+    return directory
+
+
+@pytest.fixture(params=COMMITS)
+def released(request, tmp_path_factory):
+    """Each release in turn: its unpacked packages, in a directory named after the version, with `programs` in it."""
+    return _unpacked(request.param, tmp_path_factory)
+
+
+@pytest.fixture
+def first_release(tmp_path_factory):
+    """As `released`, for tests that need a cluster at format version 1."""
+    return _unpacked(FIRST, tmp_path_factory)
+
+
+#: For a test that gets `released` through a fixture, and is about what only the first release does.
+only_first_release = pytest.mark.parametrize("released", [FIRST], indirect=True)
