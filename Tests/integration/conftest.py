@@ -225,6 +225,18 @@ class Cluster:
     def groups(self):
         return self.json("groups")["groups"]
 
+    def groups_reported_since(self, moment):
+        """Fails until each leader has sent a heartbeat after `moment`: an earlier one misses the latest writes."""
+        # Before the question: the time that kvctl takes must not make an old heartbeat look new.
+        waited = (time.monotonic() - moment) * 1000
+        ages = {node["name"]: node["heartbeatAgeMillis"] for node in self.json("nodes")["nodes"]}
+        groups = self.groups()
+        for group in groups:
+            assert group["leader"], group
+            age = ages.get(group["leader"])
+            assert age is not None and age < waited, "a heartbeat of the leader's node"
+        return groups
+
     def group_of(self, table):
         """The group that holds the only shard of `table`."""
         shards = self.json("shards", table)["shards"]
@@ -241,9 +253,10 @@ class Cluster:
     def wait_until_caught_up(self, seconds=30):
         """Every group has a leader, and all its replicas follow it closely. Not "without lag":
         clients may be writing."""
+        began = time.monotonic()
+
         def check():
-            for group in self.groups():
-                assert group["leader"], group
+            for group in self.groups_reported_since(began):
                 for replica in group["replicas"]:
                     assert replica["state"] == "active", group
                     assert (replica["lag"] or 0) < 1000, group
@@ -252,9 +265,11 @@ class Cluster:
 
     def wait_until_caught_up_but(self, absent, seconds=30):
         """Every replica that is not on the node `absent` has everything that its leader has."""
+        began = time.monotonic()
+
         def check():
-            for group in self.groups():
-                assert group["leader"] not in (None, "", absent), group
+            for group in self.groups_reported_since(began):
+                assert group["leader"] != absent, group
                 for replica in group["replicas"]:
                     if replica["node"] != absent:
                         assert replica["state"] == "active" and replica["lag"] == 0, group
@@ -266,12 +281,7 @@ class Cluster:
         began = time.monotonic()
 
         def check():
-            heard = {node["name"]: node["heartbeatAgeMillis"] for node in self.json("nodes")["nodes"]}
-            waited = (time.monotonic() - began) * 1000
-            for group in self.groups():
-                assert group["leader"], group
-                # What it said before does not know the newest writes.
-                assert heard[group["leader"]] < waited, "a heartbeat of the leader's node"
+            for group in self.groups_reported_since(began):
                 for replica in group["replicas"]:
                     assert replica["state"] == "active" and replica["lag"] == 0, group
             return True

@@ -100,7 +100,7 @@ class Shell:
     def run(self, text):
         """Runs one command line; standard output and error together, and the exit code."""
         controllers = ",".join(one["rpc"] for one in self.cluster.info["controllers"])
-        environment = os.environ | self.cluster.environment | {
+        environment = os.environ | self.cluster.tuning.environment | self.cluster.environment | {
             "PATH": f"{STAND_INS}:{BINARIES}:{os.environ['PATH']}",
             "KVCTL_CONTROLLERS": controllers, "PLAYGROUND": str(self.cluster.directory)}
         result = subprocess.run(

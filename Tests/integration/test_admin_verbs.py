@@ -105,6 +105,7 @@ def test_a_dry_run_changes_nothing_whatever_the_verb(backed_up):
         "drain": {"node": "node-1"}, "move": {"shard": 1}, "metadata.migrate": {"to": "etcd"},
     }
 
+    cluster.wait_until_risen()
     before = state(cluster)
     planned = set()
     with AdminClient(address(cluster)) as client:

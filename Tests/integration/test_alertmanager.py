@@ -44,6 +44,7 @@ def test_where_an_alert_goes(name, severity):
     assert told.split() == [RECEIVERS.get(severity, "working-day")]
 
 
+@pytest.mark.docs
 def test_inhibitions_name_alerts_that_exist():
     names = {name for name, _ in ALERTS}
     text = EXAMPLE.read_text().partition("inhibit_rules:")[2]

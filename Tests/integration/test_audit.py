@@ -199,7 +199,7 @@ def test_words_are_looked_for_in_all_of_the_story(cluster):
 @pytest.mark.extended
 def test_now_is_compared_with_a_moment(cluster):
     """The differences are read from the words of decisions: each kind is made to happen."""
-    change(cluster, "config set rebalance off", "config set repair off", "table create shape --split m", "table create gone",
+    change(cluster, "config set repair off", "table create shape --split m", "table create gone",
            "table create again", "config set moves.max 3")
     change(cluster, *(f"drain {one['name']} --end" for one in cluster.json("nodes")["nodes"] if one["state"] == "draining"))
     cluster.wait_until_healthy()

@@ -242,6 +242,8 @@ def store():
 
 @pytest.mark.parametrize("rounds, ending", [(2, None), *(pytest.param(*one, marks=pytest.mark.long) for one in [
     (14, Session.the_disk_is_put_back), (14, Session.disks_are_lost), (1, Session.disks_are_lost)])])
+@pytest.mark.rules
+@pytest.mark.real_timers
 def test_the_backup_keeps_its_promises_or_says_that_it_is_behind(request, tmp_path, store, rounds, ending):
     session = Session(tmp_path, store, f"{SEED}/{request.node.callspec.id}")
     try:

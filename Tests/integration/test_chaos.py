@@ -562,6 +562,8 @@ def seed_behind(seed):
     return random.Random(seed).randrange(1 << 32)
 
 
+@pytest.mark.rules
+@pytest.mark.real_timers
 def test_two_faults_at_once(cluster, record_property):
     seed, end = seed_of(1), time.monotonic() + 60 * MINUTES
     cluster.wait_until_risen()

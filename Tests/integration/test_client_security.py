@@ -198,6 +198,7 @@ def is_out(client, why=""):
     return False
 
 
+@pytest.mark.timing
 def test_changes_hold_within_a_second(security, start):
     bert = User("bert", "right", {"*": ALL})
     router = start(users=[ANNA, bert])
@@ -259,6 +260,7 @@ def test_the_setting_is_the_password_of_default(security, start):
 
 
 @pytest.mark.extended
+@pytest.mark.timing
 def test_guesses_wait_and_nobody_else_does(start):
     router = start(users=[ANNA, User("bert", "right", {"*": ALL})])
     known = router.redis(username="anna", password="right")

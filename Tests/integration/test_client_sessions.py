@@ -18,6 +18,8 @@ from drawn_commands import NAMES, CommandTable, accepted_limits, resp
 from test_redis_protocol import read_reply
 from value_model import ANY, VALUE_MAX, foresee
 
+pytestmark = [pytest.mark.rules, pytest.mark.real_timers]
+
 SEED = int(os.environ.get("RANGEKEEPER_SEED", "1"))
 LIMITS = accepted_limits()
 #: More is another test's: a word of this size is copied some ten times until it is answered.

@@ -9,6 +9,8 @@ import pytest
 from conftest import Cluster, preloadable, wait_for
 from playwright.sync_api import expect, sync_playwright
 
+pytestmark = pytest.mark.rules
+
 # Other tests keep the processors busy.
 expect.set_options(timeout=30_000)
 

@@ -10,6 +10,8 @@ import pytest
 from conftest import Cluster, is_alive, wait_for
 from test_console_server import Browser, acting, rows
 
+pytestmark = pytest.mark.rules
+
 QUESTION = {"nodes": [], "controllers": [], "full": [], "added": 0, "load": [], "data": [], "settings": []}
 #: Keeps a process busy for a while.
 YEARS = QUESTION | {"seconds": 5 * 365 * 86_400, "load": [{"percent": 200}]}

@@ -10,6 +10,8 @@ import ssl
 import pytest
 from conftest import Cluster, run, wait_for
 
+pytestmark = pytest.mark.rules("repair")
+
 JSON = {"Content-Type": "application/json"}
 
 

@@ -210,6 +210,7 @@ def test_a_paused_acting_controller_is_deposed(controllers):
 
 
 @pytest.mark.extended
+@pytest.mark.rules("repair", "rebalance")
 def test_a_replacement_survives_its_controllers(controllers):
     assert controllers.kvctl("table", "create", "t").returncode == 0
     with controllers.redis() as client:

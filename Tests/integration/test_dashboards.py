@@ -15,6 +15,8 @@ from conftest import BINARIES, REPOSITORY, Cluster, wait_for
 from prometheus import Prometheus, parse, strangers
 from test_metrics import documented
 
+pytestmark = pytest.mark.rules("split.hot")
+
 SHIPPED = REPOSITORY / "dashboards" / "prometheus"
 GRAFANA = REPOSITORY / "dashboards" / "grafana"
 RUNBOOKS = REPOSITORY / "Runbooks"
@@ -69,6 +71,7 @@ def test_alerts_fire_and_are_quiet():
         assert process.returncode == 0, output
 
 
+@pytest.mark.docs
 def test_every_alert_has_both_cases():
     fires, quiet = set(), set()
     for path in (SHIPPED / "tests").glob("*.yml"):
@@ -83,6 +86,7 @@ def test_every_alert_has_both_cases():
     assert quiet == ALERTS - {ALWAYS}
 
 
+@pytest.mark.docs
 def test_every_alert_has_its_runbook():
     pages = {page.stem for page in RUNBOOKS.glob("KV*.md")}
     assert pages == ALERTS
@@ -90,6 +94,7 @@ def test_every_alert_has_its_runbook():
     assert [name for name in sorted(ALERTS) if f"({name}.md)" not in index] == []
 
 
+@pytest.mark.docs
 def test_dashboards_are_current():
     result = subprocess.run(["python3", GRAFANA / "generate.py", "--check"], text=True,
                             capture_output=True, timeout=30)
@@ -101,6 +106,7 @@ def panels(board):
 
 
 @pytest.mark.parametrize("uid", BOARDS)
+@pytest.mark.docs
 def test_board(uid):
     board = BOARDS[uid]
     assert board["uid"] == uid and board["schemaVersion"] >= 39 and not board["editable"]
@@ -164,7 +170,7 @@ def watched(tmp_path_factory):
         cluster.prometheus = Prometheus(cluster.info["prometheus"]["url"])
         with subprocess.Popen(
                 [BINARIES / "kvbench", "--port", str(cluster.resp_port), "--workload", "mixed",
-                 "--connections", "4", "--duration", "10m", "--single-hot-key"],
+                 "--connections", "4", "--rate", "1000", "--duration", "10m", "--single-hot-key"],
                 stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as load:
             try:
                 wait_for(lambda: is_settled(cluster.prometheus), 60, "scrapes and evaluations")

@@ -103,6 +103,8 @@ def backed_up(tmp_path):
 
 
 @pytest.mark.parametrize("moments", [8, pytest.param(300, marks=pytest.mark.long)])
+@pytest.mark.rules
+@pytest.mark.real_timers
 def test_any_moment_while_nodes_die_and_shards_move(backed_up, moments):
     cluster, seed = backed_up, random.Random(1)
     cluster.work("table", "create", "range", "--split", "k0200")
@@ -153,6 +155,7 @@ def test_any_moment_while_nodes_die_and_shards_move(backed_up, moments):
     assert refused.returncode == 7 and "hash" in refused.stderr, refused.stderr
 
 
+@pytest.mark.rules
 def test_a_lost_site(tmp_path):
     cluster, seed = BackedUp(tmp_path / "lost", "--nodes", "3", "--spares", "0"), random.Random(2)
     try:

@@ -25,7 +25,7 @@ def test_a_restored_table_can_be_restored(tmp_path):
         cluster.store_everything("copy")
         wait_for(lambda: all(one["step"] == "done" for one in cluster.json("ops", "list")["operations"]),
                  60, "pages of the restored table")
-        assert sum(told(cluster, "pages_total")) > 0
+        wait_for(lambda: sum(told(cluster, "pages_total")) > 0, what="the pages in the metrics")
         # What is written and deleted since counts above the page.
         cluster.model["copy"] = dict(records)
         cluster.load(seed, ["copy"], 3)

@@ -32,6 +32,7 @@ def flip_byte(path, offset):
 
 @pytest.mark.parametrize("engine", ["LSM", "BTREE"])
 @pytest.mark.extended_cases("BTREE")
+@pytest.mark.rules("repair")
 def test_a_full_disk_takes_no_puts_and_goes_on_by_itself(small_log_cluster, small_disk, engine):
     cluster = small_log_cluster
     client = cluster.redis(timeout=30)
@@ -152,6 +153,7 @@ def test_rot_amid_the_log_is_refused_with_a_code_of_its_own(fresh_cluster):
 
 @pytest.mark.parametrize("count", [1, 4])
 @pytest.mark.extended_cases("1", "4")
+@pytest.mark.rules("repair")
 def test_rot_in_a_table_file_is_never_served(small_log_cluster, count):
     """Whoever leads: the record itself, or an error until somebody else leads."""
     cluster = small_log_cluster

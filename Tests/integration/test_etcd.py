@@ -335,6 +335,7 @@ def test_etcd_down_for_a_while(on_etcd, etcd):
     on_etcd.check_nothing_was_decided_twice()
 
 
+@pytest.mark.rules
 def test_the_audit_log_in_etcd_is_checked_and_not_a_copy_of_it(on_etcd, etcd):
     create(on_etcd, "t")
     assert on_etcd.kvctl("audit", "verify").returncode == 0

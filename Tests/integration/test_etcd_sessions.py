@@ -148,6 +148,8 @@ class Session:
 
 @pytest.mark.parametrize("rounds", [2, pytest.param(16, marks=pytest.mark.long)])
 @pytest.mark.extended_cases("2")
+@pytest.mark.rules
+@pytest.mark.real_timers
 def test_a_controller_outlasts_what_etcd_answers(tmp_path, rounds):
     etcd = Etcd(tmp_path / "etcd", members=1, flags=["--bcrypt-cost", "4"])
     members = [EtcdGateway(etcd.clients[0]) for _ in range(3)]
@@ -171,6 +173,7 @@ def test_a_controller_outlasts_what_etcd_answers(tmp_path, rounds):
         etcd.close()
 
 
+@pytest.mark.timing
 def test_no_controller_acts_on_a_session_that_is_nearly_over(tmp_path):
     """Etcd takes the keep-alives, but its answer comes only when the last one that was answered counts no more."""
     etcd = Etcd(tmp_path / "etcd", members=1)

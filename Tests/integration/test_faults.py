@@ -76,6 +76,8 @@ def test_kill_of_all_processes_at_once(fresh_cluster, engine):
 
 
 @pytest.mark.extended
+@pytest.mark.rules
+@pytest.mark.real_timers
 def test_repeated_kills_of_random_processes(fresh_cluster):
     """Several deaths in a row, of every kind of process, each one started again."""
     seed = int(os.environ.get("RANGEKEEPER_SEED") or random.randrange(1 << 32))
@@ -135,6 +137,7 @@ def test_failover_as_a_client_sees_it(fresh_cluster, record_property):
     assert max(gaps) < FAILOVER_SECONDS_MAX
 
 
+@pytest.mark.real_timers
 def test_paused_leader_serves_nothing_stale(fresh_cluster):
     create(fresh_cluster, "register")
     with Workload(fresh_cluster, "register", keys=6) as workload:
@@ -228,6 +231,7 @@ def test_groups_of_five_survive_two_deaths(tmp_path):
         cluster.kvctl("playground", "down")
 
 
+@pytest.mark.rules("repair")
 def test_wiped_node_gets_a_new_identity(fresh_cluster):
     create(fresh_cluster, "inserts")
     create(fresh_cluster, "register")
@@ -374,6 +378,8 @@ def seed_of(default):
 
 
 @pytest.mark.extended
+@pytest.mark.rules
+@pytest.mark.real_timers
 def test_names_while_leaders_and_routers_die_and_freeze(tmp_path):
     """Counters, conditional writes, deadlines, small hashes and transactions, while their table is split and moved."""
     seed = seed_of(1)

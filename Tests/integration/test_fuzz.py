@@ -254,6 +254,8 @@ def throw(generator, target, address, first, bodies):
     assert sent > 50
 
 
+@pytest.mark.rules
+@pytest.mark.real_timers
 def test_mutated_frames_at_a_node(target):
     generator = random.Random(SEED)
     group, shard = target.group["id"], target.shard["id"]
@@ -266,6 +268,8 @@ def test_mutated_frames_at_a_node(target):
     target.check_service()
 
 
+@pytest.mark.rules
+@pytest.mark.real_timers
 def test_messages_of_a_peer_with_extreme_numbers(target):
     """A broken peer may cost one replica its place, never a process."""
     name = next(replica["node"] for replica in target.group["replicas"]
@@ -349,6 +353,8 @@ def test_frame_full_of_tiny_operations(target):
     target.check_service()
 
 
+@pytest.mark.rules
+@pytest.mark.real_timers
 def test_mutated_frames_at_the_controller(target):
     generator = random.Random(SEED)
     first = [hello(NODE, 1), hello(NODE), hello(ROUTER), hello(TOOL)]
@@ -358,6 +364,8 @@ def test_mutated_frames_at_the_controller(target):
     target.cluster.redis().hset("after", "k", "v")
 
 
+@pytest.mark.rules
+@pytest.mark.real_timers
 def test_mutated_commands_at_the_router(target):
     generator = random.Random(SEED)
     address = target.cluster.daemons["router-1"]["resp"]

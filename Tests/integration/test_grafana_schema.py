@@ -10,6 +10,8 @@ from grafana_foundation_sdk.models.dashboard import Dashboard
 
 from conftest import REPOSITORY
 
+pytestmark = pytest.mark.docs
+
 # Without them options of panels and queries would pass unread.
 register_default_plugins()
 

@@ -8,6 +8,8 @@ from conftest import BINARIES, Cluster, preloadable, wait_for
 from playwright.sync_api import expect
 from test_console import chromium  # noqa: F401
 
+pytestmark = [pytest.mark.rules, pytest.mark.real_timers]
+
 EVENING = -16 * 3_600 * 10**9
 MOST = 3
 

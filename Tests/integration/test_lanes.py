@@ -32,7 +32,6 @@ def cluster(tmp_path_factory):
     try:
         cluster.up()
         cluster.wait_until_risen()
-        do(cluster, "config", "set", "split.hot", "off")
         for table, engine in [("plain", "lsm"), ("lsm", "lsm"), ("btree", "btree")]:
             do(cluster, "table", "create", table, "--engine", engine)
             cluster.redis().hset(table, mapping={key(one): key(one) for one in range(RECORDS)})

@@ -80,15 +80,8 @@ def test_every_operation_is_counted_once(fresh_cluster):
              what=f"the totals to be 1301 and 3500 above {reads} and {writes}")
 
 
-@pytest.fixture
-def unruled_cluster(fresh_cluster):
-    """The controller leaves hot shards where they are."""
-    assert fresh_cluster.kvctl("config", "set", "split.hot", "off").returncode == 0
-    return fresh_cluster
-
-
-def test_a_hot_part_has_its_median(unruled_cluster):
-    cluster = unruled_cluster
+def test_a_hot_part_has_its_median(fresh_cluster):
+    cluster = fresh_cluster
     cluster.redis().execute_command("KV.CREATE", "warm")
     with under_load(cluster, "warm", "--workload", "mixed", "--hot", "0.1:0.9"):
         shard = wait_for(lambda: (line(cluster, "warm") or {}).get("median") and
@@ -114,8 +107,8 @@ def test_a_hot_part_has_its_median(unruled_cluster):
 
 
 @pytest.mark.extended
-def test_a_single_hot_key_is_named(unruled_cluster):
-    cluster = unruled_cluster
+def test_a_single_hot_key_is_named(fresh_cluster):
+    cluster = fresh_cluster
     cluster.redis().execute_command("KV.CREATE", "single")
     with under_load(cluster, "single", "--workload", "put", "--single-hot-key"):
         shard = wait_for(lambda: (line(cluster, "single") or {}).get("hottest") and

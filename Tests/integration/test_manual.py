@@ -9,10 +9,14 @@ from conftest import REPOSITORY, run
 from runbooks import check_existence
 from test_metrics import documented
 
+# The shared cluster must report the production defaults.
+pytestmark = pytest.mark.rules
+
 README = REPOSITORY / "README.md"
 #: What the packages install, beside each other. README.md is not among it.
 INSTALLED = [REPOSITORY / name for name in ("docs", "Runbooks", "dashboards")]
-PAGES = [README, *(page for folder in INSTALLED for page in sorted(folder.rglob("*.md")))]
+CONTRIBUTING = REPOSITORY / "CONTRIBUTING.md"
+PAGES = [README, CONTRIBUTING, *(page for folder in INSTALLED for page in sorted(folder.rglob("*.md")))]
 #: The others are about the code.
 FOR_USERS = [page for page in PAGES if page.parent.name != "internals"]
 #: Names with a dot that are files, units or credentials.
@@ -84,12 +88,14 @@ def anchors(page):
     return found
 
 
+@pytest.mark.docs
 def test_every_link_leads_to_a_page_and_a_heading():
     broken = [f"{name(page)}: {target.name}#{heading}" for page in PAGES for target, heading in links(page)
               if not target.exists() or (heading and heading not in anchors(target))]
     assert not broken
 
 
+@pytest.mark.docs
 def test_every_page_is_found_from_the_readme():
     found, waiting = set(), [README]
     while waiting:
@@ -100,6 +106,7 @@ def test_every_page_is_found_from_the_readme():
     assert not [name(page) for page in PAGES if page not in found]
 
 
+@pytest.mark.docs
 def test_tables_have_rows_as_wide_as_their_head():
     wrong = []
     for page in PAGES:
@@ -118,6 +125,7 @@ def section(page, anchor):
 
 
 @pytest.mark.parametrize("question", QUESTIONS)
+@pytest.mark.docs
 def test_the_second_click_answers(question):
     answers = REPOSITORY / "docs/README.md"
     assert (answers, "") in links(README)
@@ -126,6 +134,7 @@ def test_the_second_click_answers(question):
     assert any(QUESTIONS[question] in section(answers.parent / path, anchor) for path, _, anchor in places)
 
 
+@pytest.mark.docs
 def test_pages_that_other_files_name_exist():
     files = [file for folder in ("Sources", "scripts", "systemd", "debian", "dashboards", "containers")
              for file in (REPOSITORY / folder).rglob("*") if file.is_file() and file.suffix != ".pyc"]
@@ -135,6 +144,7 @@ def test_pages_that_other_files_name_exist():
     assert not missing
 
 
+@pytest.mark.docs
 def test_sources_that_pages_name_exist():
     """By their whole path, or by its end."""
     there = [f"/{name(path)}" for folder in ("Sources", "Tests", "scripts", "dashboards")
@@ -144,9 +154,10 @@ def test_sources_that_pages_name_exist():
     assert not [f"{name(page)}: {path}" for page, path in named if not any(one.endswith(f"/{path}") for one in there)]
 
 
+@pytest.mark.docs
 def test_installed_pages_need_no_others():
-    outside = [f"{name(page)}: {name(target)}" for page in PAGES if page != README for target, _ in links(page)
-               if not any(target.is_relative_to(folder) for folder in INSTALLED)]
+    outside = [f"{name(page)}: {name(target)}" for page in PAGES if page.parent != REPOSITORY
+               for target, _ in links(page) if not any(target.is_relative_to(folder) for folder in INSTALLED)]
     assert not outside
 
 
@@ -191,6 +202,7 @@ def test_settings_exist(cluster):
     assert len(flags) > 50 and not unknown
 
 
+@pytest.mark.docs
 def test_metrics_exist():
     families = {family for table in documented().values() for family in table}
     unknown = {f"{name(page)}: {metric}" for page in FOR_USERS if page.name != "metrics.md"
@@ -206,6 +218,7 @@ def test_run_time_settings_are_those_of_the_page(cluster):
     assert rows == [(setting["name"], setting["default"]) for setting in cluster.json("config", "list")["settings"]]
 
 
+@pytest.mark.docs
 def test_limits_are_those_of_the_sources():
     source = (REPOSITORY / "Sources/base/KVBase/Limits.swift").read_text()
     values = {limit: int(number.replace("_", "")) << int(shift or 0) for limit, number, shift in

@@ -455,7 +455,8 @@ def test_only_the_acting_controller_tells_of_the_cluster(tmp_path):
         again, others = wait_for(acting, what="the first controller silent about the cluster")
         assert again["name"] == second["name"]
         assert first["name"] in [each["name"] for each in others]
-        assert value(second, "kvcontroller_groups", health="ok") == len(cluster.groups())
+        wait_for(lambda: value(second, "kvcontroller_groups", health="ok") == len(cluster.groups()),
+                 what="healthy groups in the new controller's metrics")
     finally:
         for name in stopped:
             cluster.resume(name)

@@ -500,7 +500,7 @@ def test_a_copy_rests_when_it_is_told_to(cluster, load):
     cluster.show((SHARD, b"", None, 2, 2))
     for _ in range(5):
         cluster.hold(2)
-        before = cluster.copy(2)
+        before = wait_for(lambda: cluster.copy(2), what="a heartbeat that reports the copy")
         more(load, 50)
     # What was asked for before it was told may still have come.
     after = cluster.copy(2)

@@ -245,6 +245,7 @@ class Load:
 
 
 @pytest.mark.extended
+@pytest.mark.rules("split.hot")
 def test_a_proposal_is_shown_dropped_and_applied(fresh_cluster):
     cluster = fresh_cluster
     for name, value in [("split.hot", "propose"), ("split.rate", "200"), ("split.sustain", "1s"),

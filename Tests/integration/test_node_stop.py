@@ -85,6 +85,7 @@ def calm(fresh_cluster):
 
 
 @pytest.mark.parametrize("lag", [0, 0.3, 0.7])
+@pytest.mark.real_timers
 def test_both_followers_pause(calm, lag):
     """Nothing that is logged can be committed for a while, and nobody can take the leadership over."""
     cluster = calm
@@ -102,6 +103,7 @@ def test_both_followers_pause(calm, lag):
         writers.go_on()
 
 
+@pytest.mark.real_timers
 def test_the_only_follower_that_answers_lags(stallable_cluster):
     """It hears its leader, but its disk does not take what it is sent: for longer than leaderships are
     handed over. The writes that wait are answered when it catches up, before the node ends."""

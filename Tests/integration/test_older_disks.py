@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from conftest import _running, wait_for
 
-pytestmark = pytest.mark.fault
+pytestmark = [pytest.mark.fault, pytest.mark.rules("repair")]
 
 #: Replicas elect by themselves after 3 s at the latest.
 ELECTIONS = 4
@@ -85,7 +85,7 @@ def test_what_two_nodes_had_is_waited_for(cluster):
     start_without_leaders(cluster, victim, laggard)
     assert not cluster.group_of("t")["leader"]
     said = f"writes are missing on {victim}, as after a disk was put back from a copy: start {keeper};"
-    assert said in advice(cluster)
+    wait_for(lambda: said in advice(cluster), what="the advice")
     assert f"{victim} lacks entries of group {group['id']} that it had" in cluster.kvctl("why").stdout
     # The node knows it by now.
     cluster.kill("controller-1", victim)

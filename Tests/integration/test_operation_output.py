@@ -87,6 +87,7 @@ def screens(fake, *words, columns=200):
     return [line for line in lines if line.strip()], output, process.wait()
 
 
+@pytest.mark.timing
 def test_the_bar_tells_bytes_rate_and_time_left():
     progress = Progress((0, operation("forming")), (0.5, copying(10 * MIB)),
                         (4, operation("done", outcome="group 2 has it")))
@@ -195,6 +196,7 @@ def test_a_paused_copy_rests_for_the_sake_of_nobody():
     assert "paused, copying" in shown and "for the sake" not in shown
 
 
+@pytest.mark.timing
 def test_without_a_terminal_each_step_is_one_line():
     progress = Progress((0, operation("splitting")), (0.5, operation("copying")),
                         (1, operation("copying", paused=True)), (1.5, operation("done")))

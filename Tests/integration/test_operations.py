@@ -106,6 +106,7 @@ def test_planned_changes_of_leaders_cost_no_answer(fresh_cluster):
     cluster.wait_until_equal()
 
 
+@pytest.mark.rules("repair")
 def test_node_killed_for_good_is_repaired(fresh_cluster, record_property):
     cluster = fresh_cluster
     create(cluster, "inserts")
@@ -158,6 +159,7 @@ def test_dead_spares_are_passed_over(spares_cluster):
 
 
 @pytest.mark.extended
+@pytest.mark.rules("repair")
 def test_of_three_spares_the_one_that_is_neither_dead_nor_full_takes_over(tmp_path):
     require_privileges()
     directory = tmp_path / "cluster"
@@ -254,6 +256,7 @@ def test_drain_and_transfer(spares_cluster):
     assert state[target] == "up"
 
 
+@pytest.mark.rules
 def test_refusals_say_what_would_work(fresh_cluster):
     cluster = fresh_cluster
     assert "there are" in refusal(cluster, "replace", "node-9")
@@ -307,6 +310,7 @@ def test_replacement_that_needs_a_snapshot(small_log_cluster, engine):
 
 
 @pytest.mark.extended
+@pytest.mark.rules("repair")
 def test_wiped_node_is_replaced_and_joins_anew(fresh_cluster):
     cluster = fresh_cluster
     create(cluster, "inserts")
@@ -326,6 +330,7 @@ def test_wiped_node_is_replaced_and_joins_anew(fresh_cluster):
 
 
 @pytest.mark.parametrize("delay", [0.0, 0.3])
+@pytest.mark.rules("repair")
 def test_spare_killed_during_a_replace(spares_cluster, delay):
     cluster = spares_cluster
     create(cluster, "inserts")
@@ -347,6 +352,7 @@ def test_spare_killed_during_a_replace(spares_cluster, delay):
 
 
 @pytest.mark.extended
+@pytest.mark.rules("repair")
 def test_a_group_formed_short_is_filled(tmp_path):
     """Three nodes for a table that asks for five replicas: refused, then allowed; filled by hand
     and by repair from the spares, under load."""

@@ -247,6 +247,8 @@ def cluster(tmp_path):
 
 
 @pytest.mark.extended
+@pytest.mark.rules
+@pytest.mark.real_timers
 def test_every_command_and_flag_ends_as_documented(cluster, tmp_path):
     source = random.Random(SEED)
     operator = Operator(cluster, tmp_path, source)

@@ -82,6 +82,7 @@ def test_planned_changes_of_leaders_cost_no_answer(fresh_cluster, pipelines):
 
 
 @pytest.mark.extended
+@pytest.mark.timing
 def test_a_leader_that_freezes_costs_no_answer(fresh_cluster, pipelines):
     """What had reached it the next one carries out, unless it took effect already."""
     for _ in range(3):

@@ -313,12 +313,14 @@ def client(port, protocol):
 # Command by command
 
 
+@pytest.mark.timing
 def test_each_command_on_a_connection_of_its_own(port, protocol, prefix):
     for command, answer in lines(TRANSCRIPT, prefix):
         with Connection(port, protocol) as connection:
             assert connection.ask(command) == answer, command
 
 
+@pytest.mark.timing
 def test_all_commands_in_one_pipeline(port, protocol, prefix):
     script = list(lines(TRANSCRIPT, prefix))
     with Connection(port, protocol) as connection:
@@ -427,6 +429,7 @@ def test_random_fields(client, prefix, ending):
     assert all(fields[key] == value for key, value in pairs)
 
 
+@pytest.mark.timing
 def test_values_expire(client, prefix):
     client.set(f"{prefix}:a", "1", px=300)
     client.hset(prefix, mapping={"a": "1", "b": "2"})
@@ -619,6 +622,7 @@ def test_names_of_tables_are_looked_at_in_transactions(client, prefix):
     assert pipeline.execute() == [-1, -1, 1, "hash", -1]
 
 
+@pytest.mark.timing
 def test_hashes_are_replaced_at_once(client, prefix):
     """As programs do it, with names that would be those of tables otherwise."""
     for name in (prefix, f"{prefix}:h"):

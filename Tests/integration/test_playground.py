@@ -37,6 +37,7 @@ def test_playground_json_names_every_daemon(cluster):
     assert info["routers"][0]["admin"] == f"127.0.0.1:{cluster.port_base + 1}"
 
 
+@pytest.mark.rules
 def test_a_new_playground_takes_plain_keys_at_once(tmp_path):
     cluster = Cluster(tmp_path / "new", "--nodes", "3")
     try:
@@ -71,6 +72,7 @@ def test_prometheus_beside_an_old_playground(tmp_path):
     assert not (tmp_path / "one").exists()
 
 
+@pytest.mark.rules
 def test_accepts_writes_at_once(tmp_path):
     one = Cluster(tmp_path / "one")
     try:
@@ -80,6 +82,7 @@ def test_accepts_writes_at_once(tmp_path):
         one.down()
 
 
+@pytest.mark.rules
 def test_status_of_a_healthy_cluster(fresh_cluster):
     cluster = fresh_cluster
     cluster.wait_until_healthy()

@@ -42,7 +42,8 @@ def test_records_of_a_table_without_a_leader(start):
     assert client.hgetall("t") == {b"b": b"3", b"c": b"4"}
     assert client.hlen("t") == 2 and client.hkeys("t") == [b"b", b"c"]
     # Not only the two that were waited for.
-    assert sum(key[2:] == b"b" for records in fake.held.values() for key in records) == 3
+    wait_for(lambda: sum(key[2:] == b"b" for records in list(fake.held.values()) for key in list(records)) == 3,
+             what="the record on all three owners")
     described = client.execute_command("KV.DESCRIBE", "t")
     described = dict(zip(described[::2], described[1::2])) if isinstance(described, list) else described
     assert described[b"consistency"] == b"QUORUM" and (described[b"write"], described[b"read"]) == (2, 2)

@@ -16,7 +16,6 @@ def lopsided(tmp_path):
     """Three nodes that hold everything, and one that was a spare; the rule does nothing."""
     patient = {"KVCONTROLLERD_NODE_SUSPECT_AFTER": "10s", "KVCONTROLLERD_NODE_DOWN_AFTER": "11s"}
     for cluster in _running(tmp_path / "cluster", "--nodes", "4", "--spares", "1", "--groups", "4", environment=patient):
-        do(cluster, "config", "set", "rebalance", "off")
         do(cluster, "node", "spare", "node-4", "--end")
         yield cluster
 

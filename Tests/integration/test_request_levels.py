@@ -136,6 +136,8 @@ class Counter:
 
 @pytest.mark.fault
 @pytest.mark.extended
+@pytest.mark.rules
+@pytest.mark.real_timers
 def test_ages_are_true_while_nodes_freeze(fresh_cluster):
     cluster = fresh_cluster
     cluster.wait_until_risen()
@@ -159,6 +161,7 @@ def test_ages_are_true_while_nodes_freeze(fresh_cluster):
 
 
 @pytest.mark.fault
+@pytest.mark.real_timers
 def test_one_replica_of_three_goes_on_with_what_it_may(fresh_cluster):
     """The leader alone takes writes for a moment, and answers old reads as long as it is asked."""
     cluster = fresh_cluster

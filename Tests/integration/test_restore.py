@@ -122,6 +122,7 @@ def before(cluster):
     cluster.work("backup", "now")
 
 
+@pytest.mark.rules("repair")
 def test_an_older_backup_and_the_groups_give_the_metadata_back(restored):
     cluster = restored
     cluster.work("config", "set", "moves.max", "3")
@@ -244,6 +245,7 @@ def test_what_is_missing_is_said_and_not_restored_unasked(restored):
     cluster.check_everything_is_there()
 
 
+@pytest.mark.rules
 def test_three_controllers_are_lost_and_three_come_back(tmp_path):
     cluster = RestoredControllers(tmp_path / "cluster", "--controllers", "3")
     try:

@@ -487,6 +487,7 @@ def test_descriptors_are_kept_for_nodes_and_the_admin_server(fake, tmp_path):
 
 
 @pytest.mark.parametrize("flags", [[], ["--auth-password=secret"]], ids=["open", "password"])
+@pytest.mark.timing
 def test_a_router_that_reaches_no_node_says_so_within_two_seconds(fake, tmp_path, flags):
     router = Router(fake, tmp_path / "router.log", "--stop-delay=0", *flags)
     connection = router.raw()

@@ -13,6 +13,9 @@ from runbooks import FOLDER, HEADINGS, Shell, blocks, check_existence, help_of
 from test_clocks import restart
 from test_disk_faults import flip_byte
 
+# The pages describe clusters with the default rules.
+pytestmark = pytest.mark.rules
+
 PAGES = sorted(path for path in FOLDER.glob("*.md") if path.name != "README.md")
 ALERT_PAGES = [page for page in PAGES if page.name.startswith("KV")]
 PROCEDURES = [page for page in PAGES if page.stem[:2] not in ("KV", "RK")]
@@ -25,11 +28,13 @@ def codes():
     return found
 
 
+@pytest.mark.docs
 def test_every_finding_has_its_page_and_every_page_its_finding():
     assert len(codes()) >= 13
     assert {page.stem for page in FOLDER.glob("RK*.md")} == codes()
 
 
+@pytest.mark.docs
 def test_every_page_is_listed():
     index = (FOLDER / "README.md").read_text()
     assert [page.name for page in PAGES if f"({page.name})" not in index] == []
@@ -37,6 +42,7 @@ def test_every_page_is_listed():
 
 @pytest.mark.parametrize("page", [page for page in PAGES if page.stem[:2] in ("RK", "KV")],
                          ids=lambda page: page.stem)
+@pytest.mark.docs
 def test_headings(page):
     text = page.read_text()
     assert text.startswith(f"# {page.stem}: ")
@@ -235,6 +241,7 @@ def verdict(lines):
 
 
 @pytest.mark.parametrize("page", ALERT_PAGES, ids=lambda page: page.stem)
+@pytest.mark.docs
 def test_no_alert_shows_that_all_is_well(page):
     """Outputs are of when the alert fires."""
     assert "\nhealthy: " not in page.read_text()
@@ -302,6 +309,7 @@ def state_of(cluster, name):
 
 @pytest.mark.parametrize("page", ALERT_PAGES, ids=lambda page: page.stem)
 @pytest.mark.extended
+@pytest.mark.shares_fixtures
 def test_diagnosis(page, request):
     is_broken = page.stem in BROKEN
     shell = (request.getfixturevalue(BROKEN[page.stem]) if is_broken
@@ -329,8 +337,13 @@ def test_commands_of_the_released_pages(calm_cluster, released):
         text = re.sub(r"^```\w.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
         for block in re.findall(r"^```\n(.*?)^```$", text, re.DOTALL | re.MULTILINE):
             looks |= set(re.findall(r"^kvctl [^#\n]*[^#\s]", block, re.MULTILINE))
-    assert len(looks) == 21
+    assert len(looks) == {"0.1": 21, "0.3": 31}[released.name]
+    calm_cluster.wait_until_risen()
     shell = Shell(calm_cluster)
     for look in sorted(looks):
+        if look.startswith("kvctl restore --data "):
+            # Needs an empty cluster and the backup of a lost one.
+            check_existence(look)
+            continue
         named = re.sub(r"\b(group|shard) ID", lambda match: f"{match[1]} {match[1].upper()}", look)
         shell.check(Command(named.replace(" ID", " OPERATION")))

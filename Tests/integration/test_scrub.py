@@ -63,6 +63,7 @@ def check_repaired(cluster, victim, records):
     assert cluster.redis(timeout=60).hgetall("t") == records
 
 
+@pytest.mark.rules("repair")
 def test_rot_in_a_table_file_is_found_and_repaired(repaired_cluster):
     cluster = repaired_cluster
     records, victim = filled(cluster)
@@ -85,13 +86,19 @@ def test_rot_in_a_table_file_is_found_and_repaired(repaired_cluster):
     assert disk["state"] == "damaged" and str(table) in disk["finding"]
     assert failures(daemon, "engine") == 1 and failures(daemon, "log") == 0
     assert "scrub found damage" in (cluster.directory / "logs" / f"{victim}.log").read_text()
-    findings = cluster.json("doctor")["findings"]
-    assert "RK021" in {finding["code"] for finding in findings}
+
+    def reported():
+        findings = cluster.json("doctor")["findings"]
+        assert "RK021" in {finding["code"] for finding in findings}
+        return findings
+
+    findings = wait_for(reported, what="the finding of the failed disk")
     assert not any(finding["advice"].startswith("start it") for finding in findings), findings
     check_repaired(cluster, victim, records)
 
 
 @pytest.mark.extended
+@pytest.mark.rules("repair")
 def test_rot_in_the_tree_is_found_and_repaired(repaired_cluster):
     cluster = repaired_cluster
     records, victim = filled(cluster, engine="BTREE")
@@ -111,6 +118,7 @@ def test_rot_in_the_tree_is_found_and_repaired(repaired_cluster):
 
 
 @pytest.mark.extended
+@pytest.mark.rules("repair")
 def test_a_read_of_rot_in_the_tree_is_not_answered(repaired_cluster):
     cluster = repaired_cluster
     records, _ = filled(cluster, engine="BTREE")
@@ -126,6 +134,7 @@ def test_a_read_of_rot_in_the_tree_is_not_answered(repaired_cluster):
     check_repaired(cluster, leader, records)
 
 
+@pytest.mark.rules("repair")
 def test_rot_in_the_log_is_found_and_repaired(repaired_cluster):
     cluster = repaired_cluster
     records, victim = filled(cluster, 2000)

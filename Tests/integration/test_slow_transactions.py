@@ -8,6 +8,8 @@ import redis
 from conftest import Cluster, preloadable, wait_for
 from test_node_commands import do
 
+pytestmark = pytest.mark.real_timers
+
 RECORDS = 1_200
 KEYS = [f"{number:04}" for number in range(RECORDS)]
 #: Together they are more than a transaction may read, which does not hold for what it watches.

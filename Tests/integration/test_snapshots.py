@@ -5,6 +5,7 @@ import random
 
 import pytest
 from conftest import BINARIES, Cluster, _running, wait_for
+from harness.releases import FIRST
 
 SLOW_COPIES = {"KVNODE_LOG_CHECKPOINT": "4MiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_COPY_RATE": "8MiB"}
 
@@ -20,8 +21,6 @@ class Table:
     def __init__(self, cluster, engine, count):
         self.cluster, self.count = cluster, count
         self.random = random.Random(1)
-        # On a fast machine the writes would get the table split.
-        assert cluster.kvctl("config", "set", "split.hot", "off").returncode == 0
         self.client = cluster.redis(timeout=30)
         self.client.execute_command("KV.CREATE", "t", "ENGINE", engine)
         group = cluster.group_of("t")
@@ -108,7 +107,9 @@ def test_snapshots_between_versions(tmp_path, released, older):
                 cluster.start(node)
             cluster.binaries = released / "programs"
         table.catch_up()
-        assert table.logged("snapshot installed")[0] == table.logged("receiving a snapshot")[0]
+        begun, installed = table.logged("receiving a snapshot")[0], table.logged("snapshot installed")[0]
+        # Snapshots of the first release do not advance.
+        assert (installed == begun) if released.name == FIRST else (installed > begun)
         table.check_follower()
     finally:
         cluster.down()

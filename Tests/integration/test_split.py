@@ -222,6 +222,7 @@ def test_leader_is_replaced_during_the_copy(slow_cluster):
     cluster.wait_until_equal()
 
 
+@pytest.mark.rules("split.hot")
 def test_hot_table_is_split_by_the_controller_alone(fresh_cluster):
     cluster = fresh_cluster
     for name, value in (("split.rate", 300), ("split.sustain", "2s"), ("split.hot", "auto")):

@@ -51,6 +51,8 @@ class Stopwatch:
         return time.monotonic() - start
 
 
+@pytest.mark.rules("repair")
+@pytest.mark.real_timers
 def test_a_leader_whose_disk_stalls_is_relieved(stallable_cluster, record_property):
     cluster = stallable_cluster
     for table in ("inserts", "register"):
@@ -103,7 +105,7 @@ def test_a_stalled_leader_fences_itself_without_a_controller(stallable_cluster, 
         accepted = Stopwatch(cluster, "register").first_write_from(start, 60)
         wait_for_progress(workload)
         cluster.start("controller-1")
-        assert leads_elsewhere(cluster, "register", victim)
+        wait_for(lambda: leads_elsewhere(cluster, "register", victim), what="the report of the new leader")
         cluster.unstall()
         wait_for_progress(workload)
     print(f"without a controller: write accepted after {accepted:.2f} s")
@@ -113,6 +115,7 @@ def test_a_stalled_leader_fences_itself_without_a_controller(stallable_cluster, 
 
 
 @pytest.mark.extended
+@pytest.mark.rules("repair")
 def test_an_ill_follower_is_left_alone_and_gets_well(stallable_cluster):
     cluster = stallable_cluster
     client = cluster.redis()
@@ -140,6 +143,7 @@ def test_an_ill_follower_is_left_alone_and_gets_well(stallable_cluster):
 
 
 @pytest.mark.extended
+@pytest.mark.rules("repair")
 def test_a_node_that_stays_ill_is_replaced(stallable_cluster):
     cluster = stallable_cluster
     cluster.redis().execute_command("KV.CREATE", "register")
@@ -171,6 +175,7 @@ def steady_cluster(tmp_path, small_disk):
     yield from _running(directory)
 
 
+@pytest.mark.timing
 def test_large_answers_hold_up_nobody(steady_cluster):
     """One client asks for 400 MB at once; the others share its router and its node."""
     client = steady_cluster.redis(timeout=60)
@@ -247,6 +252,7 @@ class Flood(Clients):
 
 
 @pytest.mark.extended
+@pytest.mark.rules("repair")
 def test_a_load_above_what_the_disks_take_is_refused_and_does_not_pile_up(stallable_cluster):
     cluster = stallable_cluster
     client = cluster.redis(timeout=30)
@@ -283,6 +289,7 @@ def test_a_load_above_what_the_disks_take_is_refused_and_does_not_pile_up(stalla
 
 
 @pytest.mark.extended
+@pytest.mark.rules("repair")
 def test_disks_that_do_not_keep_up_write_what_clients_still_wait_for(stallable_cluster):
     cluster = stallable_cluster
     cluster.redis().execute_command("KV.CREATE", "t")

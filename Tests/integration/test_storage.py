@@ -193,10 +193,15 @@ def test_groups_use_every_data_directory(small_log_cluster):
     client = cluster.redis()
     client.execute_command("KV.CREATE", "t", "PARTITION", "HASH", "VRANGES", 16)
     records = fill(client, "t", 2000)
-    for node in cluster.json("nodes")["nodes"]:
-        if node["state"] == "up":
-            assert len(node["disks"]) == 2
-            assert all(disk["dataBytes"] > 0 for disk in node["disks"]), node
+
+    def are_used():
+        for node in cluster.json("nodes")["nodes"]:
+            if node["state"] == "up":
+                assert len(node["disks"]) == 2
+                assert all(disk["dataBytes"] > 0 for disk in node["disks"]), node
+        return True
+
+    wait_for(are_used, what="data on every disk")
     cluster.kill(*cluster.daemons)
     result = cluster.kvctl("playground", "up", "--detach")
     assert result.returncode == 0, result.stderr
@@ -232,6 +237,7 @@ def full_cluster(tmp_path):
         tmp_path / "cluster", "--nodes", "3", "--spares", "0", "--disks", "2", "--groups", "4")
 
 
+@pytest.mark.rules("repair")
 def test_a_lost_data_directory_costs_its_own_replicas_only(full_cluster):
     """The node serves on with the other one, and the empty one is filled anew."""
     cluster = full_cluster

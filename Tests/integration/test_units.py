@@ -149,11 +149,10 @@ def test_version_of_the_packages():
 
 def test_packages_name_every_library_to_build_against():
     makefile = (REPOSITORY / "Makefile").read_text()
-    listed = re.search(r"^PACKAGES := ((?:.*\\\n)*.*)$", makefile, re.M)[1]
+    listed = re.search(r"^BUILD_PACKAGES := ((?:.*\\\n)*.*)$", makefile, re.M)[1]
     control = (REPOSITORY / "debian/control").read_text()
     needed = re.search(r"^Build-Depends: ((?:.*\n )*.*)$", control, re.M)[1]
-    # Debian's packages of Go are source that a test compiles.
-    libraries = {name for name in re.findall(r"\S+-dev\b", listed) if not name.startswith("golang-")}
+    libraries = set(re.findall(r"\S+-dev\b", listed))
     assert libraries == set(re.findall(r"\S+-dev\b", needed))
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from conftest import BINARIES, wait_for
-from harness.releases import only_first_release
+from harness.releases import FIRST, only_first_release
 from mixed_cluster import MixedCluster
 from test_metrics import fetch, programs
 from test_split import Traffic, assert_tiled, shards
@@ -44,6 +44,8 @@ def mixed(tmp_path, released, request):
                            "--backup-to", str(tmp_path / "backup"), *getattr(request, "param", ()))
     try:
         cluster.up()
+        if released.name != FIRST:
+            cluster.wait_until_risen()
         # What moves away is compared and deleted at once.
         do(cluster, "config", "set", "release.after", "0s")
         yield cluster

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from conftest import BINARIES, wait_for
+from fake_cluster import HIGHEST
 from harness.releases import FIRST
 from ledger import Comparer, Ledger
 from test_chaos import (
@@ -81,7 +82,16 @@ def amid_two_faults(harm, what, step, spared=()):
         stepping.result()
 
 
+def released_level(cluster):
+    """The highest level of the released programs, once it is in force."""
+    if cluster.release == FIRST:
+        return 1
+    cluster.wait_until_risen()
+    return cluster.json("upgrade", "status")["level"]
+
+
 def upgrade_amid_faults(cluster, seed):
+    level = released_level(cluster)
     harm, operator = Chaos(cluster, random.Random(seed)), Operator(cluster, seed)
     assert cluster.kvctl("config", "set", "release.after", "1s").returncode == 0
     assert cluster.kvctl("table", "create", "compared").returncode == 0
@@ -97,8 +107,9 @@ def upgrade_amid_faults(cluster, seed):
             for name in harm.generator.sample(sorted(cluster.HOSTS), len(cluster.HOSTS)):
                 amid_two_faults(harm, f"{name} is upgraded", lambda name=name: cluster.upgrade(name), [name])
                 wait_for_progress(*clients, seconds=60)
-            assert cluster.json("upgrade", "status")["phase"] != "done"
-            amid_two_faults(harm, "the level rises", finish)
+            status = cluster.json("upgrade", "status")
+            assert status["level"] == level and (status["phase"] == "done") == (level == HIGHEST), status
+            amid_two_faults(harm, "the level rises" if level < HIGHEST else "the level stays", finish)
             wait_for_progress(*clients, seconds=60)
         finally:
             operator.stop()

@@ -5,6 +5,8 @@ import json
 import pytest
 from conftest import Cluster, wait_for
 
+pytestmark = [pytest.mark.rules, pytest.mark.real_timers]
+
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
