@@ -4,19 +4,22 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 
-# The one list of Debian packages: libraries to build against, tools that the tests use, and what released
-# programs need beyond that (libinih1).
-PACKAGES := librocksdb-dev liblmdb-dev libuv1-dev libsystemd-dev libmicrohttpd-dev libisal-dev \
-    libssl-dev libgcrypt20-dev zlib1g-dev libzstd-dev libcurl4-openssl-dev pkg-config redis-tools \
-    curl python3 python3-venv systemd-container debhelper chrpath lintian man-db \
-    bash-completion zsh fish prometheus prometheus-alertmanager etcd-server etcd-client \
-    nftables haproxy libinih1 php-cli php-redis ruby-redis node-redis golang-go \
-    golang-github-gomodule-redigo-dev chromium-headless-shell libjemalloc2
+# Debian packages, by what needs them. jemalloc is for the compiler, libinih1 for release 0.1.
+BUILD_PACKAGES := librocksdb-dev liblmdb-dev libuv1-dev libsystemd-dev libmicrohttpd-dev libisal-dev \
+    libssl-dev libgcrypt20-dev zlib1g-dev libzstd-dev libcurl4-openssl-dev pkg-config binutils libjemalloc2
+DEB_PACKAGES := debhelper chrpath python3
+PYTHON_PACKAGES := python3 python3-venv
+TEST_PACKAGES := $(DEB_PACKAGES) $(PYTHON_PACKAGES) redis-tools curl gcc iproute2 openssl zstd \
+    systemd-container lintian man-db bash-completion zsh fish prometheus prometheus-alertmanager \
+    etcd-server etcd-client nftables haproxy libinih1 php-cli php-redis ruby-redis node-redis golang-go \
+    golang-github-gomodule-redigo-dev chromium-headless-shell
 
 SWIFT ?= swift
+# DEBUG_INFO=dwarf gives debuggers and profilers line numbers. Function names are always there.
+DEBUG_INFO ?= none
 # Every import must be a declared dependency. The same flags everywhere, so that nothing is built
 # twice.
-SWIFT_FLAGS += --explicit-target-dependency-import-check error
+SWIFT_FLAGS += --explicit-target-dependency-import-check error -debug-info-format $(DEBUG_INFO)
 # Where it is installed, the compiler takes about a tenth less time with it.
 ALLOCATOR = LD_PRELOAD=$(wildcard /usr/lib/$(shell uname -m)-linux-gnu/libjemalloc.so.2) MALLOC_CONF=thp:always
 # The system's own where there is one: those that version managers build are slower.
@@ -24,112 +27,125 @@ PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 LINTED := Sources Tests Package.swift
 # What `--version` says of a build: the commit, and whether files differ from it.
 REVISION = $(shell git describe --always --dirty --exclude='*' 2>/dev/null || echo unknown)
-# For `make sim`, `make bench` and `make test`: ARGS="--seed 7".
+# Goes to the tool behind a target: ARGS="--seed 7".
 ARGS ?=
-# Packages of released versions, and what they stored: tests open that, and run both versions in one
-# cluster. Without it they are left out, which CI=true refuses.
+# Published packages of releases, and data that they stored. Optional: see `make released`.
 RELEASED ?= ../shared/released
 
 .PHONY: help
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+.PHONY: deps-build
+deps-build:
+	@command -v $(SWIFT) >/dev/null || \
+	    { echo "deps: no Swift toolchain: install Swift 6.3 or newer from https://swift.org/install" >&2; exit 1; }
+	@scripts/install-packages $(BUILD_PACKAGES)
 
 .PHONY: deps
-deps: ## install the Debian packages that are missing
-	@set -e; missing=(); \
-	for package in $(PACKAGES); do \
-	    status=$$(dpkg-query -W -f '$${Status}' "$$package" 2>/dev/null || true); \
-	    [[ "$$status" == "install ok installed" ]] || missing+=("$$package"); \
-	done; \
-	if ! command -v $(SWIFT) >/dev/null; then \
-	    echo "deps: no Swift toolchain: install Swift 6.3 or newer from https://swift.org/install" >&2; \
-	    exit 1; \
-	fi; \
-	if [[ $${#missing[@]} -eq 0 ]]; then echo "deps: everything is there"; exit 0; fi; \
-	echo "deps: missing: $${missing[*]}"; \
-	if ! command -v apt-get >/dev/null; then \
-	    echo "deps: no apt-get here: install the equivalents of these packages by hand" >&2; exit 1; \
-	fi; \
-	as_root=(); \
-	if [[ $$(id -u) -ne 0 ]]; then \
-	    if ! command -v sudo >/dev/null; then \
-	        echo "deps: neither root nor sudo: have root run: apt-get install $${missing[*]}" >&2; \
-	        exit 1; \
-	    fi; \
-	    as_root=(sudo); \
-	fi; \
-	"$${as_root[@]}" apt-get update -q; \
-	"$${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y \
-	    --no-install-recommends "$${missing[@]}"; \
-	if [[ -d /run/systemd/system ]]; then \
-	    for service in etcd-server:etcd prometheus:prometheus \
-	        prometheus-alertmanager:prometheus-alertmanager haproxy:haproxy; do \
-	        [[ " $${missing[*]} " == *" $${service%:*} "* ]] || continue; \
-	        echo "deps: tests start $${service#*:} themselves: the package's service is switched off"; \
-	        "$${as_root[@]}" systemctl disable --now "$${service#*:}.service"; \
-	    done; \
-	fi
+deps: deps-build ## install the Debian packages for all tests; other targets install what they need
+	@scripts/install-packages $(TEST_PACKAGES)
 
 # What is delivered, each stamped with the revision that it was built from.
 PROGRAMS := kvnode kvrouter kvcontrollerd kvctl kvbench
+# Package.swift reads RANGEKEEPER_TARGETS. All optimized builds share .build/release and its object files.
+BUILD = $(ALLOCATOR) $(SWIFT) build -c release $(SWIFT_FLAGS)
 
 .PHONY: build
-build: ## build the programs, optimised, into .build/release
-	$(SWIFT) build -c release $(SWIFT_FLAGS)
-	@scripts/stamp-revision "$(REVISION)" \
-	    $(addprefix .build/release/,$(PROGRAMS))
+build: deps-build ## build the shipped programs, optimized, into .build/release
+	RANGEKEEPER_TARGETS="$(PROGRAMS)" $(BUILD)
+	@scripts/stamp-revision "$(REVISION)" $(addprefix .build/release/,$(PROGRAMS))
+
+.PHONY: kvsim
+kvsim: deps-build ## build the simulators, optimized, into .build/release
+	RANGEKEEPER_TARGETS=kvsim $(BUILD)
 
 .PHONY: debug
-debug: ## build programs and tests, unoptimised, into .build/debug
+debug: DEBUG_INFO = dwarf
+debug: deps-build ## build programs and tests with assertions and debug information, into .build/debug
 	$(SWIFT) build --build-tests $(SWIFT_FLAGS)
 
-.PHONY: test
-test: lint test-swift test-integration ## lint, build, and run the tests that every change must pass
+CHECKED = $(sort $(patsubst Tests/swift/%Tests,%,$(wildcard Tests/swift/*Tests)))
+CHECK = RANGEKEEPER_TARGETS="$(addsuffix Tests,$(T:Tests=))" RANGEKEEPER_UNOPTIMIZED=1
+CHECK_FLAGS = --scratch-path .build/check --disable-index-store $(SWIFT_FLAGS)
+.PHONY: check
+check: deps-build ## build and run one module's tests, incrementally and unoptimized; T=RouterCore ARGS="--filter DoubtTests"
+	@[[ -n "$(T)" && -z "$(filter-out $(CHECKED),$(T:Tests=))" ]] || \
+	    { echo "check: T must be one or more of: $(CHECKED)" >&2; exit 2; }
+	$(CHECK) $(ALLOCATOR) $(SWIFT) build --build-tests $(CHECK_FLAGS)
+	$(CHECK) $(SWIFT) test --skip-build --disable-xctest $(CHECK_FLAGS) $(ARGS)
 
-# The pieces of `make test`, for those who know what they want; `test` runs them in this order.
+.PHONY: check-docs
+check-docs: .build/venv ## check links, tables, metrics and limits in the docs, without a build
+	$(PYTEST) -q -m docs $$(grep -l 'mark\.docs' Tests/integration/test_*.py)
+
+.PHONY: test
+test: deps lint test-swift test-integration ## install, lint, build, and run the tests that every change must pass
+
+# JUnit files with the duration of each test.
+REPORTS := .build/reports
+
 .PHONY: test-swift
-test-swift:
-	$(ALLOCATOR) $(SWIFT) build -c release --build-tests $(SWIFT_FLAGS)
-	$(SWIFT) test -c release --skip-build $(SWIFT_FLAGS) $(ARGS)
+test-swift: deps ## the Swift tests of `make test`, optimized; ARGS="--filter SimulationTests"
+	$(BUILD) --build-tests
+	@mkdir -p $(REPORTS)
+	$(SWIFT) test -c release --skip-build $(SWIFT_FLAGS) --xunit-output $(REPORTS)/swift.xml $(ARGS)
 
 # Against the programs that users run.
-PYTEST = RANGEKEEPER_BIN="$$($(SWIFT) build -c release --show-bin-path $(SWIFT_FLAGS))" \
-    RELEASED="$(abspath $(RELEASED))" .build/venv/bin/python -m pytest
-# Tests wait much of the time, hence more workers than processors.
-WORKERS := -n 4 --dist loadfile --no-loadscope-reorder
+PYTEST = RANGEKEEPER_BIN="$(CURDIR)/.build/release" RELEASED="$(abspath $(RELEASED))" .build/venv/bin/python -m pytest
+# Tests wait much of the time, hence more workers than cores.
+WORKERS ?= 5
+PART ?= 1/1
+
+# $(call integration,NAME,MARKERS,PART): runs the tests side by side, then those that must be alone.
+define integration
+status=0; \
+$(PYTEST) -m "$2 and not timing" --part $3 --durations 10 --junitxml $(REPORTS)/integration-$1.xml \
+    -n $(WORKERS) --dist loadgroup --no-loadscope-reorder Tests/integration || status=$$?; \
+[[ $$status -le 1 ]] || exit $$status; \
+$(PYTEST) -m "$2 and timing" --part $3 --junitxml $(REPORTS)/integration-$1-timing.xml Tests/integration && exit $$status
+endef
 
 .build/venv: Tests/integration/requirements.txt Tests/integration/requirements-apart.txt
+	@scripts/install-packages $(PYTHON_PACKAGES)
 	[[ -x $@/bin/python ]] || $(PYTHON) -m venv $@
+	@# An interrupted installation must not pass for a finished one.
+	@touch --date=@0 $@
 	$@/bin/pip install --quiet --disable-pip-version-check -r $<
 	$@/bin/pip install --quiet --no-compile --disable-pip-version-check --upgrade --target $@/apart -r $(word 2,$^)
 	touch $@
 
 .PHONY: test-integration
-test-integration: build .build/venv
-	$(PYTEST) $(WORKERS) -m "not long and not further" Tests/integration
+test-integration: deps build kvsim .build/venv ## the tests of `make test` that run real processes
+	$(call integration,gate,not (extended or long),1/1)
 
-.PHONY: test-further
-test-further: build .build/venv ## more moments, engines and scenarios of the tests with real processes; before a release
-	$(PYTEST) $(WORKERS) -m "further and not long" Tests/integration
+.PHONY: test-all
+test-all: deps build .build/venv ## every integration test that `make test` leaves out; PART=1/4 runs a quarter
+	$(call integration,part-$(subst /,-of-,$(PART)),(extended or long),$(PART))
+
+.PHONY: durations
+durations: .build/venv ## record how long tests took in the last runs, to order them and balance the parts
+	.build/venv/bin/python Tests/integration/harness/durations.py $(wildcard $(REPORTS)/integration-*.xml)
+
+.PHONY: released
+released: deps-build ## build the packages of earlier releases from git history, for the compatibility tests
+	@scripts/install-packages $(DEB_PACKAGES) git libinih-dev
+	scripts/build-releases "$(RELEASED)"
 
 # Tests that draw what users do, and what happens to them.
 DRAWN := $(wildcard $(addprefix Tests/integration/test_,*_sessions.py disasters.py damaged_files.py \
     drawn_loads.py passing_troubles.py))
 
-.PHONY: upgrades
-upgrades: build .build/venv ## mixed clusters with work after each step, and amid faults; chaos of controllers, tables without a leader under kills and changes of owners; rare troubles of backups; newer forms given to released programs; a long outage of etcd; names while leaders are cut off
-	$(PYTEST) -m long $(addprefix --ignore=,$(DRAWN)) Tests/integration
-
 # How long the rounds of `make chaos` take, and what it and `make sessions` draw.
 MINUTES ?= 10
 SEED ?= $(shell echo $$RANDOM)
 .PHONY: chaos
-chaos: build .build/venv ## two faults at once, again and again, while clients and operators work, and upgrades amid them; MINUTES=60 SEED=7
-	CHAOS_MINUTES=$(MINUTES) RANGEKEEPER_SEED=$(SEED) $(PYTEST) -s -x -m "" \
+chaos: deps build .build/venv ## two faults at once, again and again, while clients and operators work, and upgrades amid them; MINUTES=60 SEED=7
+	CHAOS_MINUTES=$(MINUTES) RANGEKEEPER_SEED=$(SEED) $(PYTEST) -s -x -m "" --timeout 0 \
 	    $(if $(filter-out 0,$(MINUTES)),Tests/integration/test_upgrade_chaos.py) Tests/integration/test_chaos.py
 
 .PHONY: sessions
-sessions: build .build/venv ## drawn sessions, troubles and disasters, the long ones too; SEED=7
+sessions: deps build .build/venv ## drawn sessions, troubles and disasters, the long ones too; SEED=7
 	RANGEKEEPER_SEED=$(SEED) $(PYTEST) -m "" $(DRAWN)
 
 .PHONY: lint
@@ -142,13 +158,17 @@ lint: .build/venv ## check the format of all Swift sources, and newer Python
 format: ## format all Swift sources in place
 	$(SWIFT) format --in-place --parallel --recursive $(LINTED)
 
+.PHONY: deps-playground
+deps-playground: deps-build
+	@scripts/install-packages redis-tools
+
+# Prometheus runs beside the cluster if it is installed.
 .PHONY: playground
-playground: deps build ## a whole cluster on this machine, in the foreground, under ./playground
-	exec .build/release/kvctl playground up --dir playground --with-prometheus
+playground: deps-playground build ## a whole cluster on this machine, in the foreground, under ./playground
+	exec .build/release/kvctl playground up --dir playground $(if $(shell type -P prometheus),--with-prometheus)
 
 .PHONY: sim
-sim: ## the simulators; ARGS="cluster --seeds 100" goes to kvsim
-	$(SWIFT) build -c release $(SWIFT_FLAGS) --product kvsim
+sim: kvsim ## the simulators; ARGS="cluster --seeds 100" goes to kvsim
 	.build/release/kvsim $(ARGS)
 
 .PHONY: sanitize
@@ -160,13 +180,12 @@ mutations: .build/venv ## put known faults back, one at a time: which of them do
 	scripts/mutations.py $(ARGS)
 
 .PHONY: scale
-scale: ## memory and time of a map of 1,000,000 shards and of a controller of 1,000 groups
-	$(SWIFT) build -c release $(SWIFT_FLAGS) --product kvsim
+scale: kvsim ## memory and time of a map of 1,000,000 shards and of a controller of 1,000 groups
 	.build/release/kvsim map
 	.build/release/kvsim controller
 
 .PHONY: scale-metadata
-scale-metadata: build ## controllers taking over, and a restore, at 1,000,000 shards; ARGS="--kills 3"
+scale-metadata: build kvsim ## controllers taking over, and a restore, at 1,000,000 shards; ARGS="--kills 3"
 	scripts/metadata-scale.py embedded --binaries .build/release $(ARGS)
 	scripts/metadata-scale.py etcd --binaries .build/release $(ARGS)
 	scripts/metadata-scale.py restore --binaries .build/release $(ARGS)
@@ -195,23 +214,11 @@ figures: build .build/venv failover scale scale-metadata ## docs/benchmarks.md i
 	$(MEASURE)_restore.py --gigabytes 1
 	$(PYTEST) -rP Tests/integration/test_systemd.py
 
-# Release programs hold the Swift run-time library; they are built beside those of `make build`,
-# which would be built anew otherwise. Debug packages take `make debug` as it is.
 CONFIGURATION ?= release
-DEB := .build/deb/$(CONFIGURATION)
 .PHONY: deb
-deb: ## Debian packages, below .build/deb; CONFIGURATION=debug packages what `make debug` built
-	@set -e; \
-	if [[ $(CONFIGURATION) == release ]]; then \
-	    flags=(-c release --static-swift-stdlib --scratch-path .build/static $(SWIFT_FLAGS)); \
-	    for program in $(PROGRAMS); do \
-	        $(SWIFT) build "$${flags[@]}" --product $$program; \
-	    done; \
-	    binaries="$$($(SWIFT) build "$${flags[@]}" --show-bin-path)"; \
-	else \
-	    binaries="$$($(SWIFT) build $(SWIFT_FLAGS) --show-bin-path)"; \
-	fi; \
-	scripts/packages.sh "$$binaries" $(DEB)
+deb: $(if $(filter release,$(CONFIGURATION)),build) ## Debian packages, below .build/deb; CONFIGURATION=debug packages what `make debug` built
+	@scripts/install-packages $(DEB_PACKAGES)
+	scripts/packages.sh .build/$(CONFIGURATION) .build/deb/$(CONFIGURATION)
 
 .PHONY: clean
 clean: ## remove everything that was built

@@ -9,18 +9,41 @@ let settings: [SwiftSetting] = [
     .enableUpcomingFeature("MemberImportVisibility"),
     .enableUpcomingFeature("ExistentialAny"),
     .treatAllWarnings(as: .error),
+    // The compiler's checks of its own intermediate code take a tenth of an optimized build, and do
+    // not change its output.
+    .unsafeFlags(
+        ["-Xfrontend", "-disable-llvm-verify", "-Xfrontend", "-sil-verify-none"],
+        .when(configuration: .release)),
 ]
 
-/// Tests simulate days of whole clusters: what takes part is optimised for them too, and keeps its assertions.
+/// Large targets that mostly format text. Their loops over records and shards are in other targets.
+let optimizationOfColdCode = ["kvctl": "-Onone", "ControllerRuntime": "-Osize"]
+
+func optimization(of target: String) -> [SwiftSetting] {
+    optimizationOfColdCode[target].map { [.unsafeFlags([$0], .when(configuration: .release))] }
+        ?? []
+}
+
+/// Simulations cover days of whole clusters, so a debug build optimizes what they run and keeps its
+/// assertions. `make check` turns this off for the sake of incremental builds.
+let optimizedWithAssertions: SwiftSetting = .unsafeFlags(
+    ["-O", "-Xfrontend", "-assert-config", "-Xfrontend", "Debug"], .when(configuration: .debug))
 let simulated: [SwiftSetting] =
-    settings + [
-        .unsafeFlags(
-            ["-O", "-Xfrontend", "-assert-config", "-Xfrontend", "Debug"],
-            .when(configuration: .debug))
-    ]
+    Context.environment["RANGEKEEPER_UNOPTIMIZED"] == nil
+    ? settings + [optimizedWithAssertions] : settings
 
 /// Tests see what is internal, of the very programs that users get: one build serves both.
 let testable: SwiftSetting = .unsafeFlags(["-enable-testing"], .when(configuration: .release))
+
+/// Programs contain the Swift runtime, so packages ship the very files that were tested. Unlike
+/// `--static-swift-stdlib` this changes only the link, and the tests can share the object files. The
+/// libraries are those that the static FoundationEssentials needs.
+let staticRuntime: LinkerSetting = .unsafeFlags(
+    [
+        "-static-stdlib", "-l_FoundationCShims", "-l_FoundationCollections",
+        "-lswiftSynchronization",
+    ],
+    .when(configuration: .release))
 
 let package = Package(name: "rangekeeper", cxxLanguageStandard: .cxx17)
 
@@ -38,7 +61,7 @@ func libraries(
     targets.map { name, dependencies in
         .target(
             name: name, dependencies: dependencies, path: "\(folder)/\(name)",
-            swiftSettings: settings + [testable])
+            swiftSettings: settings + optimization(of: name) + [testable])
     }
 }
 
@@ -46,7 +69,7 @@ func programs(_ targets: Targets) -> [Target] {
     targets.map { name, dependencies in
         .executableTarget(
             name: name, dependencies: dependencies, path: "Sources/programs/\(name)",
-            swiftSettings: settings)
+            swiftSettings: settings + optimization(of: name), linkerSettings: [staticRuntime])
     }
 }
 
@@ -129,7 +152,7 @@ package.targets += libraries(
         "WireProtocol": ["KVBase", "Checksum", "ReplicationCore", "ShardCore", "SecurityCore"],
         "RESP": ["KVBase"],
         "MetadataStore": [
-            "KVBase", "BuildInfo", "Threads", "Checksum", "StorageAPI", "ReplicationCore",
+            "KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore",
             "MetadataCore", "ReplicatedLog",
         ],
         "HTTPClient": ["KVBase", "CCurl"],
@@ -226,23 +249,23 @@ package.targets += libraries(
     ])
 
 package.targets += tests(
-    ["ReplicationCoreTests": ["KVBase", "ReplicationCore", "SimulationKit"]],
+    ["ReplicationCoreTests": ["KVBase", "ReplicationCore"]],
     resources: [.copy("Scripts")])
 package.targets += tests([
     "ArchitectureTests": [],
     "KVBaseTests": ["KVBase"],
     "ThreadsTests": ["KVBase", "Threads"],
-    "QuorumCoreTests": ["KVBase", "QuorumCore", "SimulationKit"],
+    "QuorumCoreTests": ["KVBase", "QuorumCore"],
     "ShardCoreTests": ["KVBase", "QuorumCore", "ShardCore"],
     "ValueCoreTests": ["KVBase", "ValueCore"],
     "SecurityCoreTests": ["KVBase", "SecurityCore"],
     "CryptographyTests": ["KVBase", "SecurityCore", "Cryptography"],
     "NodeCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "BackupCore",
-        "NodeCore", "SimulationKit",
+        "NodeCore",
     ],
     "BackupCoreTests": [
-        "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "SimulationKit",
+        "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore",
     ],
     "RouterCoreTests": ["KVBase", "ShardCore", "ValueCore", "NodeCore", "RouterCore"],
     "ControllerCoreTests": [
@@ -299,5 +322,26 @@ package.targets += tests([
         "WireProtocol", "EventLoop", "RPC", "SystemdSupport", "Trust", "TestKit",
     ],
     "CommandLineTests": ["KVBase", "RESP"],
-    "SimulationTests": ["SimulationKit"],
+    "SimulationTests": ["KVBase", "SimulationKit"],
 ])
+
+// SwiftPM builds all targets or one product, and always all tests. RANGEKEEPER_TARGETS, names separated
+// by spaces, reduces the package to those targets and their dependencies.
+if let selection = Context.environment["RANGEKEEPER_TARGETS"] {
+    var pending = selection.split(separator: " ").map(String.init)
+    // These tests run the programs without linking them.
+    if pending.contains("CommandLineTests") {
+        pending += ["kvnode", "kvrouter", "kvcontrollerd", "kvctl", "kvbench"]
+    }
+    var needed: Set<String> = []
+    while let name = pending.popLast() {
+        guard let target = package.targets.first(where: { $0.name == name }) else {
+            fatalError("RANGEKEEPER_TARGETS: there is no target \(name)")
+        }
+        guard needed.insert(name).inserted else { continue }
+        for case .byNameItem(let dependency, _) in target.dependencies {
+            pending.append(dependency)
+        }
+    }
+    package.targets.removeAll { !needed.contains($0.name) }
+}

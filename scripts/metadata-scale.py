@@ -313,7 +313,7 @@ def main():
     parser.add_argument("--keep", action="store_true", help="leave the directory with its logs")
     arguments = parser.parse_args()
     if not (arguments.binaries / "kvsim").exists():
-        raise SystemExit(f"metadata-scale: no {arguments.binaries}/kvsim: build first (make build)")
+        raise SystemExit(f"metadata-scale: no {arguments.binaries}/kvsim: build first (make build kvsim)")
     if arguments.mode == "etcd" and shutil.which("etcd") is None:
         raise SystemExit("metadata-scale: etcd is not installed (see: make deps)")
     directory = Path(tempfile.mkdtemp(prefix="rangekeeper-scale."))

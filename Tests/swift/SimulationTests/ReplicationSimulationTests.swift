@@ -3,7 +3,7 @@
 import SimulationKit
 import Testing
 
-struct SimulationTests {
+struct ReplicationSimulationTests {
     /// Seeds that once failed stay here for good.
     static let failedOnce: [(seed: UInt64, replicas: Int?)] = [
         (728, nil), (2_025_940, nil), (3_000_369, 3), (3_002_875, nil), (4_431_876, nil),
