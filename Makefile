@@ -12,7 +12,7 @@ PYTHON_PACKAGES := python3 python3-venv
 TEST_PACKAGES := $(DEB_PACKAGES) $(PYTHON_PACKAGES) redis-tools curl gcc iproute2 openssl zstd \
     systemd-container lintian man-db bash-completion zsh fish prometheus prometheus-alertmanager \
     etcd-server etcd-client nftables haproxy libinih1 php-cli php-redis ruby-redis node-redis golang-go \
-    golang-github-gomodule-redigo-dev chromium-headless-shell
+    golang-github-gomodule-redigo-dev chromium-headless-shell libeatmydata1
 
 SWIFT ?= swift
 # DEBUG_INFO=dwarf gives debuggers and profilers line numbers. Function names are always there.
@@ -172,11 +172,11 @@ sim: kvsim ## the simulators; ARGS="cluster --seeds 100" goes to kvsim
 	.build/release/kvsim $(ARGS)
 
 .PHONY: sanitize
-sanitize: .build/venv ## Swift tests, hostile bytes and drawn sessions under the address and the thread sanitizer; hours; ARGS="thread --filter ShellTests"
+sanitize: deps .build/venv ## Swift tests, hostile bytes and drawn sessions under the address and the thread sanitizer; hours; ARGS="thread --filter ShellTests"
 	scripts/sanitize $(ARGS)
 
 .PHONY: mutations
-mutations: .build/venv ## put known faults back, one at a time: which of them do the machines find? ARGS="--seconds 60"
+mutations: deps .build/venv ## put known faults back, one at a time: which of them do the machines find? ARGS="--seconds 60"
 	scripts/mutations.py $(ARGS)
 
 .PHONY: scale
@@ -185,7 +185,7 @@ scale: kvsim ## memory and time of a map of 1,000,000 shards and of a controller
 	.build/release/kvsim controller
 
 .PHONY: scale-metadata
-scale-metadata: build kvsim ## controllers taking over, and a restore, at 1,000,000 shards; ARGS="--kills 3"
+scale-metadata: deps build kvsim ## controllers taking over, and a restore, at 1,000,000 shards; ARGS="--kills 3"
 	scripts/metadata-scale.py embedded --binaries .build/release $(ARGS)
 	scripts/metadata-scale.py etcd --binaries .build/release $(ARGS)
 	scripts/metadata-scale.py restore --binaries .build/release $(ARGS)
@@ -200,12 +200,12 @@ failover: build ## how long clients wait when a leader is killed or stopped; ARG
 
 MEASURE := RANGEKEEPER_BIN=.build/release .build/venv/bin/python Tests/integration/measure
 .PHONY: figures
-figures: build .build/venv failover scale scale-metadata ## docs/benchmarks.md in one go, as root, except the hour of sustained puts and the restore of 10 GB
+figures: deps build .build/venv failover scale scale-metadata ## docs/benchmarks.md in one go, as root, except the hour of sustained puts and the restore of 10 GB
 	scripts/bench.py --binaries .build/release --seconds 3
 	scripts/bench.py --binaries .build/release --servers rangekeeper-open,rangekeeper-secure --shapes 64x1 --seconds 1 --rounds 80
 	scripts/bench.py --binaries .build/release --servers rangekeeper,rangekeeper-backup --shapes 1x1,64x1 --seconds 1 --rounds 70
 	$(MEASURE)_handshakes.py --rounds 3
-	$(PYTEST) -s Tests/integration/test_stalls.py
+	$(PYTEST) --untuned -s Tests/integration/test_stalls.py
 	$(MEASURE)_growth.py
 	$(MEASURE)_reads.py
 	$(MEASURE)_threads.py

@@ -163,7 +163,8 @@ def environment(fault: int) -> dict[str, str]:
 def failure(test: str, seed: int, fault: int, root: Path = ROOT) -> str | None:
     """What the test says first when it fails."""
     command: list[str | Path] = [
-        ROOT / ".build/venv/bin/python", "-m", "pytest", "--exitfirst", "-m", "", root / f"Tests/integration/{test}.py"]
+        ROOT / ".build/venv/bin/python", "-m", "pytest", "--exitfirst", "--untuned", "-m", "",
+        root / f"Tests/integration/{test}.py"]
     if is_swift(test):
         command = ["swift", "test", "-c", "release", "--skip-build", "--package-path", COPY, "--filter", test]
     ended = subprocess.run(

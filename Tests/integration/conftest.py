@@ -5,7 +5,6 @@ kvctl is newer.
 """
 
 import errno
-import fcntl
 import itertools
 import json
 import os
@@ -21,6 +20,7 @@ from pathlib import Path
 import pytest
 import redis
 from harness import logs, tuning
+from harness.shared import made_once
 from harness.skips import require_privileges
 from redis.backoff import NoBackoff
 from redis.retry import Retry
@@ -57,7 +57,8 @@ BINARIES = find_binaries()
 def pytest_runtest_setup(item):
     missing = [name for name in PROGRAMS if not (BINARIES / name).exists()]
     if missing and not item.get_closest_marker("docs"):
-        pytest.exit(f"not built: {', '.join(missing)} (see: make build)", returncode=3)
+        item.session.shouldfail = f"not built: {', '.join(missing)} (see: make build)"
+        pytest.fail(item.session.shouldfail, pytrace=False)
 
 
 def run(program, *arguments, timeout=120, binaries=BINARIES, **options):
@@ -296,19 +297,13 @@ def packages(tmp_path_factory):
     """The directory of the packages, made of the programs that all tests use: once for all workers."""
     if not shutil.which("dpkg-buildpackage") or not shutil.which("dh"):
         pytest.skip("no debhelper")
-    place = tmp_path_factory.getbasetemp()
-    if "PYTEST_XDIST_WORKER" in os.environ:
-        place = place.parent
-    directory = place / "packages"
-    with (place / "packages.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        # The list of what was made comes last.
-        if not list(directory.glob("*.changes")):
-            made = subprocess.run([REPOSITORY / "scripts/packages.sh", BINARIES, directory],
-                                  capture_output=True, text=True,
-                                  env=os.environ | {"DPKG_DEB_COMPRESSOR_TYPE": "gzip", "DPKG_DEB_COMPRESSOR_LEVEL": "1"})
-            assert made.returncode == 0, made.stderr
-    return directory
+
+    def build(directory):
+        quickly = {"DPKG_DEB_COMPRESSOR_TYPE": "none"}
+        made = subprocess.run([REPOSITORY / "scripts/packages.sh", BINARIES, directory],
+                              capture_output=True, text=True, env=os.environ | quickly)
+        assert made.returncode == 0, made.stderr
+    return made_once("packages", tmp_path_factory, build)
 
 
 def _running(directory, *flags, environment=None, released=None):

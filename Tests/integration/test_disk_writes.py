@@ -9,6 +9,8 @@ from test_metrics import value
 from test_newer_forms import Log
 from test_storage import fill
 
+pytestmark = pytest.mark.real_syncs
+
 SINGLE = ("--nodes", "1", "--spares", "0", "--replicas", "1", "--groups", "1")
 
 

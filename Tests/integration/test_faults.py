@@ -16,7 +16,7 @@ from name_workload import Names
 from test_partitions import NetworkCluster
 from workload import Inserts, Workload
 
-pytestmark = pytest.mark.fault
+pytestmark = [pytest.mark.fault, pytest.mark.real_syncs]
 
 #: A guard against hanging, not a goal: the goals are measured, see docs/benchmarks.md.
 FAILOVER_SECONDS_MAX = 5

@@ -63,9 +63,13 @@ def test_a_timeout_prints_the_logs_and_the_run_goes_on(run_pytest):
         def test_call(tmp_path): hang(tmp_path / "cluster", "stuck in call")
         @pytest.mark.timeout(2)
         def test_setup(shared): pass
+        @pytest.fixture
+        def stuck(): yield; time.sleep(60)
+        @pytest.mark.timeout(2)
+        def test_teardown(stuck): assert False
         def test_z(): pass
     """)
-    assert outcomes(result) == {"call": "FAILED", "setup": "ERROR", "z": "PASSED"}
+    assert outcomes(result) == {"call": "FAILED", "setup": "ERROR", "teardown": "ERROR", "z": "PASSED"}
     assert "STUCK IN CALL" in result.stdout and "STUCK IN SETUP" in result.stdout
 
 
@@ -103,7 +107,7 @@ def test_a_fixture_is_tuned_by_the_markers_of_its_scope(run_pytest):
         @pytest.mark.timing
         @pytest.mark.rules("repair")
         def test_marked(shared, own):
-            assert shared == Tuning(("rebalance",), real_timers=False)
+            assert shared == Tuning(("rebalance",), real_timers=False, real_syncs=False)
             assert own == current() == Tuning(("repair", "rebalance"), real_timers=True)
         @pytest.mark.long
         def test_long(own): assert own == Tuning()

@@ -12,7 +12,7 @@ from harness.skips import require_privileges
 from test_storage import fill
 from workload import Inserts, Workload
 
-pytestmark = pytest.mark.fault
+pytestmark = [pytest.mark.fault, pytest.mark.real_syncs]
 
 
 @pytest.fixture
@@ -111,7 +111,7 @@ def test_node_killed_for_good_is_repaired(fresh_cluster, record_property):
     cluster = fresh_cluster
     create(cluster, "inserts")
     create(cluster, "register")
-    with Inserts(cluster, "inserts") as inserts, Workload(cluster, "register") as workload:
+    with Inserts(cluster, "inserts", pause=0.01) as inserts, Workload(cluster, "register", pause=0.01) as workload:
         wait_for_progress(workload, inserts)
         started = time.monotonic()
         cluster.kill("node-2")
@@ -172,7 +172,7 @@ def test_of_three_spares_the_one_that_is_neither_dead_nor_full_takes_over(tmp_pa
             cluster.kill("node-4")
             wait_for(lambda: "node-4 is down" in cluster.kvctl("why").stdout,
                      what="the noticed death")
-            with Inserts(cluster, "inserts") as inserts:
+            with Inserts(cluster, "inserts", pause=0.01) as inserts:
                 wait_for_progress(inserts)
                 cluster.kill("node-1")
                 wait_for(lambda: all(nodes == ["node-2", "node-3", "node-6"]
@@ -314,7 +314,7 @@ def test_replacement_that_needs_a_snapshot(small_log_cluster, engine):
 def test_wiped_node_is_replaced_and_joins_anew(fresh_cluster):
     cluster = fresh_cluster
     create(cluster, "inserts")
-    with Inserts(cluster, "inserts") as inserts:
+    with Inserts(cluster, "inserts", pause=0.01) as inserts:
         wait_for_progress(inserts)
         cluster.kill("node-3")
         for directory in cluster.daemons["node-3"]["data"]:
@@ -335,7 +335,7 @@ def test_spare_killed_during_a_replace(spares_cluster, delay):
     cluster = spares_cluster
     create(cluster, "inserts")
     fill(cluster.redis(), "t", 20000, size=400)
-    with Inserts(cluster, "inserts") as inserts:
+    with Inserts(cluster, "inserts", pause=0.01) as inserts:
         wait_for_progress(inserts)
         result = cluster.kvctl("replace", "--group", 1, "--replica", "node-1", "-o", "json")
         operation = json.loads(result.stdout)

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.fault
 
 # The archives have fixed ports.
 @pytest.mark.shares_fixtures
-@pytest.mark.parametrize("flags", [[], ["--restore"]], ids=["opened", "restored"])
+@pytest.mark.parametrize("flags", [[], pytest.param(["--restore"], marks=pytest.mark.extended)], ids=["opened", "restored"])
 def test_every_record_that_was_stored_is_there(flags):
     if not (ARCHIVE / "open").exists():
         raise ExpectedSkip("no archived data of releases: name its directory with RELEASED=")

@@ -10,7 +10,7 @@ import pytest
 from conftest import _running, wait_for
 from test_data_backup import text
 
-pytestmark = [pytest.mark.fault, pytest.mark.rules("repair")]
+pytestmark = [pytest.mark.fault, pytest.mark.rules("repair"), pytest.mark.real_timers]
 
 RECORDS = {key: key * 2 for key in "aejmqw"}
 

@@ -11,7 +11,7 @@ from test_operations import create, operations, wait_for_progress
 from test_storage import fill
 from workload import Inserts, Workload
 
-pytestmark = pytest.mark.fault
+pytestmark = [pytest.mark.fault, pytest.mark.real_syncs]
 
 #: Records that lie in the table before it is split, so that the copy takes a while.
 RECORDS = 12_000
@@ -27,17 +27,21 @@ def slow_cluster(tmp_path):
 class Traffic:
     """A table with records that nobody touches, registers that many write, and inserts."""
 
-    def __init__(self, cluster, records=RECORDS, **options):
+    def __init__(self, cluster, records=RECORDS, pause=0, **options):
         self.cluster = cluster
         create(cluster, "table", *options.get("table", ()))
         self.kept = fill(cluster.redis(), "table", records, prefix="a")
-        self.workload = Workload(cluster, "table", keys=24)
-        self.inserts = Inserts(cluster, "table", threads=2)
+        self.workload = Workload(cluster, "table", keys=24, pause=pause)
+        self.inserts = Inserts(cluster, "table", threads=2, pause=pause)
 
     def __enter__(self):
         self.workload.__enter__()
         self.inserts.__enter__()
-        wait_for_progress(self.workload, self.inserts)
+        try:
+            wait_for_progress(self.workload, self.inserts)
+        except BaseException:
+            self.__exit__()
+            raise
         return self
 
     def __exit__(self, *details):

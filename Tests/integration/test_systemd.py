@@ -23,16 +23,15 @@ def checks(module):
     return re.findall(r"^@check\ndef (\w+)", (HERE / f"systemd/{module}.py").read_text(), re.M)
 
 
-def run_checks(module, packages, directory):
+def run_checks(module, packages, directory, released=()):
     require_privileges()
     (directory / "module").write_text(module)
     (directory / "packages").mkdir()
     for package in packages.glob("*.deb"):
         shutil.copy(package, directory / "packages")
-    for version in COMMITS:
-        for package in packages_of(version):
-            (directory / "released" / version).mkdir(parents=True, exist_ok=True)
-            shutil.copy(package, directory / "released" / version)
+    (directory / "released").mkdir()
+    for package in released:
+        shutil.copy(package, directory / "released")
     for file in (*(HERE / "systemd").glob("*.py"), HERE / "console_blocks.py"):
         shutil.copy(file, directory)
     shutil.copytree(REPOSITORY / "Runbooks", directory / "Runbooks")
@@ -47,14 +46,16 @@ def run_checks(module, packages, directory):
     try:
         word, _ = boot.communicate(timeout=SECONDS)
     except subprocess.TimeoutExpired:
-        os.killpg(boot.pid, signal.SIGKILL)
-        boot.wait()
         word = f"not done after {SECONDS} s"
+    finally:
+        if boot.poll() is None:
+            os.killpg(boot.pid, signal.SIGKILL)
+            boot.wait()
     if boot.returncode == 77:
         pytest.skip(f"systemd cannot be booted here: {word.strip()}")
     if not (directory / "checks.log").exists():
         console = (directory / "console.log").read_text().strip().splitlines()
-        pytest.skip(f"no systemd came up in the container: {(console or [word])[-1]}")
+        pytest.fail(f"no systemd came up in the container: {(console or [word])[-1]}")
     file = directory / "results.json"
     assert file.exists(), f"{word}\n{(directory / 'console.log').read_text()[-4000:]}"
     return json.loads(file.read_text())
@@ -81,13 +82,20 @@ def test_runbooks_under_systemd(name, runbook_results):
     assert_passed(name, runbook_results)
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize("version", COMMITS)
+def test_released_programs_come_back_and_are_upgraded_again(version, packages, tmp_path):
+    require_release(version)
+    results = run_checks("upgrade_checks", packages, tmp_path, packages_of(version))
+    for name in {*results, "removal_stops_and_purge_keeps_the_data"}:
+        assert_passed(name, results)
+
+
 def assert_passed(name, results):
     assert name in results, "the container ended before this check"
     assert results[name]["passed"], results[name]["text"]
     # Figures, for those who ask pytest for them with -rP.
     print(results[name]["text"])
-    for version in COMMITS if name.startswith("released") else ():
-        require_release(version)
 
 
 @pytest.mark.extended

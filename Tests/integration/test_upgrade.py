@@ -46,6 +46,8 @@ def mixed(tmp_path, released, request):
         cluster.up()
         if released.name != FIRST:
             cluster.wait_until_risen()
+            # While the level of a new cluster rises, its controllers poll each other, with a connection each time.
+            cluster.connects.write_text("")
         # What moves away is compared and deleted at once.
         do(cluster, "config", "set", "release.after", "0s")
         yield cluster
@@ -158,7 +160,7 @@ def check(cluster, traffic, kills):
     "order", ["controllers-first", pytest.param("nodes-first", marks=pytest.mark.long)])
 def test_upgrade_and_way_back(mixed, order):
     names, released = ORDERS[order], mixed.binaries
-    with Traffic(mixed, records=2_000) as traffic:
+    with Traffic(mixed, records=2_000, pause=0.01) as traffic:
         travel(mixed, traffic, BINARIES, names, stops=["node-2"])
         today = ask_everything(mixed)
         travel(mixed, traffic, released, names[::-1], stops=[])
@@ -202,7 +204,7 @@ def test_an_engine_ahead_of_its_log_is_a_loss_from_now_on(mixed):
 def test_an_old_node_when_the_level_has_risen(upgraded_cluster, first_release, tmp_path):
     """It is refused by name, loses nothing, and goes on when its new program is back."""
     cluster, data = upgraded_cluster, upgraded_cluster.directory / "node-2/data"
-    with Traffic(cluster, records=2_000) as traffic:
+    with Traffic(cluster, records=2_000, pause=0.01) as traffic:
         do(cluster, "upgrade", "finish", "--yes")
         do(cluster, "playground", "stop", "node-2")
         before = {path: path.read_bytes() for path in data.rglob("*") if path.is_file()}
@@ -231,7 +233,7 @@ def test_an_old_node_when_the_level_has_risen(upgraded_cluster, first_release, t
 @pytest.mark.parametrize("order", ORDERS)
 def test_work_after_every_step(mixed, order):
     names, released = ORDERS[order], mixed.binaries
-    with Traffic(mixed, records=2_000) as traffic:
+    with Traffic(mixed, records=2_000, pause=0.01) as traffic:
         travel(mixed, traffic, BINARIES, names, stops=names)
         travel(mixed, traffic, released, names[::-1], stops=names)
     check(mixed, traffic, kills=2 * len(names))

@@ -2,7 +2,7 @@
 faults, while clients write, read, delete and compare, and an operator has shards and replicas moved. Then it meets a round
 of test_chaos, with logs and engines that the released programs have begun.
 
-`make test-all` does so with one cluster, `make chaos MINUTES=60 SEED=7` with several.
+`make test-all` does so with one cluster of each release, `make chaos MINUTES=60 SEED=7` with several.
 """
 
 import math

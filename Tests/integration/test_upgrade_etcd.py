@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.fault,
 @pytest.mark.extended
 def test_upgrade_and_way_back(mixed):  # noqa: F811
     names, released = ORDERS["controllers-first"], mixed.binaries
-    with Traffic(mixed, records=2_000) as traffic:
+    with Traffic(mixed, records=2_000, pause=0.01) as traffic:
         travel(mixed, traffic, BINARIES, names, stops=["node-2"])
         travel(mixed, traffic, released, names[::-1], stops=[])
     check(mixed, traffic, kills=1)

@@ -1,6 +1,6 @@
 """How long tests take. Each run writes a JUnit report; `make durations` runs this file on those reports.
 
-The figures only order the tests and balance the parts: a stale or missing one never keeps a test from running.
+The figures order the tests and balance the parts. Stale ones do no harm, but all parts of a run must use the same.
 """
 
 import functools

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.shared import made_once
 from harness.skips import ExpectedSkip
 
 REPOSITORY = Path(__file__).resolve().parents[3]
@@ -32,16 +33,15 @@ def require_release(version: str) -> None:
 
 def _unpacked(version: str, factory: pytest.TempPathFactory) -> Path:
     require_release(version)
-    directory = factory.getbasetemp() / "released" / version
-    if not (directory / "programs").exists():
-        directory.mkdir(parents=True, exist_ok=True)
+
+    def unpack(directory: Path) -> None:
         for package in packages_of(version):
             subprocess.run(["dpkg-deb", "-x", package, directory], check=True)
         # kvctl looks for the daemons beside itself.
         (directory / "programs").mkdir()
         for program in [*directory.glob("usr/bin/*"), *directory.glob("usr/sbin/*")]:
             program.rename(directory / "programs" / program.name)
-    return directory
+    return made_once(version, factory, unpack)
 
 
 @pytest.fixture(params=COMMITS)

@@ -5,15 +5,14 @@ unit of its own. Long units start first, so that no worker is left with one at t
 """
 
 import argparse
+import os
 import re
+import subprocess
 from collections import defaultdict
 
 import pytest
 
 from harness import durations
-
-#: Seconds. Other tests have the `timeout` of pytest.ini.
-LONG_TIMEOUT = 1_200
 
 
 def _part(text: str) -> tuple[int, int]:
@@ -26,6 +25,16 @@ def _part(text: str) -> tuple[int, int]:
 def pytest_addoption(parser):
     parser.addoption("--part", type=_part, default=(1, 1), metavar="k/n",
                      help="divide the selected tests into n parts of about equal duration, and run part k")
+
+
+def pytest_configure(config):
+    # Linux shares the CPU among sessions, and each daemon has its own. In a common session, all workers together
+    # would get one daemon's share, and the client threads of one test would starve the other tests.
+    if hasattr(config, "workerinput"):
+        # This shell stays behind in the terminal's session, and passes Ctrl-C on.
+        relay = subprocess.Popen(["sh", "-c", "trap 'kill -INT $PPID' INT TERM HUP; read _"], stdin=subprocess.PIPE)
+        config.add_cleanup(relay.stdin.close)
+        os.setsid()
 
 
 def divide(seconds: dict[str, float], count: int) -> list[list[str]]:
@@ -42,8 +51,6 @@ def _mark(item) -> None:
     for marker in item.iter_markers("extended_cases"):
         if item.callspec.id in marker.args:
             item.add_marker("extended")
-    if item.get_closest_marker("long") and item.config.getoption("timeout") is None:
-        item.add_marker(pytest.mark.timeout(LONG_TIMEOUT))
     if any(definitions[-1].scope == "module" for definitions in item._fixtureinfo.name2fixturedefs.values()):
         item.add_marker("shares_fixtures")
     if item.get_closest_marker("shares_fixtures"):

@@ -1,17 +1,21 @@
 """Keeps the controller's automation out of tests that are not about it.
 
 Several clusters share a few cores, so a healthy daemon can miss a sub-second timer, and a slow test can run into a
-repair or an automatic split. By default a playground therefore gets relaxed timers and no rules. The markers `rules`,
-`real_timers`, `timing` and `long` restore production behavior. A fixture follows the markers of its own scope: a
-module's shared cluster follows `pytestmark`.
+repair or an automatic split. By default a playground therefore gets relaxed timers, no disk syncs and no rules; the
+markers in pytest.ini restore them. A fixture follows the markers of its own scope: a module's shared cluster follows
+`pytestmark`. Clusters in network namespaces exist to test failure detection, and are never tuned.
 """
 
+import os
+import platform
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 
 #: The other rules start nothing unless a test lowers their thresholds.
 RULES = ("repair", "split.hot", "rebalance")
+NO_SYNC = next(Path("/usr/lib").glob(f"{platform.machine()}-*/libeatmydata.so"), None)
 
 
 @dataclass(frozen=True)
@@ -20,6 +24,7 @@ class Tuning:
 
     rules: tuple[str, ...] = RULES
     real_timers: bool = True
+    real_syncs: bool = True
 
     @property
     def environment(self) -> dict[str, str]:
@@ -28,6 +33,10 @@ class Tuning:
         if not self.real_timers:
             # Below the routers' request timeout of 5 s. A killed node is still noticed at once, by its connection.
             settings["KVCONTROLLERD_NODE_SUSPECT_AFTER"] = "3s"
+        # A sync waits for other tests' writes to the same disk, and after 500 ms the node counts as degraded.
+        # Data is not lost without it: the page cache survives kill -9. `make sanitize` has a preload of its own.
+        if not self.real_syncs and NO_SYNC and "LD_PRELOAD" not in os.environ:
+            settings["LD_PRELOAD"] = str(NO_SYNC)
         if "repair" not in self.rules:
             # Postponed rather than off, which `kvctl doctor` would report.
             settings |= {"KVCONTROLLERD_REPAIR_AFTER": "10m", "KVCONTROLLERD_ILL_AFTER": "10m"}
@@ -47,13 +56,19 @@ def current() -> Tuning:
     return _stack[-1]
 
 
+def pytest_addoption(parser):
+    parser.addoption("--untuned", action="store_true", help="give all clusters production timers, syncs and rules")
+
+
 def _of(node) -> Tuning:
-    if node.get_closest_marker("long"):
+    if node.get_closest_marker("long") or node.config.getoption("untuned"):
         return Tuning()
     rules = tuple(rule for marker in node.iter_markers("rules") for rule in marker.args or RULES)
     if unknown := set(rules) - set(RULES):
         raise ValueError(f"unknown rules {sorted(unknown)}; there are {', '.join(RULES)}")
-    return Tuning(rules, real_timers=any(map(node.get_closest_marker, ("real_timers", "timing"))))
+    markers = {marker.name for marker in node.iter_markers()}
+    real_timers = bool(markers & {"real_timers", "timing"})
+    return Tuning(rules, real_timers, real_syncs=real_timers or "real_syncs" in markers)
 
 
 def _apply(node):

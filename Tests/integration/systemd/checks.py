@@ -565,19 +565,13 @@ def damage_is_not_tried_again():
     wait_for(healthy, "a healthy cluster")
 
 
-@check
 def released_programs_come_back_and_are_upgraded_again():
     """As Runbooks/rolling-upgrade.md has it: packages first, which leave alone what runs; then one daemon
     after the other, under load."""
-    releases = sorted(Path("/out/released").glob("*"), reverse=True)
-    return "; ".join(f"{release.name}: {downgrade_and_upgrade(f'released/{release.name}')}" for release in releases)
-
-
-def downgrade_and_upgrade(released):
     policy = Path("/usr/sbin/policy-rc.d")
 
     def install(directory):
-        if directory == released:
+        if directory == "released":
             # Its own scripts start anew what runs.
             policy.write_text("#!/bin/sh\nexit 101\n")
             policy.chmod(0o755)
@@ -594,18 +588,18 @@ def downgrade_and_upgrade(released):
     path = ETC / "node-1.ini"
     edited = path.read_text() + "\n# edited by the operator\n"
     path.write_text(edited)
-    for directory in (released, "packages"):
+    for directory in ("released", "packages"):
         install(directory)
         systemctl("restart", *UNITS)
         wait_for(healthy, "a healthy cluster")
     Client().ask("HSET", "t", "k", "v")
     with Load() as load:
-        for directory in (released, "packages"):
+        for directory in ("released", "packages"):
             before = {unit: pid(unit) for unit in UNITS}
             said = install(directory)
             assert {unit: pid(unit) for unit in UNITS} == before
             for unit in UNITS:
-                assert directory == released or f"systemctl restart {unit}" in said, said
+                assert directory == "released" or f"systemctl restart {unit}" in said, said
                 systemctl("restart", unit)
                 assert not os.readlink(f"/proc/{pid(unit)}/exe").endswith("(deleted)"), unit
                 wait_for(healthy, "a healthy cluster")

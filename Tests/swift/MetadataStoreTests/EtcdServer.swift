@@ -7,6 +7,7 @@ final class EtcdServer: Sendable {
     static let isInstalled = ["/usr/bin/etcd", "/usr/local/bin/etcd"].contains {
         (path: String) in access(path, X_OK) == 0
     }
+    static let isRequired = getenv("CI").map { String(cString: $0) } == "true"
     /// Tests keep apart by their prefixes. A compaction knows none: it needs a server of its own.
     static let shared = EtcdServer()
 

@@ -10,7 +10,7 @@ import Testing
 @Suite struct EtcdStoreTests {
     static let comment: Comment = "etcd is not installed (make deps): its form is not tried"
 
-    @Test(.enabled(if: EtcdServer.isInstalled, EtcdStoreTests.comment))
+    @Test(.enabled(if: EtcdServer.isInstalled || EtcdServer.isRequired, EtcdStoreTests.comment))
     func etcdIsInstalled() { #expect(StoreForm.allCases.contains(.etcd)) }
 
     private func settings(
