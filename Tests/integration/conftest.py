@@ -69,7 +69,8 @@ def run(program, *arguments, timeout=120, binaries=BINARIES, **options):
         [binaries / program, *map(str, arguments)], capture_output=True, text=True,
         timeout=timeout, env=environment | options.pop("env", {}),
         stdin=options.pop("stdin", subprocess.DEVNULL) if "input" not in options else None,
-        **options)
+        # With a CPU share of its own, or it would wait behind the test's client threads: see harness/schedule.py.
+        start_new_session=True, **options)
 
 
 def free_port_base():

@@ -21,7 +21,7 @@ from test_client_sessions import LIMITS, SEED, Session, is_error, shortened
 from test_redis_protocol import read_reply
 from turn_watch import TurnWatch
 
-pytestmark = [pytest.mark.long, pytest.mark.fault]
+pytestmark = [pytest.mark.long, pytest.mark.fault, pytest.mark.timing]
 
 #: The least, the most while another one is large, and the most. What has no limit has what a test has time for.
 SIZES = {

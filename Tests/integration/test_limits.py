@@ -167,6 +167,7 @@ def test_a_table_of_thousands_of_ranges_is_served_beside_long_keys(fresh_cluster
 @pytest.mark.long
 @pytest.mark.fault
 @pytest.mark.parametrize("command, form", [("HMGET", ()), ("HDEL", ()), ("HMGET", ("CONSISTENCY", "QUORUM"))])
+@pytest.mark.timing
 def test_thousands_of_slow_looks_cost_no_leader(fresh_cluster, command, form):
     records = {b"%d" % number: b"v" for number in range(20_000)}
     client = fill_beside_long_keys(fresh_cluster, records, *form)
