@@ -43,6 +43,23 @@ struct Cluster {
         }
     }
 
+    /// As `call`, for a request that starts an operation. The controller turns it down as unavailable,
+    /// with nothing started, while a group changes its leader. Leader balancing does that at any time.
+    func callOutlastingElection(_ verb: String, _ arguments: JSONValue) throws(Failure) -> JSONValue
+    {
+        // Seconds. Few, because the controller logs each refusal.
+        var pauses = [0.3, 1.2][...]
+        while true {
+            do throws(ClientError) {
+                return try controllers.call(verb, arguments, deadline: deadline)
+            } catch {
+                guard error.kind == .answered(.unavailable), let pause = pauses.popFirst()
+                else { throw Failure(error) }
+                usleep(UInt32(pause * 1e6))
+            }
+        }
+    }
+
     /// Connects to a router: the first that accepts. Its password comes from where redis-cli has it.
     func router() throws(Failure) -> RouterConnection {
         let password = getenv("REDISCLI_AUTH").map { Bytes(String(cString: $0).utf8) }

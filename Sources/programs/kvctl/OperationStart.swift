@@ -29,7 +29,7 @@ extension Command {
             return try plan(verb, arguments, invocation)
         }
         let cluster = try Cluster(invocation)
-        let operation = try cluster.call(verb, .object(arguments))["operation"]
+        let operation = try cluster.callOutlastingElection(verb, .object(arguments))["operation"]
         let waits =
             invocation.has("wait") || (waitsUnlessTold && !invocation.has("no-wait"))
         guard waits, let id = operation["id"].int, operation["step"].string != "proposed" else {
