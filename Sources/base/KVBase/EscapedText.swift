@@ -5,9 +5,9 @@ public enum EscapedText {
 
     /// Printable ASCII as it is, everything else and the backslash as `\xNN`.
     public static func text(_ bytes: some Sequence<UInt8>) -> String {
-        // Keys may have a megabyte.
+        // Keys may have a megabyte. Other modules call this unspecialized, hence the loop over an array.
         var text: Bytes = []
-        for byte in bytes {
+        for byte in Bytes(bytes) {
             if byte >= 0x20, byte < 0x7F, byte != UInt8(ascii: "\\") {
                 text.append(byte)
             } else {
