@@ -94,7 +94,7 @@ test-swift: deps ## the Swift tests of `make test`, optimized; ARGS="--filter Si
 # Against the programs that users run.
 PYTEST = RANGEKEEPER_BIN="$(CURDIR)/.build/release" RELEASED="$(abspath $(RELEASED))" .build/venv/bin/python -m pytest
 # Tests wait much of the time, hence more workers than cores.
-WORKERS ?= 5
+WORKERS ?= 4
 PART ?= 1/1
 
 # $(call integration,NAME,MARKERS,PART): runs the tests side by side, then those that must be alone.

@@ -300,7 +300,7 @@ def packages(tmp_path_factory):
         pytest.skip("no debhelper")
 
     def build(directory):
-        quickly = {"DPKG_DEB_COMPRESSOR_TYPE": "none"}
+        quickly = {"DPKG_DEB_COMPRESSOR_TYPE": "gzip", "DPKG_DEB_COMPRESSOR_LEVEL": "1"}
         made = subprocess.run([REPOSITORY / "scripts/packages.sh", BINARIES, directory],
                               capture_output=True, text=True, env=os.environ | quickly)
         assert made.returncode == 0, made.stderr

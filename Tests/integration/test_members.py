@@ -266,7 +266,8 @@ def test_who_was_sent_away_stays_out_without_controllers(closed):
 
     def refusals():
         try:
-            return value(closed.daemons["node-1"], "kv_connections_refused_total", reason="unauthenticated")
+            # The admin port of a starting node answers before this metric is registered.
+            return value(closed.daemons["node-1"], "kv_connections_refused_total", reason="unauthenticated") or 0
         except OSError:
             return 0
     before = refusals()

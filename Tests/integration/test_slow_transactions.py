@@ -106,7 +106,9 @@ def test_too_much_is_refused_whatever_is_watched(cluster):
 
 
 @pytest.mark.extended
+@pytest.mark.timing
 def test_conditions_in_a_shard_that_moves(cluster):
+    """The former group has 3 s for all look-ups."""
     [shard] = cluster.json("shards", "moving")["shards"]
     source = cluster.group_of("moving")
     target = next(one["id"] for one in cluster.groups() if one["id"] != source["id"] and one["engine"] == source["engine"])

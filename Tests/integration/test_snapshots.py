@@ -74,6 +74,7 @@ def test_a_snapshot_takes_in_what_is_written_meanwhile(cluster, engine):
 
 @pytest.mark.parametrize("engine", ["LSM", "BTREE"])
 @pytest.mark.extended
+@pytest.mark.timing
 def test_one_snapshot_is_enough_beside_more_writes_than_a_leader_keeps(cluster, engine):
     table = Table(cluster, engine, 32768)
     table.catch_up()

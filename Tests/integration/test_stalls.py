@@ -253,6 +253,7 @@ class Flood(Clients):
 
 @pytest.mark.extended
 @pytest.mark.rules("repair")
+@pytest.mark.timing
 def test_a_load_above_what_the_disks_take_is_refused_and_does_not_pile_up(stallable_cluster):
     cluster = stallable_cluster
     client = cluster.redis(timeout=30)

@@ -33,7 +33,7 @@ from test_faults import seed_of, wait_for_progress
 from test_metadata_chaos import Operator, light_traffic
 from test_storage import fill
 
-pytestmark = [pytest.mark.long, pytest.mark.fault]
+pytestmark = [pytest.mark.long, pytest.mark.fault, pytest.mark.timing]
 
 #: `make chaos` upgrades one cluster for so many minutes of rounds.
 MINUTES_PER_UPGRADE = 20
