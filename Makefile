@@ -67,7 +67,7 @@ debug: deps-build ## build programs and tests with assertions and debug informat
 
 CHECKED = $(sort $(patsubst Tests/swift/%Tests,%,$(wildcard Tests/swift/*Tests)))
 CHECK = RANGEKEEPER_TARGETS="$(addsuffix Tests,$(T:Tests=))" RANGEKEEPER_UNOPTIMIZED=1
-CHECK_FLAGS = --scratch-path .build/check --disable-index-store $(SWIFT_FLAGS)
+CHECK_FLAGS = --scratch-path .build/check $(SWIFT_FLAGS)
 .PHONY: check
 check: deps-build ## build and run one module's tests, incrementally and unoptimized; T=RouterCore ARGS="--filter DoubtTests"
 	@[[ -n "$(T)" && -z "$(filter-out $(CHECKED),$(T:Tests=))" ]] || \
@@ -120,7 +120,7 @@ test-integration: deps build kvsim .build/venv ## the tests of `make test` that 
 	$(call integration,gate,not (extended or long),1/1)
 
 .PHONY: test-all
-test-all: deps build .build/venv ## every integration test that `make test` leaves out; PART=1/4 runs a quarter
+test-all: deps build .build/venv ## every integration test that `make test` leaves out; PART=1/6 runs a sixth
 	$(call integration,part-$(subst /,-of-,$(PART)),(extended or long),$(PART))
 
 .PHONY: durations
