@@ -71,7 +71,7 @@ CHECK_FLAGS = --scratch-path .build/check $(SWIFT_FLAGS)
 .PHONY: check
 check: deps-build ## build and run one module's tests, incrementally and unoptimized; T=RouterCore ARGS="--filter DoubtTests"
 	@[[ -n "$(T)" && -z "$(filter-out $(CHECKED),$(T:Tests=))" ]] || \
-	    { echo "check: T must be one or more of: $(CHECKED)" >&2; exit 2; }
+	    { echo "check: T is '$(T)', and must be one or more of: $(CHECKED)" >&2; exit 2; }
 	$(CHECK) $(ALLOCATOR) $(SWIFT) build --build-tests $(CHECK_FLAGS)
 	$(CHECK) $(SWIFT) test --skip-build --disable-xctest $(CHECK_FLAGS) $(ARGS)
 
