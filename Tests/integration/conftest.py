@@ -48,7 +48,7 @@ def find_binaries():
         return Path(named).resolve()
     built = [REPOSITORY / ".build" / kind for kind in ("release", "debug")]
     built = [path for path in built if (path / "kvctl").exists()]
-    return max(built, key=lambda path: (path / "kvctl").stat().st_mtime, default=REPOSITORY / ".build/release")
+    return max(built, key=lambda path: (path / "kvctl").stat().st_mtime, default=REPOSITORY / ".build/release").resolve()
 
 
 BINARIES = find_binaries()
