@@ -37,6 +37,34 @@ extension CommandTable {
 }
 
 extension ClientSession {
+    /// Replies as for a table that does not exist, once that is certain: this router's map may be
+    /// behind a table that another router's client already uses, or not have come yet. A small hash is made a table.
+    func missing(_ command: ParsedCommand, _ body: (inout RESPWriter) -> Void) {
+        if isMapConfirmed { reply(body) } else { lookUpTable(command) }
+    }
+
+    /// Executes a command again that needs a table: of a small hash one is made.
+    func lookUpTable(_ command: ParsedCommand) {
+        guard isHashFound else { return lookUpName(command) }
+        guard checkTableName(command[1]) else { return }
+        awaitTable(command, command.bytes(1), isHash: true)
+    }
+
+    /// Executes the command again when it is known what its first name is, which no table of the map has. The group
+    /// that holds the record of the name can tell. Where there is none, and for a transaction, which may have many such
+    /// names, a controller is asked.
+    func lookUpName(_ command: ParsedCommand) {
+        guard collecting == nil, let route = router.core.map.route(ofName: command[1]) else {
+            return confirmMap(command)
+        }
+        router.statistics.unknownTables += 1
+        postpone(command, .waitingForTable)
+        let slot = openSlot(.nameLook)
+        submit(
+            .look, .withoutValue, nil, route, command[1], Self.nothing,
+            Destination(client, slot, 0))
+    }
+
     var readableTables: [ClusterMap.NamedTable] {
         router.core.map.clientTables.filter { mayRead($0.name) }
     }
