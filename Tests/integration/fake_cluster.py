@@ -37,7 +37,7 @@ def crc32c(data):
 
 
 #: The level that today's programs know. A cluster admits nobody who does not know its own.
-HIGHEST = 5
+HIGHEST = 6
 
 
 def frame(kind, body, levels=(0, 0)):

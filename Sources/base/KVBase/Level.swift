@@ -10,10 +10,12 @@ public enum Level: UInt8, Comparable, CaseIterable, Sendable {
     case second = 2
     case third = 3
     case fourth = 4
+    /// 0.3.
     case fifth = 5
+    case sixth = 6
 
     /// The highest that this program knows.
-    public static let highest = Level.fifth
+    public static let highest = Level.sixth
 
     public static func < (a: Level, b: Level) -> Bool { a.rawValue < b.rawValue }
 }
