@@ -70,6 +70,8 @@ public struct RequestQueue: Sendable {
         fileprivate var aloneCount = 0
         /// Something in it may change shards.
         fileprivate var hasOwn = false
+        /// Its writes were admitted before a batch with `hasOwn` was applied, so applying may reject them.
+        fileprivate var isAdmissionOutdated = false
 
         public var count: Int { waiters.count }
 
@@ -355,8 +357,8 @@ public struct RequestQueue: Sendable {
 
     /// Takes note of writes that only the own disk is known to have, up to `stored`, and returns those that may be
     /// answered so. The others are answered when they are applied: those up to `committed`, which is now; all, while
-    /// the oldest that is under way has been so for longer than `lagMax`, for a leader may die; what comes behind a
-    /// command to shards, which may take the key away; and what comes behind a read, which the next leader would answer
+    /// the oldest that is under way has been so for longer than `lagMax`, for a leader may die; what was admitted while a
+    /// command to shards was pending, which may take the key away; and what comes behind a read, which the next leader would answer
     /// with the write.
     ///
     /// Precondition: the log's writer leads, in the term of `stored`, and no other can.
@@ -368,7 +370,7 @@ public struct RequestQueue: Sendable {
         for place in head..<firstUnlogged {
             let position = batches[place].position
             guard position.term == stored.term, position.index <= stored.index,
-                !batches[place].hasOwn
+                !batches[place].hasOwn, !batches[place].isAdmissionOutdated
             else { break }
             let firstRead = batches[place].reads.first?.place
             if position.index > committed, batches[place].aloneCount > 0 {
@@ -431,7 +433,19 @@ public struct RequestQueue: Sendable {
         for batch in removed { aloneCount -= batch.aloneCount }
         batches.removeSubrange(firstUnlogged...)
         unloggedBytes = 0
+        if hasLogged, !removed.isEmpty { reindexWrites(removed: UInt32(removed.count)) }
         return removed
+    }
+
+    /// A slot names only its last writer. If that batch was removed, any remaining batch may write to the slot, so
+    /// reads wait for all of them.
+    private mutating func reindexWrites(removed: UInt32) {
+        let firstRemoved = firstNumber &+ UInt32(batches.count)
+        for slot in writes.indices where writes[slot].last &- firstRemoved < removed {
+            var restored = Writes(last: firstRemoved &- 1)
+            (restored.reach, restored.recent) = (writes[slot].reach, writes[slot].reach)
+            writes[slot] = restored
+        }
     }
 
     private mutating func removeFirst() -> Batch {
@@ -439,6 +453,13 @@ public struct RequestQueue: Sendable {
         aloneCount -= batch.aloneCount
         batches[head] = Batch()
         head += 1
+        if batch.hasOwn {
+            // Batches before an outdated one are outdated already.
+            for place in (head..<batches.count).reversed() {
+                if batches[place].isAdmissionOutdated { break }
+                batches[place].isAdmissionOutdated = true
+            }
+        }
         if isEmpty || head > 1_024 {
             batches.removeFirst(head)
             firstNumber &+= UInt32(head)

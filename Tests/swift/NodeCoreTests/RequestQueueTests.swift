@@ -339,10 +339,41 @@ private struct QueueModel {
         for index in 2...3 as ClosedRange<UInt64> {
             _ = queue.settle(LogPosition(index: LogIndex(index), term: Term(1)))
         }
-        #expect(takeAlone(&queue, through: 4) == [Told(token: 40, counter: 0)])
+        #expect(takeAlone(&queue, through: 4) == [], "it was admitted under the old epoch")
         log([.leader], in: &queue, at: 5)
+        #expect(takeAlone(&queue, through: 5) == [], "it would overtake a write that is retried")
+        _ = queue.settle(LogPosition(index: LogIndex(4), term: Term(1)))
+        #expect(takeAlone(&queue, through: 5) == [Told(token: 50, counter: 0)])
+        log([.leader], in: &queue, at: 6)
         _ = queue.removeLogged()
         #expect(!queue.hasAlone)
+    }
+
+    @Test func aWriteAdmittedBeforeACommandWasAppliedIsNotAnsweredAloneWhenLoggedLater() {
+        var queue = RequestQueue()
+        log([.majority], slot: Waiter.commandSlot, in: &queue, at: 1)
+        let waiter = Waiter(slot: 0, generation: 1, token: 1, acks: .leader)
+        _ = Bytes([1]).withUnsafeBytes { queue.write($0, keyHash: 5, waiter) }
+        _ = queue.settle(LogPosition(index: LogIndex(1), term: Term(1)))
+        log([], in: &queue, at: 2)
+        #expect(takeAlone(&queue, through: 2) == [])
+    }
+
+    /// As during a leader transfer, which refuses writes and serves reads.
+    @Test func aReadWaitsForALoggedWriteAfterALaterWriteWasRefused() {
+        var queue = RequestQueue()
+        let waiter = Waiter(slot: 0, generation: 1, token: 1)
+        _ = Bytes([1]).withUnsafeBytes { queue.write($0, keyHash: 5, waiter) }
+        log([], in: &queue, at: 1)
+        _ = Bytes([2]).withUnsafeBytes { queue.write($0, keyHash: 5, waiter) }
+        #expect(queue.removeUnlogged().count == 1)
+        #expect(queue.isWritten(5) && !queue.willWrite(5) && !queue.isWritten(6))
+        let place = Bytes([3]).withUnsafeBytes {
+            queue.read($0, keyHash: 5, presentBytes: 0, waiter)
+        }
+        #expect(place == .taken)
+        let applied = queue.settle(LogPosition(index: LogIndex(1), term: Term(1))).applied
+        #expect(applied?.reads.map(\.place) == [1])
     }
 
     @Test func moreThanTheBoundIsNotTaken() {
