@@ -309,6 +309,21 @@ public struct RequestQueue: Sendable {
         return .taken
     }
 
+    /// Takes a read of several keys, behind the last pending write to any of them.
+    public mutating func read(
+        _ operation: UnsafeRawBufferPointer, of subjects: [Subject], _ waiter: Waiter
+    ) -> ReadPlace {
+        guard let writer = subjects.compactMap({ lastWriter($0.keyHash) }).max() else {
+            return .now
+        }
+        guard batches[writer].answerBytes < Self.answerBytesMax else { return .full }
+        let answerBytes = subjects.reduce(0) { $0 + size(of: $1) }
+        batches[writer].answerBytes += answerBytes
+        batches[writer].reads.append(
+            Read(place: batches[writer].count, waiter: waiter, operation: Bytes(operation)))
+        return .taken
+    }
+
     /// Whether the next entry has a write of the key with this hash, or of one in its slot.
     public func willWrite(_ keyHash: UInt64) -> Bool {
         lastWriter(keyHash).map { $0 >= firstUnlogged } ?? false
