@@ -5,7 +5,7 @@ import {lookOf} from './answers.js';
 import {call, Failure} from './api.js';
 import {offer} from './change.js';
 import {h, table} from './dom.js';
-import {brief, quoted, several} from './words.js';
+import {brief, kvctl, several} from './words.js';
 
 const CODE = /^(RK\d+|KV[A-Za-z]+)\.md$/;
 const KINDS = {now: 'bad', perhaps: 'warn', later: 'warn', no: 'good'};
@@ -51,7 +51,7 @@ const show = (data, view) => [view.part(data.page, (page) => {
                 page.omitted ? h('li', {}, `and ${page.omitted} more`) : []) : [],
             progress(page.blocks.filter((block) => block.step))),
         sections.map((blocks) => h('section', {class: 'card'}, blocks.map((block) => part(block, data, view)))),
-        h('code', {class: 'line'}, ['kvctl', 'runbook', page.code, ...subject ? [subject === 'operation' ? 'op' : subject, page.names[subject]] : []].map(quoted).join(' ')),
+        h('code', {class: 'line'}, kvctl(['runbook', page.code, ...subject ? [subject === 'operation' ? 'op' : subject, page.names[subject]] : []])),
     ];
 })];
 

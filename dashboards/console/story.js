@@ -5,7 +5,7 @@ import {call} from './api.js';
 import {changeButton, undoButton} from './change.js';
 import {h, name, table} from './dom.js';
 import {runbook} from './runbook.js';
-import {before, clock, day, duration, field, moment, present, quoted, several, timeZone} from './words.js';
+import {before, clock, day, duration, field, kvctl, moment, present, quoted, several, timeZone} from './words.js';
 
 const KINDS = {change: 'changes by people', operation: 'operations', command: 'commands', decision: 'decisions', leaders: 'leaders', daemon: 'daemons',
     finding: 'findings', relief: 'relief', alert: 'alerts'};
@@ -109,7 +109,7 @@ function comparison(data, view) {
             omitted ? h('p', {}, `${omitted} more: kvctl shows all.`) : [],
         ]),
         h('code', {class: 'line'}, `TZ=${quoted(Intl.DateTimeFormat().resolvedOptions().timeZone)} `
-            + ['kvctl', 'story', ...subject ? [subject, address.get(subject)] : [], '--compare', `${day(asked)} ${clock(asked)}`].map(quoted).join(' ')),
+            + kvctl(['story', ...subject ? [subject, address.get(subject)] : []], ['--compare', `${day(asked)} ${clock(asked)}`])),
     ];
 }
 

@@ -79,7 +79,19 @@ export const before = (oldest, newest) => oldest < newest ? oldest + 1 : oldest;
 /// The beginning of what may name hundreds of nodes.
 export const brief = (text, most = 240) => text.length > most ? `${text.slice(0, most)}…` : text;
 
-export const quoted = (word) => /^[\w.,:@%+=/-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+/// One literal argument for a shell, as `Shell.quote` writes it.
+export function quoted(word) {
+    if (/^(?:[A-Za-z0-9][~=%]?|[_.,:@+/-])+$/.test(word)) return word;
+    const octal = (text) => [...new TextEncoder().encode(text)].map((byte) => `\\${byte.toString(8)}`).join('');
+    return `'${word.replace(/('|\\(?!x))|[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu, (found, plain) => plain ? `'\\${found}'` : `'$'${octal(found)}''`)}'`;
+}
+
+/// A kvctl command line, as `Shell.kvctl` writes it: an argument that looks like a flag goes behind `--`.
+export function kvctl(words, flags = []) {
+    const first = words.findIndex((word) => /^-/.test(word));
+    const ordered = first < 0 ? [...words, ...flags] : [...words.slice(0, first), ...flags, '--', ...words.slice(first)];
+    return ['kvctl', ...ordered].map((word) => quoted(String(word))).join(' ');
+}
 
 /// What one would type instead of asking for `verb` here.
 export function commandLine(verb, given = {}) {
@@ -103,9 +115,5 @@ export function commandLine(verb, given = {}) {
         'config.set': () => ['config', 'set', given.name, given.value],
     }[verb] ?? (() => [...verb.split('.'), operation]);
     const all = words().filter((word) => word !== undefined);
-    const [flags, plain] = [all.filter(Array.isArray).flat(), all.filter((word) => !Array.isArray(word))];
-    // A name may look like a flag.
-    const first = plain.findIndex((word) => /^-\D/.test(word));
-    const ordered = first < 0 ? [...plain, ...flags] : [...plain.slice(0, first), ...flags, '--', ...plain.slice(first)];
-    return ['kvctl', ...ordered].map((word) => quoted(String(word))).join(' ');
+    return kvctl(all.filter((word) => !Array.isArray(word)), all.filter(Array.isArray).flat());
 }

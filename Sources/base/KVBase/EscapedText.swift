@@ -17,4 +17,34 @@ public enum EscapedText {
         }
         return String(decoding: text, as: UTF8.self)
     }
+
+    /// `text` with its control characters made visible. `keepsLayout` spares tabs and line ends.
+    ///
+    /// Those below 0x20 become `\xNN`. The others, which JSON allows unescaped, become `\uNNNN`, so a
+    /// JSON document keeps its meaning.
+    public static func printable(_ text: String, keepsLayout: Bool) -> String {
+        guard text.unicodeScalars.contains(where: { isControl($0) && !(keepsLayout && $0 == "\n") })
+        else { return text }
+        var result = ""
+        var rest = text.unicodeScalars[...]
+        while let scalar = rest.popFirst() {
+            let isLayout = scalar == "\n" || scalar == "\t" || scalar == "\r" && rest.first == "\n"
+            if !isControl(scalar) || keepsLayout && isLayout {
+                result.unicodeScalars.append(scalar)
+            } else if scalar.value < 0x20 {
+                result += Self.text([UInt8(scalar.value)])
+            } else {
+                result += "\\u" + hex(UInt64(scalar.value), count: 4)
+            }
+        }
+        return result
+    }
+
+    /// C0 and C1 controls, and the Unicode characters that break a line or reorder its text.
+    static func isControl(_ scalar: Unicode.Scalar) -> Bool {
+        switch scalar.value {
+        case ..<0x20, 0x7F...0x9F, 0x2028...0x202E, 0x2066...0x2069: true
+        default: false
+        }
+    }
 }

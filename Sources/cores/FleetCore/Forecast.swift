@@ -91,21 +91,13 @@ extension Forecast.Advice {
     /// `kvctl split orders --shard 3 --at k --to new`, for a shell.
     public var commandLine: String {
         func flag(_ name: String, _ value: String?) -> [String] { value.map { [name, $0] } ?? [] }
-        let words: [String] =
-            switch verb {
-            case "split":
-                [table ?? "", "--shard", "\(shard ?? 0)"] + flag("--at", at) + flag("--to", to)
-            case "move": ["\(shard ?? 0)"] + flag("--to", to)
-            default: [node ?? ""]
-            }
-        return (["kvctl", verb] + words).map(Self.quoted).joined(separator: " ")
-    }
-
-    /// Keys and names of tables are chosen by clients.
-    private static func quoted(_ word: String) -> String {
-        let isPlain = word.allSatisfy {
-            $0.isASCII && ($0.isLetter || $0.isNumber || "-_.:/@".contains($0))
+        return switch verb {
+        case "split":
+            Shell.kvctl(
+                verb, table ?? "",
+                flags: ["--shard", "\(shard ?? 0)"] + flag("--at", at) + flag("--to", to))
+        case "move": Shell.kvctl(verb, "\(shard ?? 0)", flags: flag("--to", to))
+        default: Shell.kvctl(verb, node ?? "")
         }
-        return isPlain && !word.isEmpty ? word : "'\(word.replacing("'", with: #"'\''"#))'"
     }
 }

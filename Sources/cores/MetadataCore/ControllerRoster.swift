@@ -52,7 +52,8 @@ public struct ControllerRoster: Hashable, Sendable {
                 throw DatabaseError(
                     .refused,
                     "a controller named \(name) is a member at \(known.address)"
-                        + "; to replace it: kvctl controller remove \(name), then add it again")
+                        + "; to replace it: \(Shell.kvctl("controller remove", name)), then add it again"
+                )
             }
             return known.replica
         }

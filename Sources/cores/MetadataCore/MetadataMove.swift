@@ -180,16 +180,17 @@ public enum MetadataPlace: Hashable, Sendable {
                 throw DatabaseError(
                     .invalidRequest,
                     "the metadata was moved out of etcd to the controllers \(members), of which \(name) "
-                        + "is none: set metadata = embedded and peers to them and this one, empty the "
-                        + "data directory, start \(name), and: kvctl controller add \(name) HOST:PORT"
+                        + "is none: set metadata = embedded and peers to them and this one, move the "
+                        + "data directory aside, start \(name), and: "
+                        + Shell.kvctl("controller add", name, "HOST:PORT")
                 )
             }
             throw DatabaseError(
                 .invalidRequest,
                 "the metadata was moved out of etcd to the controllers \(members), and the copy of "
-                    + "\(name) is gone: kvctl controller remove \(name); set metadata = embedded and "
-                    + "peers = \(members), empty the data directory, start \(name), and: kvctl "
-                    + "controller add \(name) HOST:PORT")
+                    + "\(name) is gone: \(Shell.kvctl("controller remove", name)); set metadata = embedded and "
+                    + "peers = \(members), move the data directory aside, start \(name), and: "
+                    + Shell.kvctl("controller add", name, "HOST:PORT"))
         }
     }
 

@@ -17,7 +17,8 @@ public struct EtcdTransfer: Sendable {
 
     /// With the slash that ends the prefix: `prod` alone would take the cluster below `prod2/` with it.
     public var deleteCommand: String {
-        "etcdctl del --prefix \(String(decoding: layout.prefix, as: UTF8.self))"
+        "etcdctl del --prefix " + (prefix.hasPrefix("-") ? "-- " : "")
+            + Shell.quote(String(decoding: layout.prefix, as: UTF8.self))
     }
 
     /// Ends a call under way; everything later fails.

@@ -7,7 +7,12 @@ enum Completion {
     static func candidates(for words: [String], _ commands: [Command]) -> [String] {
         guard let last = words.last else { return [] }
         let before = Array(words.dropLast())
-        return all(before, last, commands).filter { $0.hasPrefix(last) }
+        let allowsDash = last.hasPrefix("-") || before.contains("--")
+        return all(before, last, commands).filter { word in
+            // A name must not turn into a flag, or into several lines of the answer.
+            word.hasPrefix(last) && (allowsDash || !word.hasPrefix("-"))
+                && TerminalFilter.inline(word) == word
+        }
     }
 
     private static func all(
@@ -24,7 +29,7 @@ enum Completion {
         if let previous = before.last, let flag = command.flag(previous), flag.value != nil {
             return flag.choices
         }
-        if last.hasPrefix("-") {
+        if last.hasPrefix("-"), !before.contains("--") {
             return (command.flags + Command.globalFlags).map { "--" + $0.name }
         }
         let rest = Array(before.dropFirst(command.path.count))
@@ -69,7 +74,7 @@ enum Completion {
         let open = Command(path: command.path, summary: "", flags: command.flags, examples: []) {
             (_) throws(Failure) in .ok
         }
-        let flags = words.enumerated().filter { index, word in
+        let flags = words.prefix { $0 != "--" }.enumerated().filter { index, word in
             word.hasPrefix("-") || (index > 0 && command.flag(words[index - 1])?.value != nil)
         }.map(\.element)
         let invocation = try? Invocation(open, flags + ["--request-timeout", "500ms"])
@@ -90,8 +95,16 @@ enum Completion {
             """
             # bash completion of kvctl
             _kvctl() {
-                local IFS=$'\\n'
-                COMPREPLY=($(kvctl __complete "${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null))
+                local word=${COMP_WORDS[COMP_CWORD]} candidate
+                COMPREPLY=()
+                # Bash inserts candidates verbatim. They are escaped for use outside quotes only.
+                [[ ${word//\\\\?/} == *[\\'\\"]* ]] && return
+                # Without -r, read removes the backslashes of an earlier completion.
+                IFS= read word <<< "$word"
+                while IFS= read -r candidate; do
+                    printf -v candidate %q "$candidate"
+                    COMPREPLY+=("$candidate")
+                done < <(kvctl __complete "${COMP_WORDS[@]:1:COMP_CWORD-1}" "$word" 2>/dev/null)
             }
             complete -o default -F _kvctl kvctl
             """
@@ -100,7 +113,7 @@ enum Completion {
             #compdef kvctl
             _kvctl() {
                 local -a candidates
-                candidates=(${(f)"$(kvctl __complete "${(@)words[2,CURRENT]}" 2>/dev/null)"})
+                candidates=(${(f)"$(kvctl __complete "${(@Q)words[2,CURRENT]}" 2>/dev/null)"})
                 if (( ${#candidates} )); then compadd -a candidates; else _files; fi
             }
             if [ "$funcstack[1]" = "_kvctl" ]; then _kvctl; else compdef _kvctl kvctl; fi

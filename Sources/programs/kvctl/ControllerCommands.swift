@@ -1,5 +1,6 @@
 // `controller list|add|remove`: who keeps the metadata.
 
+import KVBase
 import OperatorClient
 
 extension Command {
@@ -87,7 +88,7 @@ extension Command {
             controllers.first { $0["name"].string == name }?["state"].string == "member"
         } wayOut: {
             "when it runs there with an empty data directory it becomes a member yet; to take it out again: "
-                + "kvctl controller remove \(name)"
+                + Shell.kvctl("controller remove", name)
         }
         Terminal.say(
             "kvctl: the setting controllers of every node and router has to name "

@@ -34,8 +34,8 @@ extension Command {
         var trouble = ""
         let signals = SignalWatch()
         // Another screen without a cursor, so that what was there before comes back.
-        Terminal.data("\u{1B}[?1049h\u{1B}[?25l", end: "")
-        defer { Terminal.data("\u{1B}[?25h\u{1B}[?1049l", end: "") }
+        Terminal.enterFullScreen()
+        defer { Terminal.leaveFullScreen() }
         repeat {
             let lines = LoadReport.lines(answer, palette) + [""]
             Terminal.redraw(lines + [palette.strong("Ctrl-C ends") + trouble])

@@ -144,7 +144,7 @@ enum OperationReport {
 
     static func decisions(_ entries: [JSONValue], _ palette: Palette) -> [String] {
         guard !entries.isEmpty else { return ["no decisions"] }
-        return entries.map { "\(time($0["at"].int))  \($0["text"].text)" }
+        return entries.map { "\(time($0["at"].int))  \(TextTable.plain($0["text"].text))" }
     }
 
     /// The verdict, then each finding and what to do about it.
@@ -163,8 +163,9 @@ enum OperationReport {
                 severity == "critical"
                 ? palette.bad(severity)
                 : severity == "warning" ? palette.warning(severity) : severity
-            lines.append("\(finding["code"].text) \(colored): \(finding["text"].text)")
-            lines.append("      \(finding["advice"].text)")
+            lines.append(
+                "\(finding["code"].text) \(colored): \(TextTable.plain(finding["text"].text))")
+            lines.append("      \(TextTable.plain(finding["advice"].text))")
             if let runbook = finding["runbook"].string { lines.append("      see \(runbook)") }
         }
         return lines

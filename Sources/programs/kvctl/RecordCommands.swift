@@ -92,7 +92,7 @@ extension Command {
             Terminal.data(raw: values.last ?? [])
         } else {
             for value in values { Terminal.data(raw: value + [0x0A]) }
-            Terminal.say("to replace or delete what was shown: --replaces \(context)")
+            Terminal.say("to replace or delete what was shown: --replaces \(Shell.quote(context))")
         }
         return .ok
     }
@@ -239,7 +239,7 @@ private struct RecordPrinter {
                 (count == 0 ? "{\"records\":[\n" : ",\n") + record.encoded(pretty: false), end: "")
         } else {
             let value = record["value"].string ?? "(base64) " + record["valueBase64"].text
-            Terminal.data("\(record["key"].text)\t\(value)")
+            Terminal.data(raw: Bytes("\(record["key"].text)\t\(value)\n".utf8))
         }
         count += 1
     }

@@ -405,7 +405,8 @@ struct RestoreTarget {
         if owner(of: quorum) != owner(of: directory) {
             Terminal.say(
                 "kvctl: \(quorum) belongs to another user than \(directory), so the controller may be "
-                    + "unable to read it: chown -R --reference \(directory) \(quorum)")
+                    + "unable to read it: chown -R --reference \(Shell.quote(directory)) -- \(Shell.quote(quorum))"
+            )
         }
     }
 

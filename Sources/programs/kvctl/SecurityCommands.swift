@@ -1,6 +1,7 @@
 // `security`: whether connections have to prove who speaks.
 
 import Glibc
+import KVBase
 import OperatorClient
 import Threads
 
@@ -192,7 +193,7 @@ extension Command {
                 "role": "admin", "password": "only", "secret": .string(verifier(of: password)),
             ], cluster)
         print(user, invocation) { _, _ in
-            ["\(name) is an admin; to work as \(name): kvctl login \(name)"]
+            ["\(name) is an admin; to work as \(name): " + Shell.kvctl("login", name)]
         }
         return .ok
     }

@@ -9,17 +9,23 @@ enum Terminal {
     static let errorIsTTY = isatty(2) == 1
 
     /// Writes a line of data.
-    static func data(_ line: String, end: String = "\n") { write(Array((line + end).utf8), to: 1) }
+    static func data(_ line: String, end: String = "\n") {
+        write(Array(TerminalFilter.output(line + end).utf8), to: 1)
+    }
 
-    /// Writes data as it is.
-    static func data(raw bytes: [UInt8]) { write(bytes, to: 1) }
+    /// Writes stored data: unchanged to a pipe or file, filtered to a terminal.
+    static func data(raw bytes: [UInt8]) {
+        write(outputIsTTY ? TerminalFilter.output(raw: bytes) : bytes, to: 1)
+    }
 
     /// Writes a line for the person who watches.
-    static func say(_ line: String, end: String = "\n") { write(Array((line + end).utf8), to: 2) }
+    static func say(_ line: String, end: String = "\n") {
+        write(Array(TerminalFilter.output(line + end).utf8), to: 2)
+    }
 
     /// Asks for `word` on the terminal; true when exactly that was typed.
     static func confirms(_ question: String, word: String) -> Bool {
-        write(Array("\(question)\ntype '\(word)' to go on: ".utf8), to: 2)
+        say("\(question)\ntype '\(word)' to go on: ", end: "")
         return readLine() == word
     }
 
@@ -29,7 +35,7 @@ enum Terminal {
 
     /// Writes `line` over the last message of this kind. For when standard error is a terminal.
     static func redrawMessage(_ line: String) {
-        let cut = TextTable.cut(line, messageColumns)
+        let cut = TextTable.cut(TerminalFilter.output(line), messageColumns)
         write(Array("\r\(cut)\u{1B}[K".utf8), to: 2)
     }
 
@@ -38,9 +44,16 @@ enum Terminal {
     static func redraw(_ lines: [String]) {
         let (columns, rows) = size()
         // Each line is cleared behind its end, so that nothing flickers as a whole.
-        let body = lines.prefix(rows - 1).map { TextTable.cut($0, columns) + "\u{1B}[K" }
-        data("\u{1B}[H" + body.joined(separator: "\r\n") + "\u{1B}[J", end: "")
+        let body = lines.prefix(rows - 1).map {
+            TextTable.cut(TerminalFilter.output($0), columns) + "\u{1B}[K"
+        }
+        write(Array(("\u{1B}[H" + body.joined(separator: "\r\n") + "\u{1B}[J").utf8), to: 1)
     }
+
+    /// Switches to the alternate screen and hides the cursor.
+    static func enterFullScreen() { write(Array("\u{1B}[?1049h\u{1B}[?25l".utf8), to: 1) }
+
+    static func leaveFullScreen() { write(Array("\u{1B}[?25h\u{1B}[?1049l".utf8), to: 1) }
 
     /// Columns and rows of the terminal on `descriptor`.
     static func size(of descriptor: Int32 = 1) -> (columns: Int, rows: Int) {
@@ -147,6 +160,6 @@ struct Palette {
     }
 
     private func paint(_ text: String, _ code: String) -> String {
-        isOn ? "\u{1B}[\(code)m\(text)\u{1B}[0m" : text
+        isOn ? TerminalFilter.style(code) + text + TerminalFilter.style("0") : text
     }
 }

@@ -23,7 +23,7 @@ struct TextTable {
     /// Precondition: one cell for each column.
     mutating func add(_ cells: [String]) {
         precondition(cells.count == columns.count)
-        rows.append(zip(columns, cells).map { $0.isKey ? Self.shortened($1) : $1 })
+        rows.append(zip(columns, cells).map { Self.plain($0.isKey ? Self.shortened($1) : $1) })
     }
 
     /// The text of a key with `...` in place of what is too much for a line. Keys that lie side by
@@ -33,17 +33,7 @@ struct TextTable {
     }
 
     /// Words of somebody else, with `\xNN` for what would begin another line or steer the terminal.
-    static func plain(_ text: String) -> String {
-        var plain = ""
-        for scalar in text.unicodeScalars {
-            if scalar.properties.generalCategory == .control {
-                plain += EscapedText.text(String(scalar).utf8)
-            } else {
-                plain.unicodeScalars.append(scalar)
-            }
-        }
-        return plain
-    }
+    static func plain(_ text: String) -> String { TerminalFilter.inline(text) }
 
     func lines(_ palette: Palette) -> [String] {
         let header = columns.map(\.title)

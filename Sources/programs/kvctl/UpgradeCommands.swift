@@ -1,6 +1,7 @@
 // `upgrade status|finish|hold`: how a cluster comes from one level to the next.
 
 import Glibc
+import KVBase
 import OperatorClient
 
 extension Command {
@@ -164,7 +165,7 @@ enum UpgradeReport {
                 }
             lines.append(
                 "next, on the machine of \(next["name"].text), when its package is installed: "
-                    + "systemctl restart \(unit)")
+                    + "systemctl restart \(Shell.quote(unit))")
         }
         switch status["phase"].text {
         case "waiting":

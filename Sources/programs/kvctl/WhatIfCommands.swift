@@ -72,7 +72,7 @@ extension Command {
         }
         if let file = invocation.string("plan") {
             try writePlan(file, forecast.advice, cluster)
-            Terminal.say("the plan is in \(file); to carry it out: kvctl apply \(file)")
+            Terminal.say("the plan is in \(file); to carry it out: " + Shell.kvctl("apply", file))
         }
         return .ok
     }

@@ -237,7 +237,8 @@ import Testing
         simulation.run(for: .seconds(2))
         let state = simulation.store.durable
         #expect(state.operations.last?.step == .done)
-        #expect(state.operations.last?.outcome.contains("kvctl split long --at mqq") == true)
+        #expect(
+            state.operations.last?.outcome.contains("to undo, split at the long key mqq") == true)
         #expect(state.operations.allSatisfy { $0.outcome.utf8.count < 1_000 })
         #expect(state.decisions.allSatisfy { $0.text.utf8.count < 2_000 })
     }

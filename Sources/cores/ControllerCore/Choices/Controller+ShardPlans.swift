@@ -168,13 +168,13 @@ extension Controller {
             throw DatabaseError(
                 .refused,
                 "the key \(keyText(hottest, of: table.id)) alone takes \(load.hottestPercent) % of the "
-                    + "requests to shard \(shard.id); no split spreads that; give a key with: kvctl split "
-                    + "\(table.name) --at KEY")
+                    + "requests to shard \(shard.id); no split spreads that; give a key with: "
+                    + Shell.kvctl("split", table.name, flags: ["--at", "KEY"]))
         }
         throw DatabaseError(
             .refused,
             "no key is known that halves shard \(shard.id): it has too few requests and records; give "
-                + "one with: kvctl split \(table.name) --at KEY")
+                + "one with: " + Shell.kvctl("split", table.name, flags: ["--at", "KEY"]))
     }
 
     /// What a cut that was asked for leaves above it.
@@ -320,7 +320,7 @@ extension Controller {
                 throw DatabaseError(
                     .tableNotFound,
                     "there is no table named \(name); if it is a small hash, one is made of it by: "
-                        + "redis-cli KV.LIST \(name) LIMIT 1")
+                        + "redis-cli KV.LIST \(Shell.quote(name)) LIMIT 1")
             }
             let known = tables.elements.filter { $0.state == .active }.prefix(20).map(\.name)
             throw DatabaseError(

@@ -30,7 +30,8 @@ extension Controller {
             throw DatabaseError(
                 .refused,
                 hasSubstitute(node.record.id)
-                    ? "\(name) has only substitutes, which are not replaced: kvctl drain \(name)"
+                    ? "\(name) has only substitutes, which are not replaced: "
+                        + Shell.kvctl("drain", name)
                     : "\(name) holds no replica: there is nothing to replace")
         }
         // Groups without a majority wait for it, the others need not.
@@ -86,7 +87,7 @@ extension Controller {
         throw DatabaseError(
             .refused,
             "no other node can take over group \(plan.group) from \(name); to make a new replica "
-                + "there: kvctl replace --group \(plan.group) --replica \(name)")
+                + "there: kvctl replace --group \(plan.group) --replica \(Shell.quote(name))")
     }
 
     func checkUnoccupied(_ node: NodeStatus) throws(DatabaseError) {
@@ -115,8 +116,9 @@ extension Controller {
             if let arrival = arrival(at: node) { throw arrival }
             throw DatabaseError(
                 .refused,
-                "\(name) holds no replica: there is nothing to drain; so that it gets none: kvctl node "
-                    + "weight \(name) 0; to forget it once it is stopped: kvctl node remove \(name)"
+                "\(name) holds no replica: there is nothing to drain; so that it gets none: "
+                    + Shell.kvctl("node weight", name, "0") + "; to forget it once it is stopped: "
+                    + Shell.kvctl("node remove", name)
             )
         }
         for group in node.groups {

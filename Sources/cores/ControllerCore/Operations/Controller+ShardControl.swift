@@ -185,28 +185,29 @@ extension Controller {
         return switch record.kind {
         case .replaceReplica where isGone:
             "cannot be taken back, node \(record.old.node) was removed; put the replica elsewhere "
-                + "with: kvctl replace --group \(record.group) --replica \(name(record.new.node))"
+                + "with: kvctl replace --group \(record.group) --replica \(Shell.quote(name(record.new.node)))"
         case .replaceNode where isGone, .drain where isGone, .transfer where isGone:
             "cannot be taken back: node \(record.old.node) was removed"
         case .replaceReplica:
             "cannot be taken back, its old replica is deleted; put one there again with: kvctl "
-                + "replace --group \(record.group) --replica \(name(record.new.node)) --with "
-                + "\(name(record.old.node))"
+                + "replace --group \(record.group) --replica \(Shell.quote(name(record.new.node))) --with "
+                + Shell.quote(name(record.old.node))
         case .addReplica:
             "cannot be taken back: a group gives up no replica that its tables ask for; put it "
                 + "elsewhere with: kvctl replace --group \(record.group) --replica "
-                + name(record.new.node)
+                + Shell.quote(name(record.new.node))
         case .replaceNode, .drain:
-            "cannot be taken back; let \(name(record.old.node)) hold replicas again with: kvctl drain "
-                + "\(name(record.old.node)) --end"
+            "cannot be taken back; let \(name(record.old.node)) hold replicas again with: "
+                + Shell.kvctl("drain", name(record.old.node), flags: ["--end"])
         case .transfer:
-            "handed over the leadership; hand it back with: kvctl transfer \(record.group) "
-                + name(record.old.node)
+            "handed over the leadership; hand it back with: "
+                + Shell.kvctl("transfer \(record.group)", name(record.old.node))
         case .backup, .backupData: "wrote a backup: there is nothing to take back"
         case .verifyBackup, .verifyData, .drill: "read a backup: there is nothing to take back"
         case .restoreTable:
-            "restored a table; drop that with: kvctl table drop "
-                + (record.restore.flatMap { tables[$0.table]?.name } ?? "NAME")
+            "restored a table; drop that with: "
+                + Shell.kvctl(
+                    "table drop", record.restore.flatMap { tables[$0.table]?.name } ?? "NAME")
         case .restore: "is the restore of all metadata: there is nothing to go back to"
         case .revive: "formed group \(record.group) again: what only the others had is gone"
         case .reconcile: "mended what a revival left: there is nothing to go back to"
@@ -217,6 +218,8 @@ extension Controller {
     }
 
     // MARK: Words
+
+    private static let printedKeyBytesMax = 1_024
 
     /// A routed key as operators write it: printable ASCII as it is, other bytes as \xNN; a virtual
     /// range of a HASH table as `hash:N`.
@@ -230,11 +233,19 @@ extension Controller {
     /// The whole key, so that it can be given in a command, unless that is too much for an operation: its
     /// words are stored, and hundreds of them are listed.
     public func cutText(_ key: Bytes, of table: TableID) -> String {
-        guard key.count <= 1_024 else { return keyText(key, of: table) }
+        guard key.count <= Self.printedKeyBytesMax else { return keyText(key, of: table) }
         return tables[table].map { KeyText.bound(key, of: $0.partitioning) } ?? KeyText.text(key)
     }
 
-    func splitAdvice(_ key: Bytes, of table: TableID) -> String {
-        "kvctl split \(tables[table]?.name ?? "") --at \(cutText(key, of: table))"
+    func splitAdvice(_ key: Bytes, of table: TableID, flags: [String] = []) -> String {
+        Shell.kvctl(
+            "split", tables[table]?.name ?? "", flags: ["--at", cutText(key, of: table)] + flags)
+    }
+
+    /// A command with a shortened key would split elsewhere, so a long key gets none.
+    func adviceToUndoMerge(at key: Bytes, of table: TableID) -> String {
+        key.count <= Self.printedKeyBytesMax
+            ? "to undo: " + splitAdvice(key, of: table, flags: ["--to", "none"])
+            : "to undo, split at the long key " + Shell.quote(keyText(key, of: table))
     }
 }

@@ -318,8 +318,8 @@ extension Controller {
         change.removedShards = [right]
         finish(
             change, as: .done,
-            "shard \(left.id) has taken in shard \(right.id); to undo: "
-                + splitAdvice(right.range.start, of: work.table) + " --to none", now: now,
+            "shard \(left.id) has taken in shard \(right.id); "
+                + adviceToUndoMerge(at: right.range.start, of: work.table), now: now,
             into: &effects)
     }
 }

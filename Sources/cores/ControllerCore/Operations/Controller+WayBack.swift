@@ -11,7 +11,7 @@ extension Controller {
         guard record.isFinished else { return record.isCancelled ? nil : "kvctl ops cancel \(id)" }
         guard record.step == .done else { return nil }
         if record.kind == .transfer, let former = nodes[record.old.node]?.record.name {
-            return "kvctl transfer \(record.group) \(former)"
+            return Shell.kvctl("transfer \(record.group)", former)
         }
         guard let work = record.work, work.neighbour == .none else { return nil }
         guard work.moving != .none else {

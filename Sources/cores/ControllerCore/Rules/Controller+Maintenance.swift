@@ -139,7 +139,7 @@ extension Controller {
             .refused,
             "group \(id) would have \(others.count - ways.count) of \(places.count) replicas left; "
                 + (ways.isEmpty
-                    ? "drain the node instead: kvctl drain \(name(node))"
+                    ? "drain the node instead: " + Shell.kvctl("drain", name(node))
                     : "first " + ways.joined(separator: " and ")))
     }
 
@@ -167,7 +167,7 @@ extension Controller {
 
     /// The command that ends it.
     static func endOfMaintenance(_ name: String) -> String {
-        "kvctl node maintenance \(name) --end"
+        Shell.kvctl("node maintenance", name, flags: ["--end"])
     }
 
     /// Asks the leaders there to go to the followers with the fewest.

@@ -53,8 +53,8 @@ extension Controller {
             switch choose(id, replacing: group.record.placements[index], .share, in: places) {
             case .failure(let error): return "replicas stay there: \(error.message)"
             case .success(let plan) where plan.isSpare:
-                return "replicas stay there, where only spares could take over: kvctl drain "
-                    + node.record.name
+                return "replicas stay there, where only spares could take over: "
+                    + Shell.kvctl("drain", node.record.name)
             case .success: break
             }
         }
@@ -171,7 +171,8 @@ extension Controller {
         guard node.groups.isEmpty else {
             let way =
                 node.isLive
-                ? "kvctl drain \(name)" : "kvctl replace \(name), or start it and drain it"
+                ? Shell.kvctl("drain", name)
+                : "\(Shell.kvctl("replace", name)), or start it and drain it"
             throw DatabaseError(
                 .refused,
                 "\(name) holds \(plural(node.groups.count, "replica")) and cannot \(wish); first: \(way)"
@@ -181,7 +182,8 @@ extension Controller {
         guard !hasSubstitute(id) else {
             throw DatabaseError(
                 .refused,
-                "\(name) keeps writes for owners elsewhere and cannot \(wish); first: kvctl drain \(name)"
+                "\(name) keeps writes for owners elsewhere and cannot \(wish); first: "
+                    + Shell.kvctl("drain", name)
             )
         }
         if let arrival = arrival(at: node) { throw arrival }

@@ -109,10 +109,11 @@ public struct LevelRise: Hashable, Sendable {
         switch daemon.kind {
         case .router: "down"
         case .node where daemon.isIrreplaceable:
-            "down: start it; lost for good: kvctl upgrade finish --without \(daemon.name)"
-        case .node where daemon.replicas > 0: "down: start it, or kvctl replace \(daemon.name)"
-        case .node: "down: start it, or kvctl node remove \(daemon.name)"
-        case .controller: "down: start it, or kvctl controller remove \(daemon.name)"
+            "down: start it; lost for good: kvctl upgrade finish --without \(Shell.quote(daemon.name))"
+        case .node where daemon.replicas > 0:
+            "down: start it, or " + Shell.kvctl("replace", daemon.name)
+        case .node: "down: start it, or " + Shell.kvctl("node remove", daemon.name)
+        case .controller: "down: start it, or " + Shell.kvctl("controller remove", daemon.name)
         }
     }
 
@@ -202,12 +203,14 @@ public struct LevelRise: Hashable, Sendable {
                 guard daemon.kind != .controller else {
                     throw DatabaseError(
                         .refused,
-                        "\(name) has a copy of the metadata: kvctl controller remove \(name)")
+                        "\(name) has a copy of the metadata: "
+                            + Shell.kvctl("controller remove", name))
                 }
                 guard daemon.replicas == 0 || daemon.isIrreplaceable else {
                     throw DatabaseError(
                         .refused,
-                        "\(name) holds \(plural(daemon.replicas, "replica")): kvctl replace \(name)"
+                        "\(name) holds \(plural(daemon.replicas, "replica")): "
+                            + Shell.kvctl("replace", name)
                     )
                 }
                 guard !daemon.isUp else {

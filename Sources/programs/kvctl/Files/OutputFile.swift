@@ -115,6 +115,7 @@ final class OutputFile {
     }
 
     private func put(_ data: Bytes) throws(Failure) -> Bool {
+        let data = isatty(descriptor) == 1 ? TerminalFilter.output(raw: data) : data
         var offset = 0
         while offset < data.count {
             let count = data.withUnsafeBytes {

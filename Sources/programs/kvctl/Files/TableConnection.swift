@@ -99,7 +99,8 @@ final class TableConnection {
         switch kind?.text {
         case "string": return "'\(name)' is a string, no table: clients read it with GET"
         case "hash": return "'\(name)' is a small hash, no table: clients read it with HGETALL"
-        default: return "there is no table '\(name)'; to make one: kvctl table create \(name)"
+        default:
+            return "there is no table '\(name)'; to make one: " + Shell.kvctl("table create", name)
         }
     }
 }

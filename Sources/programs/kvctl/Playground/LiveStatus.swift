@@ -19,9 +19,9 @@ struct LiveStatus {
         Terminal.data("Ctrl-C stops the cluster")
         let isScreen = Terminal.outputIsTTY
         // Another screen without a cursor, so that what was there before comes back.
-        if isScreen { Terminal.data("\u{1B}[?1049h\u{1B}[?25l", end: "") }
+        if isScreen { Terminal.enterFullScreen() }
         let stoppedElsewhere = try live.watch(&playground, isScreen: isScreen)
-        if isScreen { Terminal.data("\u{1B}[?25h\u{1B}[?1049l", end: "") }
+        if isScreen { Terminal.leaveFullScreen() }
         if stoppedElsewhere {
             Terminal.say("the playground was stopped by another kvctl")
             return .ok

@@ -1,6 +1,7 @@
 // Starting, stopping and watching the daemons of one directory.
 
 import Glibc
+import KVBase
 import OperatorClient
 
 /// The daemons of a playground. A copy of what the directory says; changes are written at once.
@@ -65,7 +66,8 @@ struct Playground {
             throw Failure(
                 .refused,
                 "\(running.name) runs, and backs up to \(present ?? "nowhere"): stop the "
-                    + "playground first (kvctl playground down --dir \(directory.path))")
+                    + "playground first (kvctl playground down --dir \(Shell.quote(directory.path)))"
+            )
         }
         state.plan[keyPath: backup] = place
     }

@@ -129,7 +129,9 @@ extension Command {
             if missing.isEmpty {
                 Terminal.say("the playground in \(directory.path) already runs")
                 guard invocation.has("detach") else {
-                    throw Failure(.refused, "see: kvctl playground status --dir \(directory.path)")
+                    throw Failure(
+                        .refused,
+                        "see: kvctl playground status --dir \(Shell.quote(directory.path))")
                 }
             } else {
                 Terminal.say(announcement(playground, missing, isNew: old == nil))
@@ -431,7 +433,7 @@ extension Command {
         Failure(
             .refused,
             "there is no playground in \(directory.path)"
-                + "\nto make one: kvctl playground up --dir \(directory.path)")
+                + "\nto make one: kvctl playground up --dir \(Shell.quote(directory.path))")
     }
 }
 
@@ -441,15 +443,17 @@ enum PlaygroundHints {
         guard let router = playground.daemons.first(where: { $0.kind == .router }) else {
             return []
         }
-        let directory = playground.directory.path
+        let directory = Shell.quote(playground.directory.path)
         var client = "redis-cli -p \(router.port)"
         var connecting = client
         if let identity = playground.identityDirectory {
-            let certificate = "\(identity)/certificate.pem"
+            let certificate = Shell.quote("\(identity)/certificate.pem")
             client = "rk"
             connecting =
-                "alias rk='redis-cli -p \(router.port) --tls --cacert \(certificate) --cert \(certificate)"
-                + " --key \(identity)/key.pem'"
+                "alias rk="
+                + Shell.quote(
+                    "redis-cli -p \(router.port) --tls --cacert \(certificate) --cert \(certificate)"
+                        + " --key " + Shell.quote("\(identity)/key.pem"))
         }
         var lines = [
             "connect:  \(connecting)",

@@ -74,23 +74,24 @@ extension ControllerServer {
             case "member":
                 (text, advice) = (
                     "controller \(name) does not answer",
-                    "start it; if it is gone for good: kvctl controller remove \(name)"
+                    "start it; if it is gone for good: " + Shell.kvctl("controller remove", name)
                 )
             case "empty":
                 (text, advice) = (
                     "controller \(name) has lost its data",
-                    "kvctl controller remove \(name), then: kvctl controller add \(name) \(view.rpc)"
+                    "\(Shell.kvctl("controller remove", name)), then: "
+                        + Shell.kvctl("controller add", name, view.rpc)
                 )
             case "joining" where !view.reachable:
                 (text, advice) = (
                     "controller \(name) is joining and does not answer",
                     "start it at \(view.rpc) with an empty data directory, and with a join token if the cluster requires "
-                        + "proof; or: kvctl controller remove \(name)"
+                        + "proof; or: " + Shell.kvctl("controller remove", name)
                 )
             default:
                 (text, advice) = (
                     "controller \(name) is \(view.state)",
-                    "wait for it, or take it back: kvctl controller remove \(name)"
+                    "wait for it, or take it back: " + Shell.kvctl("controller remove", name)
                 )
             }
             return FindingView(code: "RK002", severity: "warning", text: text, advice: advice)

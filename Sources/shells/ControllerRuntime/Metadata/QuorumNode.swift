@@ -521,9 +521,10 @@ final class QuorumNode {
         if isUnknown {
             throw DatabaseError(
                 .fenced,
-                "\(introduction.sender.name) was removed from the controllers; empty its data "
-                    + "directory, then: kvctl controller add \(introduction.sender.name) "
-                    + introduction.sender.address)
+                "\(introduction.sender.name) was removed from the controllers; move its data "
+                    + "directory aside, then: "
+                    + Shell.kvctl(
+                        "controller add", introduction.sender.name, introduction.sender.address))
         }
         if roster.members.isEmpty { known = introduction.known }
         heard.removeAll { $0.replica == sender }
@@ -559,8 +560,9 @@ final class QuorumNode {
         guard introduction.mayAdopt else {
             return sayOnce(
                 "the group knows \(settings.name) as replica \(target.replica), which is not in this "
-                    + "directory: waits to be welcomed; after a lost disk: kvctl controller remove "
-                    + "\(settings.name), then kvctl controller add")
+                    + "directory: waits to be welcomed; after a lost disk: "
+                    + Shell.kvctl("controller remove", settings.name)
+                    + ", then kvctl controller add")
         }
         // What comes from the others may be of their level.
         let mark = LevelMark(level: levels.lowest, version: BuildInfo.version)

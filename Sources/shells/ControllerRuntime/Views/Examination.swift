@@ -106,7 +106,7 @@ extension ClusterViews {
                     + "\(lag.reason), and \(lag.entries) entries behind now",
                 atIt([lag.replica], of: lag.group)
                     ?? "see what keeps \(nodeName(lag.node)) from its leader, or: kvctl replace "
-                    + "--group \(lag.group) --replica \(nodeName(lag.node))")
+                    + "--group \(lag.group) --replica \(Shell.quote(nodeName(lag.node)))")
         }
         for id in controller.burdenedGroups {
             let leader = controller.groups[id]?.leader.node ?? .none
@@ -191,7 +191,8 @@ extension ClusterViews {
                 "\(node.record.name) is in maintenance, \(timeLeft(node)): it leads nothing and is not replaced"
                     + (missed == 0
                         ? "" : "; \(count(missed, "group")) can lose one replica less meanwhile"),
-                "when it is done: kvctl node maintenance \(node.record.name) --end")
+                "when it is done: "
+                    + Shell.kvctl("node maintenance", node.record.name, flags: ["--end"]))
         }
         for node in nodes {
             for disk in node.disks where disk.state == .slow || disk.state == .failed {
@@ -200,7 +201,7 @@ extension ClusterViews {
                     "disk \(disk.path) of \(node.record.name) "
                         + (disk.state == .slow ? "is slow" : "has failed"),
                     (disk.state == .slow ? "find what else uses the device; if nothing does: " : "")
-                        + "kvctl replace \(node.record.name), then change the disk")
+                        + "\(Shell.kvctl("replace", node.record.name)), then change the disk")
             }
             for disk in node.disks
             where disk.state == .full
@@ -215,7 +216,7 @@ extension ClusterViews {
                     node.replicas == 0
                         ? "free space there: what it held is elsewhere"
                         : node.groups.contains(where: controller.canReplace)
-                            ? "free space there, or: kvctl drain \(node.record.name)"
+                            ? "free space there, or: " + Shell.kvctl("drain", node.record.name)
                             : "free space there, or add a node: nobody can take over what it holds now"
                 )
             }
@@ -327,15 +328,17 @@ extension ClusterViews {
                 + "and the controllers"
         }
         return node.groups.contains(where: controller.canReplace)
-            ? "\(start), or: kvctl replace \(name)"
-            : "\(start): nobody can take over what it holds now, see: kvctl why node \(name)"
+            ? "\(start), or: " + Shell.kvctl("replace", name)
+            : "\(start): nobody can take over what it holds now, see: "
+                + Shell.kvctl("why node", name)
     }
 
     /// Of a node that holds no replica.
     private func removal(of node: NodeStatus) -> String {
         let name = node.record.name
-        let drain = controller.hasSubstitute(node.record.id) ? "kvctl drain \(name), then " : ""
-        return drain + "kvctl node remove \(name)"
+        let drain =
+            controller.hasSubstitute(node.record.id) ? "\(Shell.kvctl("drain", name)), then " : ""
+        return drain + Shell.kvctl("node remove", name)
     }
 
     /// As `remedy`, for one that was sent away: a start alone changes nothing.
@@ -345,8 +348,10 @@ extension ClusterViews {
             node.replicas == 0
             ? removal(of: node)
             : node.groups.contains(where: controller.canReplace)
-                ? "kvctl replace \(name)" : "add a node, nobody can take over what it holds now"
-        return "if it is to come back: kvctl join-token --role node --name \(name); if not: "
+                ? Shell.kvctl("replace", name)
+                : "add a node, nobody can take over what it holds now"
+        return
+            "if it is to come back: kvctl join-token --role node --name \(Shell.quote(name)); if not: "
             + other
     }
 
@@ -389,7 +394,7 @@ extension ClusterViews {
                     ? "let it in again (RK020)"
                     : failed.contains(node) ? "check its disk and log" : "start it"
                 return canReplace
-                    ? "\(start), or: kvctl replace --group \(id) --replica \(node)"
+                    ? "\(start), or: kvctl replace --group \(id) --replica \(Shell.quote(node))"
                     : "\(start): nobody can take over from it now, see: kvctl why group \(id)"
             } ?? "it is catching up: kvctl wait"
         return FindingView(

@@ -73,7 +73,7 @@ struct RunbookView: Encodable {
                     step, standing(step), isCalledFor: isCalledFor, isFound: !matter.cases.isEmpty)
                 : .later
             isReached = view.state == "done"
-            (blocks[place].text, blocks[place].step) = (Self.line(words), view)
+            (blocks[place].text, blocks[place].step) = (Self.line(words, template: written), view)
         }
     }
 
@@ -109,9 +109,10 @@ struct RunbookView: Encodable {
     /// Only the diagnosis and the steps: elsewhere `NODE` may be the one that is to take over, and a wrong name would do
     /// harm.
     private static func filled(_ block: Runbook.Block, _ names: [String: String]) -> Runbook.Block {
+        guard let template = block.words else { return block }
         var block = block
-        block.words = block.words.flatMap { filled($0, names) }
-        if let words = block.words { block.text = line(words) }
+        block.words = filled(template, names)
+        if let words = block.words { block.text = line(words, template: template) }
         return block
     }
 
@@ -128,14 +129,10 @@ struct RunbookView: Encodable {
         return words
     }
 
-    private static func line(_ words: [String]) -> String {
-        (["kvctl"] + words.map(quoted)).joined(separator: " ")
-    }
-
-    /// For a shell.
-    private static func quoted(_ word: String) -> String {
-        word.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "_.,:@%+=/-".contains($0)) }
-            ? word : "'" + word.replacing("'", with: "'\\''") + "'"
+    /// `template`: the words as the page has them. Only it tells a flag from a name that looks like one.
+    private static func line(_ words: [String], template: [String]) -> String {
+        let count = template.prefix { !$0.hasPrefix("-") }.count
+        return Shell.kvctl(words: Array(words[..<count]), flags: Array(words[count...]))
     }
 }
 

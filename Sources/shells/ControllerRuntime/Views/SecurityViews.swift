@@ -230,7 +230,7 @@ extension ClusterViews {
                 "RK071", "warning",
                 "\(address) asks for a certificate of \(identity), which another machine has",
                 "if \(address) is the right one: kvctl join-token --role \(identity.kind.rawValue) --name "
-                    + "\(identity.name); else find out what runs there")
+                    + "\(Shell.quote(identity.name)); else find out what runs there")
         }
         for holder in security.certificates(inUseBy: controller.securityMembers)
         where holder.identity.kind != .user && !holder.isRevoked

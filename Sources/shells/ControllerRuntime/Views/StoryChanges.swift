@@ -142,7 +142,8 @@ struct StoryChanges {
         " is cancelled: stopped by the operator; the cut stays: shard * was cut at * has the keys from there on",
     ]
     private static let merge: Sentence =
-        " is done: shard * has taken in shard *; to undo: kvctl split * --at * --to none"
+        " is done: shard * has taken in shard *; to undo*"
+    private static let unquotedUndo: Sentence = ": kvctl split * --at * --to none"
     private static let move: Sentence =
         ": group * has taken shard * over from group * with epoch * and copies it*"
     private static let replacement: Sentence = " is done: * has taken over group *"
@@ -163,14 +164,26 @@ struct StoryChanges {
         }
     }
 
+    /// The former boundary, from the advice that ends a merge. Releases up to 0.3 did not quote it.
+    private static func key(inUndo advice: String) -> String? {
+        let words = Shell.words(in: advice) ?? []
+        // A key that is too long for a command ends the sentence.
+        if words.first == "," { return words.last }
+        let flags = Array(words.drop { $0 != "--at" })
+        if flags.dropFirst(2).starts(with: ["--to", "none"]) { return flags[1] }
+        return unquotedUndo.read(Bytes(advice.utf8)[...])?[1]
+    }
+
     private mutating func readShards(_ text: ArraySlice<UInt8>, _ decision: Decision) {
         let (at, group) = (decision.at, "\(decision.group)")
         if let parts = Self.move.read(text) {
             // The way back may be all that is told of a move.
             let source = parts[4].isEmpty ? parts[2] : parts[0]
             note(.owner(decision.shard), from: source, to: parts[0], at: at)
-        } else if let parts = Self.merge.read(text), let right = UInt32(parts[1]) {
-            let (shard, cut) = (ShardID(right), Cut(table: decision.table, key: parts[3]))
+        } else if let parts = Self.merge.read(text), let right = UInt32(parts[1]),
+            let key = Self.key(inUndo: parts[2])
+        {
+            let (shard, cut) = (ShardID(right), Cut(table: decision.table, key: key))
             cuts[shard] = cut
             if at >= since { merged[cut] = shard }
             note(.cut(shard), from: "there", to: "", at: at)

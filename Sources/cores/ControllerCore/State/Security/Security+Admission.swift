@@ -61,9 +61,9 @@ extension Security {
 
     private static func wayBack(_ identity: Identity) -> String {
         identity.kind == .user
-            ? "log in again: kvctl login \(identity.name)"
+            ? "log in again: " + Shell.kvctl("login", identity.name)
             : "to let it in again: kvctl join-token --role \(identity.kind.rawValue) --name "
-                + identity.name
+                + Shell.quote(identity.name)
     }
 
     // MARK: Proofs
@@ -117,7 +117,7 @@ extension Security {
                 throw DatabaseError(
                     .refused,
                     "there is a \(identity) already. Choose another name; or if this machine takes its "
-                        + "place: kvctl join-token --role \(identity.kind.rawValue) --name \(identity.name)"
+                        + "place: kvctl join-token --role \(identity.kind.rawValue) --name \(Shell.quote(identity.name))"
                 )
             }
         }
@@ -173,7 +173,8 @@ extension Security {
             .refused,
             "another machine has the certificates of \(identity). If both are to stay, give one of them another "
                 + "name; if this one takes its place: kvctl "
-                + "join-token --role \(identity.kind.rawValue) --name \(identity.name)")
+                + "join-token --role \(identity.kind.rawValue) --name \(Shell.quote(identity.name))"
+        )
     }
 
     // MARK: The certificate

@@ -115,7 +115,8 @@ extension Security {
         if let use = grant.use {
             throw DatabaseError(
                 .refused,
-                "the join token was used by \(use.identity): kvctl certs revoke \(use.identity)")
+                "the join token was used by \(use.identity): "
+                    + Shell.kvctl("certs revoke", use.identity.kind.rawValue, use.identity.name))
         }
         grant.end = min(grant.end, clock)
         set(grant)
@@ -123,7 +124,7 @@ extension Security {
 
     private func stillMember(_ identity: Identity) -> DatabaseError {
         let steps =
-            "Take it out (kvctl controller remove \(identity.name); if it is the only one, see Runbooks/stolen-key.md) "
+            "Take it out (\(Shell.kvctl("controller remove", identity.name)); if it is the only one, see Runbooks/stolen-key.md) "
             + "and repeat this"
         return DatabaseError(
             .refused,
@@ -212,7 +213,7 @@ extension Security {
         if change.isNew {
             guard known == nil else {
                 throw DatabaseError(
-                    .refused, "there is a user \(name) already: kvctl user set \(name)")
+                    .refused, "there is a user \(name) already: " + Shell.kvctl("user set", name))
             }
             guard Identity.isValidName(name) else {
                 throw DatabaseError(

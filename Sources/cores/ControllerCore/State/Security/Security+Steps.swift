@@ -55,8 +55,9 @@ extension Security {
                     ? "logged in before: that ends within 12 h"
                     : present.contains(holder.identity)
                         ? "renews its certificate"
-                        : "is not connected: start it; if it is gone for good: kvctl certs revoke "
-                            + "\(holder.identity)"
+                        : "is not connected: start it; if it is gone for good: "
+                            + Shell.kvctl(
+                                "certs revoke", holder.identity.kind.rawValue, holder.identity.name)
                 return (identity: holder.identity, reason: reason)
             }
     }

@@ -1,0 +1,36 @@
+// Keeps keys, names and messages from controlling the operator's terminal.
+
+import KVBase
+
+/// Escapes every control character except kvctl's own colors.
+enum TerminalFilter {
+    /// Stands for ESC in kvctl's own sequences until they are written. It is random so that data cannot
+    /// imitate it, and has no `m`, at which `TextTable.width` ends a sequence.
+    private static let marker = "\u{1B}\(UInt64.random(in: .min ... .max))"
+
+    /// The color sequence with this SGR code, in the form that passes the filter.
+    static func style(_ code: String) -> String { "\(marker)[\(code)m" }
+
+    /// `text` as part of one line that is yet to be written.
+    static func inline(_ text: String) -> String {
+        filter(text, keepsLayout: false, escape: marker)
+    }
+
+    /// `text` as it is written.
+    static func output(_ text: String) -> String {
+        filter(text, keepsLayout: true, escape: "\u{1B}")
+    }
+
+    /// Stored data as it is shown on a terminal.
+    static func output(raw bytes: Bytes) -> Bytes {
+        Bytes(EscapedText.printable(String(decoding: bytes, as: UTF8.self), keepsLayout: true).utf8)
+    }
+
+    private static func filter(_ text: String, keepsLayout: Bool, escape: String) -> String {
+        // Most text has no control character, and the search for markers is slow.
+        guard EscapedText.printable(text, keepsLayout: keepsLayout) != text else { return text }
+        return text.split(separator: marker, omittingEmptySubsequences: false)
+            .map { EscapedText.printable(String($0), keepsLayout: keepsLayout) }
+            .joined(separator: escape)
+    }
+}
