@@ -184,7 +184,8 @@ def test_nodes_that_came_back_empty_are_not_waited_for(cluster):
     for node in nodes:
         empty(cluster.directory / node / "data")
         cluster.kvctl("playground", "start", node, "--timeout", "1s")
-    said = f"came back empty, so no majority is left: kvctl group revive {group['id']}"
+    said = f"only if that data is lost for good: kvctl group revive {group['id']}"
     wait_for(lambda: said in advice(cluster), what="the advice")
+    assert "came back empty, so no majority is left: start " in advice(cluster)
     remedies = [one["advice"] for one in cluster.json("doctor")["findings"] if one["code"] == "RK020"]
     assert len(remedies) == 2 and all(one.startswith("it came back empty") for one in remedies), remedies

@@ -82,8 +82,9 @@ public struct EtcdTransfer: Sendable {
     ) throws(DatabaseError) {
         let occupied = DatabaseError(
             .refused,
-            "there is metadata below \(prefix) in etcd already: name another etcd.prefix, or delete what is "
-                + "there (\(deleteCommand))")
+            "there is metadata below \(prefix) in etcd already: name another etcd.prefix; delete what is "
+                + "there only if no cluster uses it and you have a snapshot of etcd (\(deleteCommand))"
+        )
         if let record = found.record {
             switch try? EtcdHead.Mark(record.value) {
             case .incoming(_, cluster, _), .moved(nil): break

@@ -338,7 +338,8 @@ struct RestoreTarget {
                     return Failure(
                         .refused,
                         "there is metadata below \(etcd.prefix) in etcd already: name another "
-                            + "--etcd-prefix, or delete it (\(etcd.transfer.deleteCommand))")
+                            + "--etcd-prefix; delete it only if no cluster uses it and you have a "
+                            + "snapshot of etcd (\(etcd.transfer.deleteCommand))")
                 }
             }
         }

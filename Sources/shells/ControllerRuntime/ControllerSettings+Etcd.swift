@@ -47,7 +47,7 @@ extension ControllerServerSettings {
                 throw DatabaseError(
                     .refused,
                     "this controller kept its metadata in etcd (\(data)/etcd is there): set metadata = "
-                        + "etcd, or remove that directory to begin a new cluster")
+                        + "etcd, or move that directory aside to begin a new cluster")
             }
             return nil
         }

@@ -104,7 +104,7 @@ import Testing
         let effects = bench.register(4, Bench.registration("a", incarnation: 4))
         #expect(effects.admissions.map(\.node) == [NodeID(2)])
         #expect(bench.store.durable.nodes.map(\.name) == ["a~1", "a"])
-        // The wiped node's old self does not come back.
+        // The wiped node's old self does not come back while its successor runs.
         #expect(
             bench.register(
                 5, Bench.registration("a", node: NodeID(1), cluster: 0xC1, incarnation: 1)

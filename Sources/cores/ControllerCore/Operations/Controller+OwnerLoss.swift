@@ -67,7 +67,7 @@ extension Controller {
             throw DatabaseError(
                 .refused,
                 "no owner of group \(id) is left: start one of "
-                    + lost.map { name($0.node) }.joined(separator: ", ")
+                    + lost.compactMap { nodes[$0.node]?.startTarget }.joined(separator: ", ")
                     + "; if all are lost for good, drop the tables that it holds: kvctl shards")
         }
         let losing = Set(

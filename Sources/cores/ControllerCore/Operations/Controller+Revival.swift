@@ -84,7 +84,9 @@ extension Controller {
             chosen = usable.first { $0.place.node == node }
         }
         guard let chosen else {
-            let names = (usable.isEmpty ? replicas : usable).map { name($0.place.node) }
+            let names = (usable.isEmpty ? replicas : usable).compactMap {
+                nodes[$0.place.node]?.startTarget
+            }
             throw DatabaseError(
                 .refused,
                 usable.isEmpty

@@ -105,8 +105,12 @@ extension Controller {
         of name: String, but last: NodeID, now: Instant, into effects: inout ControllerEffects
     ) {
         for node in nodes.elements
-        where node.record.id != last && node.wasWiped && node.record.name.hasPrefix("\(name)~") {
-            try? remove(node, because: "\(name) was wiped again", nil, now: now, into: &effects)
+        where node.record.id != last && node.wasWiped && node.configuredName == name
+            && !holdsData(node)
+        {
+            try? remove(
+                node, because: "\(name) changed its data directories again", nil, now: now,
+                into: &effects)
         }
     }
 
@@ -116,7 +120,8 @@ extension Controller {
     ) throws(DatabaseError) {
         let (id, name) = (node.record.id, node.record.name)
         try checkEmpty(node, "be removed")
-        guard node.connection == nil, !nodes.admissions.contains(where: { $0.record.id == id })
+        guard node.connection == nil,
+            !nodes.admissions.contains(where: { $0.record.id == id || $0.renamed?.id == id })
         else {
             throw DatabaseError(
                 .refused, "\(name) still runs; stop it first, or it would have to join again")
@@ -131,9 +136,14 @@ extension Controller {
         for replica in left {
             transaction.changes.append(.delete(key: StoreKey.retired(replica.replica)))
         }
-        let voided = sendAway(node: name, now: now)
+        // Certificates are revoked by name, which a node shares with its predecessors and successors.
+        let namesake = nodes.elements.first {
+            $0.record.id != id && !$0.isBeingRemoved && $0.configuredName == node.configuredName
+                && (!$0.wasWiped || holdsData($0))
+        }
+        let voided = namesake == nil ? sendAway(node: node.configuredName, now: now) : []
         transaction.changes += voided
-        nodes.update(id) { ($0.isHeld, $0.maintenanceEnd) = (true, nil) }
+        nodes.update(id) { ($0.isHeld, $0.maintenanceEnd, $0.isBeingRemoved) = (true, nil, true) }
         decide(
             "\(name) (node \(id)) is forgotten: \(reason)"
                 + (left.isEmpty

@@ -37,12 +37,12 @@ extension Controller {
             if registration.node == .none {
                 admission.record.id = IDAllocators.take(&ids.node)
             }
-            if var old = nodes.named(registration.name)?.record {
-                old.name = "\(old.name)~\(old.id)"
-                admission.renamed = old
-                transaction.put(old)
-            }
             transaction.put(ids)
+        }
+        if var old = nodes.named(registration.name)?.record, old.id != admission.record.id {
+            old.name = "\(old.name)~\(old.id)"
+            admission.renamed = old
+            transaction.put(old)
         }
         transaction.put(admission.record)
         nodes.expect(admission)
@@ -56,8 +56,10 @@ extension Controller {
         if let old = admission.renamed {
             outbox.publish(.node(old))
             decide(
-                "node \(old.id) is now called \(old.name): a wiped node took its name over "
-                    + "as node \(admission.record.id)",
+                "node \(old.id) is now called \(old.name): "
+                    + (admission.isNew
+                        ? "a wiped node took its name over as node \(admission.record.id)"
+                        : "node \(admission.record.id) returned with its data directories"),
                 nodes: [old.id, admission.record.id], now: now, into: &effects)
             forgetFormerNodes(of: admission.record.name, but: old.id, now: now, into: &effects)
         }
@@ -174,14 +176,19 @@ extension Controller {
             return DatabaseError(
                 .refused,
                 "node \(name) belongs to cluster \(hex(registration.cluster)), this is cluster "
-                    + "\(hex(cluster)); point it at its own controllers or give it empty data "
-                    + "directories")
+                    + "\(hex(cluster)); keep its data: check its controllers setting, and that "
+                    + "the controllers started on the right data directories")
         }
         if let objection = unreachability(of: registration) { return objection }
         if nodes.admissions.contains(where: {
             $0.record.name == name || $0.record.id == registration.node
         }) {
             return DatabaseError(.unavailable, "node \(name) is being registered; repeat")
+        }
+        let holder = nodes.named(name).flatMap { $0.record.id == registration.node ? nil : $0 }
+        // Renaming a node would store its record again behind the deletion.
+        if [holder, nodes[registration.node]].contains(where: { $0?.isBeingRemoved == true }) {
+            return DatabaseError(.unavailable, "node \(name) is being removed; repeat")
         }
         guard registration.node != .none else {
             guard let named = nodes.named(name), named.incarnation != registration.incarnation,
@@ -201,17 +208,27 @@ extension Controller {
                 ? "was removed from this cluster" : "was not issued by this cluster's metadata"
             return DatabaseError(
                 .fenced,
-                "node id \(registration.node) \(reason); empty the data directories of \(name) to "
-                    + "join again")
+                "node id \(registration.node) \(reason); its data may be the only copy: to join as a new node, "
+                    + "move the data directories of \(name) aside and keep them (Runbooks/RK028.md)"
+            )
         }
-        guard known.record.name == name || known.record.name == Self.unknownNode(known.record.id)
-        else {
-            return DatabaseError(
-                .fenced,
-                "node \(registration.node) is known as \(known.record.name), not \(name)"
-                    + (known.record.name.contains("~")
-                        ? "; its name was taken over by a newer node, so empty its data "
-                            + "directories to join again" : "; start it under that name"))
+        if known.record.name != name {
+            // A node without a name of its own may take any, so that it can run beside its successor.
+            guard known.record.name.contains("~"),
+                holder == nil || !known.wasWiped || known.configuredName == name
+            else {
+                return DatabaseError(
+                    .fenced,
+                    "node \(registration.node) is known as \(known.configuredName), not \(name); start it under that name"
+                )
+            }
+            let readmission = holder.map {
+                Readmission(
+                    returning: registration, bringsData: holdsData(known), holder: $0,
+                    isHolderRunning: isHeard($0, now: now),
+                    isHolderIndispensable: isIndispensable($0))
+            }
+            if let objection = readmission?.objection { return objection }
         }
         if known.incarnation != registration.incarnation, known.connection != nil,
             isHeard(known, now: now)
@@ -224,6 +241,19 @@ extension Controller {
         return nil
     }
 
+    /// Whether the node may store something that the cluster has nowhere else.
+    func holdsData(_ node: NodeStatus) -> Bool {
+        !node.groups.isEmpty || hasSubstitute(node.record.id)
+            || leftovers.retired(on: node.record.id).contains { $0.end != nil }
+    }
+
+    private func isIndispensable(_ node: NodeStatus) -> Bool {
+        node.groups.compactMap { groups[$0]?.record.placements }.contains { places in
+            places.count { $0.node != node.record.id && nodes[$0.node]?.isLive == true } <= places
+                .count / 2
+        }
+    }
+
     /// What a node is called of which a restore knew the id only.
     static func unknownNode(_ id: NodeID) -> String { "unknown~\(id)" }
 
@@ -233,11 +263,21 @@ extension Controller {
 }
 
 extension NodeStatus {
-    /// A wiped node took its name over: it is refused should it come back.
+    /// A node on other data directories took its name over. It may return: see `Readmission`.
     public var wasWiped: Bool {
         record.name.contains("~") && record.name != Controller.unknownNode(record.id)
     }
 
-    /// And others have taken over what it held.
+    /// The name in its settings and its certificate.
+    public var configuredName: String {
+        wasWiped ? String(record.name.prefix { $0 != "~" }) : record.name
+    }
+
+    /// What an operator has to start to bring it back.
+    public var startTarget: String {
+        wasWiped ? "\(configuredName) on the data directories of node \(record.id)" : record.name
+    }
+
+    /// It lost its name, and others have taken over what it held.
     var isSuperseded: Bool { groups.isEmpty && wasWiped }
 }

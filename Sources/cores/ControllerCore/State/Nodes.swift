@@ -42,6 +42,8 @@ public struct NodeStatus: Sendable {
     var lostExtras: (replicas: [ReplicaID], since: Instant) = ([], .origin)
     /// Given no replicas: an operator drains or replaces it.
     public internal(set) var isHeld = false
+    /// The deletion of its record is on its way to the store.
+    var isBeingRemoved = false
     /// Share of replicas in comparison with other nodes; 0...100, 0 takes none.
     public internal(set) var weight: UInt8 = Self.defaultWeight
     /// When its maintenance is over; nil when it is in none. Not by the wall clock, which may be set;
@@ -167,7 +169,7 @@ public struct Nodes: RecordKeeper, Sendable {
     func named(_ name: String) -> NodeStatus? { elements.first { $0.record.name == name } }
 
     /// The node that is connected there.
-    func id(on connection: ConnectionID) -> NodeID? { connections[connection] }
+    public func id(on connection: ConnectionID) -> NodeID? { connections[connection] }
 
     mutating func add(_ record: Node, now: Instant) {
         let status = NodeStatus(record: record, lastHeard: now)

@@ -79,7 +79,8 @@ extension ControllerServer {
             case "empty":
                 (text, advice) = (
                     "controller \(name) has lost its data",
-                    "\(Shell.kvctl("controller remove", name)), then: "
+                    "check its data setting and mounts; if the data is gone: "
+                        + "\(Shell.kvctl("controller remove", name)), then: "
                         + Shell.kvctl("controller add", name, view.rpc)
                 )
             case "joining" where !view.reachable:

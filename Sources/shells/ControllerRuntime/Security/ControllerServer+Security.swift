@@ -151,8 +151,12 @@ extension ControllerServer {
             guard daemon.kind == .controller else {
                 // Who has a certificate takes TLS.
                 if !known.isEmpty, !member.isPlain { member.takesTLS = true }
+                // A node that is refused must not replace the key of the one that has the name.
+                let admitted = known.filter {
+                    daemon.kind != .node || controller?.nodes.id(on: $0.id) != nil
+                }
                 member.shown =
-                    known.lazy.compactMap(\.connection.certificate)
+                    admitted.lazy.compactMap(\.connection.certificate)
                     .compactMap { [self] in news($0, of: identity, state) }.first
                 return member
             }
@@ -168,16 +172,17 @@ extension ControllerServer {
         }
     }
 
-    /// What a daemon has proven itself with, if that is newer than what the metadata have.
+    /// What a daemon has proven itself with, unless the metadata have it.
     private func news(
         _ certificate: Certificate, of identity: Identity, _ state: SecurityState
     ) -> CertificateHolder? {
         let issuedAt = CertificateSerial.issuedAt(certificate.serial)
-        guard issuedAt > controller?.security.certificate(of: identity)?.issuedAt ?? 0,
+        let key = SHA256.digest(certificate.publicKey)
+        guard controller?.security.isNews(identity, key: key, issuedAt: issuedAt) == true,
             let authority = state.clustersAuthority(of: certificate)
         else { return nil }
         return CertificateHolder(
-            identity: identity, key: SHA256.digest(certificate.publicKey), issuedAt: issuedAt,
+            identity: identity, key: key, issuedAt: issuedAt,
             end: UInt64(max(0, certificate.validity.upperBound)) * 1_000,
             authority: authority.number)
     }

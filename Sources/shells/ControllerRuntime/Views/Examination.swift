@@ -54,7 +54,9 @@ extension ClusterViews {
         let wiped = hosts.filter { controller.nodes[$0]?.wasWiped == true }
         let away = hosts.filter { controller.nodes[$0]?.isLive != true && !wiped.contains($0) }
         let lacking = controller.lackingNodes(of: group)
-        let start = away.isEmpty ? "" : "start \(names(away)); "
+        let targets = (away + wiped).map { controller.nodes[$0]?.startTarget ?? nodeName($0) }
+            .joined(separator: ", ")
+        let start = targets.isEmpty ? "" : "start \(targets); "
         let revive = "kvctl group revive \(group.record.id)"
         if !lacking.isEmpty {
             return
@@ -62,7 +64,8 @@ extension ClusterViews {
                 + "\(start)if no node has them any more: \(revive)"
         }
         if 2 * wiped.count >= hosts.count {
-            return "\(names(wiped)) came back empty, so no majority is left: \(start)\(revive)"
+            return "\(names(wiped)) came back empty, so no majority is left: \(start)"
+                + "only if that data is lost for good: \(revive)"
         }
         if away.isEmpty {
             return group.record.isLed
@@ -139,7 +142,7 @@ extension ClusterViews {
         }
         for node in nodes where node.health != .up && !node.isInMaintenance {
             let silence = (now - node.lastHeard).count / 1_000_000_000
-            let isShutOut = controller.security.isShutOut(Identity(.node, node.record.name))
+            let isShutOut = controller.security.isShutOut(Identity(.node, node.configuredName))
             add(
                 "RK020", "warning",
                 "\(node.record.name) is \(node.stateName), no heartbeat for \(silence) s, and holds "
@@ -201,7 +204,8 @@ extension ClusterViews {
                     "disk \(disk.path) of \(node.record.name) "
                         + (disk.state == .slow ? "is slow" : "has failed"),
                     (disk.state == .slow ? "find what else uses the device; if nothing does: " : "")
-                        + "\(Shell.kvctl("replace", node.record.name)), then change the disk")
+                        + "\(Shell.kvctl("replace", node.record.name)); keep the disk until that has finished"
+                )
             }
             for disk in node.disks
             where disk.state == .full
@@ -316,7 +320,7 @@ extension ClusterViews {
         // What has ended closes its connection.
         let start =
             node.wasWiped
-            ? "it came back empty, as a new node"
+            ? "it came back empty, as a new node: after a wrong path or a missing mount, start \(node.startTarget)"
             : node.connection == nil
                 ? "start it again"
                 : "its connection is still open, so it hangs or its machine does: end it, then start it again"
@@ -351,7 +355,7 @@ extension ClusterViews {
                 ? Shell.kvctl("replace", name)
                 : "add a node, nobody can take over what it holds now"
         return
-            "if it is to come back: kvctl join-token --role node --name \(Shell.quote(name)); if not: "
+            "if it is to come back: kvctl join-token --role node --name \(Shell.quote(node.configuredName)); if not: "
             + other
     }
 

@@ -54,6 +54,13 @@ public struct Security: Sendable {
             ?? state.revocations.contains { $0.identity == identity }
     }
 
+    /// Whether the record of a daemon has to follow the certificate with which it is connected.
+    public func isNews(_ identity: Identity, key: Bytes, issuedAt: UInt64) -> Bool {
+        let known = certificate(of: identity)
+        return issuedAt > known?.issuedAt ?? 0
+            || identity.kind == .node && key != known?.key && issuedAt > revokedThrough(identity)
+    }
+
     func grant(_ number: UInt64) -> JoinGrant? { grants[number] }
 
     /// Also of somebody whose certificates came from elsewhere; 0 for none.
@@ -116,11 +123,14 @@ public struct Security: Sendable {
         changedHolders.insert(holder.identity)
     }
 
-    /// Takes note of a certificate that an authority of the cluster has signed elsewhere.
+    /// Takes note of a certificate that an authority of the cluster has signed elsewhere. A node that
+    /// returned to its earlier data directories shows an older one, whose key must be able to renew again.
     mutating func note(_ shown: CertificateHolder) {
         let known = certificate(of: shown.identity)
-        guard shown.issuedAt > known?.issuedAt ?? 0 else { return }
+        guard isNews(shown.identity, key: shown.key, issuedAt: shown.issuedAt) else { return }
         var holder = shown
+        // A revocation must cover the newer certificate too.
+        holder.issuedAt = max(shown.issuedAt, known?.issuedAt ?? 0)
         holder.revokedThrough = revokedThrough(shown.identity)
         set(holder)
     }
