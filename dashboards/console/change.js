@@ -111,6 +111,7 @@ export function planned(plan) {
     return h('div', {class: 'plan'},
         h('p', {}, h('strong', {}, plan.summary)),
         plan.grounds ? h('p', {}, `because ${plan.grounds}`) : [],
+        plan.warning ? h('p', {}, h('strong', {}, 'Warning: '), plan.warning) : [],
         h('ol', {}, plan.steps.map((step) => h('li', {}, step))),
         h('p', {}, plan.bytes ? `Copies ${bytes(plan.bytes)}, `
             + (plan.seconds === null ? 'for how long is not known yet. ' : `for about ${duration(plan.seconds * 1_000)}. `) : '',

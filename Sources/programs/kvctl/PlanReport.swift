@@ -9,6 +9,9 @@ enum PlanReport {
         if let grounds = plan["grounds"].string, !grounds.isEmpty {
             lines.append("  because  \(grounds)")
         }
+        if let warning = plan["warning"].string {
+            lines.append("  \(palette.warning("warning"))  \(warning)")
+        }
         lines += copies(plan)
         if let pause = plan["pause"].string { lines.append("  pause    \(pause)") }
         for (number, step) in plan["steps"].elements.enumerated() {

@@ -254,7 +254,7 @@ extension Controller {
             let moved = UInt64(item.load.operations)
             let rest = max(busiest - moved, least + moved)
             guard rest + runtime[.splitRate] / 4 <= busiest, best.map({ rest < $0.rest }) ?? true,
-                isAllowed(item.shard)
+                isAllowed(item.shard), keyspace.allowsMove(of: item.shard)
             else { continue }
             best = (rest, item)
         }
@@ -298,7 +298,7 @@ extension Controller {
             guard let bytes = shards.reports[shard.id]?.bytes else { continue }
             let rest = max(full - min(bytes, full), least + bytes)
             guard rest + runtime[.splitBytes] / 8 <= full, best.map({ rest < $0.rest }) ?? true,
-                isAllowed(shard)
+                isAllowed(shard), keyspace.allowsMove(of: shard)
             else { continue }
             best = (rest, bytes, shard)
         }

@@ -93,6 +93,9 @@ extension Controller {
             + "were cold for \(sustain.write(runtime[sustain]))"
         do throws(DatabaseError) {
             let plan = try plan(mergeOf: seam.lower, now: now)
+            guard keyspace.allows(plan.work) else {
+                throw DatabaseError(.refused, KeyspacePolicy.reason)
+            }
             act(.coldShards, plan, because: text, now: now, into: &effects)
         } catch {
             refuse(

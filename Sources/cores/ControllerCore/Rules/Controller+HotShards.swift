@@ -50,6 +50,8 @@ extension Controller {
             busiest.load.pattern(in: $0.partitioning)
         }) {
             obstacles.append(whyNotCut(pattern, busiest.shard.table))
+        } else if !keyspace.allowsSplit(of: busiest.shard) {
+            obstacles.append(KeyspacePolicy.reason)
         } else if busiest.load.operations > rate / 2 {
             if let plan = planSplit(of: busiest, in: id, rate, &obstacles, now: now) {
                 act(.hotShard, plan, because: text, now: now, into: &effects)
@@ -145,7 +147,7 @@ extension Controller {
         var best: (rest: UInt64, item: (load: ShardLoad, shard: Shard))?
         for item in loads where operations.working(on: item.shard.id) == nil {
             let moved = item.load.operations
-            guard moved < rate else { continue }
+            guard moved < rate, keyspace.allowsMove(of: item.shard) else { continue }
             let history = rules.histories[item.shard.id]
             guard isPast(history?.movedAt ?? 0, by: quiet, now: now),
                 stopped(.hotShard, now: now, where: { $0.work?.names(item.shard.id) == true })

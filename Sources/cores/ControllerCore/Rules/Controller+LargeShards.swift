@@ -44,6 +44,11 @@ extension Controller {
         let text =
             "\(title(of: shard)) has \(quantity(report.bytes)), more than "
             + RuntimeSetting.splitBytes.write(runtime[.splitBytes])
+        guard keyspace.allowsSplit(of: shard) else {
+            return refuse(
+                .largeShard, .shard(shard.id), text + "; " + KeyspacePolicy.reason, now: now,
+                into: &effects)
+        }
         if let id = stopped(.largeShard, now: now, where: { $0.work?.names(shard.id) == true }) {
             return refuse(
                 .largeShard, .shard(shard.id),

@@ -52,6 +52,7 @@ extension Controller {
         if let work = record.work {
             guard let shard = shards[work.shard] else { return "shard \(work.shard) is gone" }
             guard shard.epoch == work.epoch else { return "shard \(work.shard) has changed" }
+            guard keyspace.allows(work) else { return KeyspacePolicy.reason }
             if let running = operations.working(on: work.shard) {
                 return "operation \(running.record.id) works on shard \(work.shard)"
             }

@@ -53,7 +53,7 @@ public struct SettingStatus: Hashable, Sendable {
 enum RuntimeSetting: Int, CaseIterable, Sendable {
     case repair, splitHot, splitLarge, mergeCold, rebalance, repairAfter, repairLostMax,
         replacementsMax, replicasMin, lagAfter, lagEntries, groupsEmptyAfter,
-        splitRate, splitSustain, splitBytes, splitQuiet, mergeBytes, mergeQuiet,
+        splitRate, splitSustain, splitBytes, splitQuiet, splitKeys, mergeBytes, mergeQuiet,
         mergeSustain, movesMax, movesPerNodeMax, movesPerDiskMax, releaseAfter, sparesReserved,
         disksReserved,
         rebalanceQuiet, rebalanceSustain,
@@ -92,6 +92,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .splitSustain: "split.sustain"
         case .splitBytes: "split.bytes"
         case .splitQuiet: "split.quiet"
+        case .splitKeys: "split.keys"
         case .mergeBytes: "merge.bytes"
         case .mergeQuiet: "merge.quiet"
         case .mergeSustain: "merge.sustain"
@@ -135,7 +136,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
             .holdAfterTransfer:
             return .duration(.zero...day * 7)
         case .mergeSustain, .upgradeAfter: return .duration(.zero...day * 30)
-        case .upgradeHold, .dataBackupDrill: return .toggle
+        case .splitKeys, .upgradeHold, .dataBackupDrill: return .toggle
         case .dataBackupKeep: return .duration(.seconds(60)...day * 3_650)
         case .dataBackupDrillHour: return .count(0...23)
         }
@@ -172,7 +173,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .holdAfterCancel: Nanoseconds.seconds(600).count
         case .holdAfterTransfer: Nanoseconds.seconds(600).count
         case .upgradeAfter: settings.upgradeAfter.count
-        case .upgradeHold, .dataBackupDrill: 0
+        case .splitKeys, .upgradeHold, .dataBackupDrill: 0
         case .dataBackupKeep: Nanoseconds.seconds(7 * 86_400).count
         case .dataBackupDrillHour: 2
         }
@@ -207,6 +208,8 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .splitSustain: "how long a group must be above split.rate, without a break"
         case .splitBytes: "bytes up to which a shard is left whole"
         case .splitQuiet: "how long rules leave a shard where it is after a move or merge"
+        case .splitKeys:
+            "let rules split _keys and spread it over groups; transactions, RENAME and MSETNX fail across groups"
         case .mergeBytes: "bytes of two shards together up to which they may be merged"
         case .mergeQuiet: "how long rules do not merge a shard after a split, move or merge of it"
         case .mergeSustain: "how long two shards must be cold, without a break"

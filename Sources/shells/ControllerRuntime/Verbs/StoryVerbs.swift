@@ -96,7 +96,8 @@ extension ControllerServer {
 
     private func show(_ runbook: Runbook, about subject: StorySubject?, _ call: AdminCall) {
         ifKnown(subject, call) { [unowned self] views in
-            let found = views.examine(with: ownFindings(), looksAhead: runbook.code == "RK030")
+            let found = views.examine(
+                with: ownFindings(), looksAhead: ["RK030", "RK053"].contains(runbook.code))
             let matter = views.matter(
                 of: runbook.code, about: subject, told: call.arguments.words ?? "",
                 findings: found.findings)

@@ -24,7 +24,8 @@ extension ClusterViews {
                 arguments: arguments(plan, to: target),
                 basis: basis),
             madeAt: wallClock, summary: summary(plan),
-            grounds: plan.grounds.isEmpty ? nil : plan.grounds, steps: steps(plan),
+            grounds: plan.grounds.isEmpty ? nil : plan.grounds,
+            warning: controller.keyspace.warning(for: plan), steps: steps(plan),
             pause: plan.moves
                 ? "under 50 ms at the hand-over, for requests to the keys that move" : "none",
             bytes: plan.bytes, records: plan.records,

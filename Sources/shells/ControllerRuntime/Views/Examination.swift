@@ -77,8 +77,8 @@ extension ClusterViews {
     }
 
     /// Everything that wants an operator's eye, the worst first, each with what to do.
-    /// `own`: of what the cluster's records do not tell. `looksAhead`: also at what would be if nodes failed, which may
-    /// cost a look at all shards.
+    /// `own`: of what the cluster's records do not tell. `looksAhead`: also at what would be if nodes failed, and at
+    /// the layout of `_keys`; both may cost a look at all shards.
     func examine(with own: [FindingView], looksAhead: Bool = true) -> DoctorView {
         var findings = own
         func add(_ code: String, _ severity: String, _ text: String, _ advice: String) {
@@ -239,6 +239,10 @@ extension ClusterViews {
         }
         findings += operationFindings() + dataBackupFindings() + leaderlessFindings()
         findings += controller.patterns.compactMap(finding)
+        if looksAhead, let split = FindingView.splitKeyspace(controller.keyspace.shards) {
+            findings.append(split)
+        }
+        findings += controller.keyspaceExcesses(now: now).map(FindingView.outgrownKeyspace)
         let order = ["critical", "warning", "notice"]
         // A lost node comes before the groups that lack it.
         let ranked = findings.filter { $0.code == "RK020" } + findings.filter { $0.code != "RK020" }

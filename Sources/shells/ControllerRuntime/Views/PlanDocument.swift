@@ -14,6 +14,8 @@ struct PlanDocument: Encodable {
     var madeAt: UInt64
     var summary: String
     var grounds: String?
+    /// What stops working for clients.
+    var warning: String?
     /// What happens, in order.
     var steps: [String]
     /// What clients notice.
@@ -30,7 +32,7 @@ struct PlanDocument: Encodable {
 
     enum CodingKeys: String, CodingKey {
         case madeAt, summary, grounds, steps, pause, bytes, records, seconds, replacements, groups
-        case nodes, skipped
+        case nodes, skipped, warning
     }
 
     /// The fields of the request stand among the document's own.
@@ -40,6 +42,7 @@ struct PlanDocument: Encodable {
         try container.encode(madeAt, forKey: .madeAt)
         try container.encode(summary, forKey: .summary)
         try container.encodeIfPresent(grounds, forKey: .grounds)
+        try container.encodeIfPresent(warning, forKey: .warning)
         try container.encode(steps, forKey: .steps)
         try container.encode(pause, forKey: .pause)
         try container.encode(bytes, forKey: .bytes)

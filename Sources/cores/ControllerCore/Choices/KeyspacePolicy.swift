@@ -1,0 +1,82 @@
+// What rules may do with `_keys`, the table of all strings and inline hashes.
+
+import KVBase
+import ShardCore
+
+/// Transactions, `RENAME` and `MSETNX` need their keys in one group. A rule that separated keys would
+/// make working applications fail, so none does unless the operator sets `split.keys`.
+public struct KeyspacePolicy {
+    static let reason =
+        "\(Table.ofNames) is kept together for multi-key commands (split.keys is off)"
+
+    private let table: TableID?
+    private let isSplitAllowed: Bool
+    private let all: Shards
+
+    fileprivate init(table: TableID?, isSplitAllowed: Bool, shards: Shards) {
+        self.table = table
+        self.isSplitAllowed = isSplitAllowed
+        all = shards
+    }
+
+    /// The shards of `_keys`. Walks over all shards of the cluster.
+    public var shards: [Shard] { table == nil ? [] : all.elements.filter { $0.table == table } }
+
+    func allowsSplit(of shard: Shard) -> Bool { isSplitAllowed || shard.table != table }
+
+    func allowsMove(of shard: Shard) -> Bool { allowsSplit(of: shard) || !hasSibling(shard) }
+
+    func allows(_ work: ShardWork) -> Bool { isSplitAllowed || !separatesKeys(work) }
+
+    /// What stops working if an operator carries out the plan.
+    public func warning(for plan: ShardPlan) -> String? {
+        guard separatesKeys(plan.work) else { return nil }
+        return
+            "MULTI/EXEC (which many clients use for pipelines), WATCH, RENAME and MSETNX will fail for "
+            + (plan.moves
+                ? "keys in different groups"
+                : "keys on both sides once a half moves to another group")
+            + "; MSET, MGET and DEL are atomic only within one shard"
+    }
+
+    private func separatesKeys(_ work: ShardWork) -> Bool {
+        work.table == table && (work.cut != nil || all[work.moving].map(hasSibling) == true)
+    }
+
+    private func hasSibling(_ shard: Shard) -> Bool {
+        all.elements.contains {
+            $0.table == shard.table && $0.group == shard.group && $0.id != shard.id
+        }
+    }
+}
+
+extension Controller {
+    public var keyspace: KeyspacePolicy {
+        KeyspacePolicy(
+            table: tables.id(named: Table.ofNames), isSplitAllowed: runtime[.splitKeys] != 0,
+            shards: shards)
+    }
+
+    /// The limits that `_keys` exceeds by itself, where `split.keys` keeps the rules from acting.
+    public func keyspaceExcesses(now: Instant) -> [String] {
+        let policy = keyspace
+        var excesses: [String] = []
+        for hot in rules.hot.elements where now - hot.since >= runtime.time(.splitSustain) {
+            let own = reportedShards(of: hot.group, now: now).filter {
+                !policy.allowsSplit(of: $0.shard)
+            }
+            let rate = own.reduce(0) { $0 + $1.load.operations }
+            guard rate > runtime[.splitRate] else { continue }
+            excesses.append(
+                "\(Self.counted(rate)) requests/s in group \(hot.group), above split.rate (\(Self.counted(runtime[.splitRate])))"
+            )
+        }
+        for shard in rules.large.compactMap({ shards[$0] }) where !policy.allowsSplit(of: shard) {
+            guard let bytes = shards.reports[shard.id]?.bytes else { continue }
+            excesses.append(
+                "\(quantity(bytes)) in shard \(shard.id), above split.bytes (\(quantity(runtime[.splitBytes])))"
+            )
+        }
+        return excesses
+    }
+}

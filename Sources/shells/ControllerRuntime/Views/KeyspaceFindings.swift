@@ -1,0 +1,31 @@
+// Findings about `_keys`. Both are notices: either state may be what the operator wants.
+
+import ControllerCore
+import KVBase
+import ShardCore
+
+extension FindingView {
+    static func splitKeyspace(_ shards: [Shard]) -> FindingView? {
+        guard shards.count > 1, let first = shards.first(where: { $0.range.start.isEmpty }) else {
+            return nil
+        }
+        let groups = Set(shards.map(\.group)).count
+        return FindingView(
+            code: "RK053", severity: "notice",
+            text: "table \(Table.ofNames) is split into \(shards.count) shards"
+                + (groups > 1
+                    ? " in \(groups) groups: transactions, RENAME and MSETNX fail across groups"
+                    : ": MSET, MGET and DEL are atomic only within one shard"),
+            advice:
+                "if applications need these, leave split.keys off and repeat until one shard is left: kvctl merge \(first.id)"
+        )
+    }
+
+    static func outgrownKeyspace(_ excess: String) -> FindingView {
+        FindingView(
+            code: "RK054", severity: "notice",
+            text: "table \(Table.ofNames) has \(excess), and is not split automatically",
+            advice: "raise that limit if the nodes have capacity; to see what a split would break: "
+                + Shell.kvctl("split", Table.ofNames, flags: ["--dry-run"]))
+    }
+}
