@@ -4,15 +4,16 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 
-# Debian packages, by what needs them. jemalloc is for the compiler, libinih1 for release 0.1.
+# Debian packages, by what needs them. jemalloc is for the compiler, libinih1 for release 0.1,
+# libgcrypt20 for release 0.3.
 BUILD_PACKAGES := librocksdb-dev liblmdb-dev libuv1-dev libsystemd-dev libmicrohttpd-dev libisal-dev \
-    libssl-dev libgcrypt20-dev zlib1g-dev libzstd-dev libcurl4-openssl-dev pkg-config binutils libjemalloc2
+    libssl-dev zlib1g-dev libzstd-dev libcurl4-openssl-dev pkg-config binutils libjemalloc2
 DEB_PACKAGES := debhelper chrpath python3
 PYTHON_PACKAGES := python3 python3-venv
 TEST_PACKAGES := $(DEB_PACKAGES) $(PYTHON_PACKAGES) redis-tools curl gcc iproute2 openssl zstd \
     systemd-container lintian man-db bash-completion zsh fish prometheus prometheus-alertmanager \
     etcd-server etcd-client nftables haproxy libinih1 php-cli php-redis ruby-redis node-redis golang-go \
-    golang-github-gomodule-redigo-dev chromium-headless-shell libeatmydata1
+    golang-github-gomodule-redigo-dev chromium-headless-shell libeatmydata1 libgcrypt20
 
 SWIFT ?= swift
 # DEBUG_INFO=dwarf gives debuggers and profilers line numbers. Function names are always there.
@@ -129,7 +130,7 @@ durations: .build/venv ## record how long tests took in the last runs, to order 
 
 .PHONY: released
 released: deps-build ## build the packages of earlier releases from git history, for the compatibility tests
-	@scripts/install-packages $(DEB_PACKAGES) git libinih-dev
+	@scripts/install-packages $(DEB_PACKAGES) git libinih-dev libgcrypt20-dev
 	scripts/build-releases "$(RELEASED)"
 
 # Tests that draw what users do, and what happens to them.

@@ -22,6 +22,7 @@ static inline int rangekeeper_tls_configure(SSL_CTX *context) {
     SSL_CTX_set_options(
         context, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION | SSL_OP_CIPHER_SERVER_PREFERENCE);
     SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
+    SSL_CTX_set_read_ahead(context, 1);
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     X509_STORE_set_flags(SSL_CTX_get_cert_store(context), X509_V_FLAG_PARTIAL_CHAIN);
     return SSL_CTX_set_ciphersuites(
@@ -30,11 +31,6 @@ static inline int rangekeeper_tls_configure(SSL_CTX *context) {
            SSL_CTX_set_num_tickets(context, 0) == 1 &&
            SSL_CTX_set_max_proto_version(context, 0) == 1 &&
            SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) == 1;
-}
-
-// What OpenSSL calls an alert of the other side.
-static inline const char *rangekeeper_tls_alert_reason(int alert) {
-    return ERR_reason_error_string(ERR_PACK(ERR_LIB_SSL, 0, SSL_AD_REASON_OFFSET + alert));
 }
 
 // The certificate must name the host, a name or an address. A name is also said in the handshake, for proxies that

@@ -42,7 +42,7 @@ public final class TLSContext: @unchecked Sendable {
         guard rangekeeper_tls_configure(context) == 1 else {
             fatalError("OpenSSL: \(openSSLReason())")
         }
-        TLSWire.hearSecrets(of: context)
+        TLSWire.observeMessages(of: context)
         for authority in authorities {
             X509_STORE_add_cert(SSL_CTX_get_cert_store(context), authority.certificate)
         }

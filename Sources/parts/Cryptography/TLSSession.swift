@@ -1,5 +1,4 @@
-// TLS 1.3 (RFC 8446): one connection, as bytes in and bytes out. It knows no socket. OpenSSL does the handshake, and
-// `TLSRecords` what follows.
+// One TLS connection by OpenSSL, as bytes in and bytes out. It knows no socket.
 
 import COpenSSL
 import KVBase
@@ -10,15 +9,25 @@ public final class TLSSession {
     private let session: OpaquePointer
     private let context: TLSContext
     private let wire: UnsafeMutablePointer<TLSWire>
-    /// Nil until the handshake is done. Who has sent all `output` may go on with these alone, which costs less.
-    public private(set) var records: TLSRecords?
-    private var hasReceived = false
 
-    /// Both sides have proven what they had to, and plain bytes can be sent.
-    public var isEstablished: Bool { records != nil }
+    // Every request uses these, and no access overlaps a callback, so the exclusivity checks are off.
+    @exclusivity(unchecked) private var hasReceived = false
+    /// This side has sent its close_notify alert.
+    @exclusivity(unchecked) private var hasEnded = false
+    /// After a fatal error OpenSSL must not be asked to read, write or shut down.
+    @exclusivity(unchecked) private var failure: DatabaseError?
+    /// Records sent since this side last asked for new keys.
+    @exclusivity(unchecked) var recordsSent = 0
+    /// The handshake is complete, and data can be sent.
+    @exclusivity(unchecked) public private(set) var isEstablished = false
     /// The other side said that nothing more comes. A connection that ends without this was cut.
-    public var hasPeerEnded: Bool { records?.hasPeerEnded ?? false }
+    @exclusivity(unchecked) public private(set) var hasPeerEnded = false
 
+    /// AES-GCM allows 2^24.5 full records per key (RFC 8446, section 5.5). OpenSSL does not count them.
+    static let recordsPerKey = 1 << 23
+    private static let recordBytesMax = 16 << 10
+    /// Header, nonce and tag of TLS 1.2; TLS 1.3 needs less.
+    private static let recordOverheadMax = 5 + 8 + 16
     /// The most that a session keeps of what it received: a record that has not come whole.
     public static let keptBytesMax = 17 << 10
 
@@ -51,7 +60,7 @@ public final class TLSSession {
     /// Whether a side that dialled begins TLS with these bytes; nil when they are too few to tell. No frame begins so, nor
     /// does a command of the Redis protocol.
     public static func isBegun(by bytes: Bytes) -> Bool? {
-        guard bytes.first == TLSRecords.Kind.handshake else { return bytes.isEmpty ? nil : false }
+        guard bytes.first == UInt8(SSL3_RT_HANDSHAKE) else { return bytes.isEmpty ? nil : false }
         guard bytes.count >= 3 else { return nil }
         return bytes[1] == 3 && (1...4).contains(bytes[2])
     }
@@ -101,41 +110,105 @@ public final class TLSSession {
         _ bytes: UnsafeRawBufferPointer, into buffer: UnsafeMutableRawBufferPointer,
         _ plain: (UnsafeRawBufferPointer) -> Bool
     ) throws(DatabaseError) {
-        if let records { return try records.receive(bytes, into: buffer, plain) }
-        guard let first = bytes.first else { return }
-        guard hasReceived || first == TLSRecords.Kind.handshake || first == TLSRecords.Kind.alert
+        if let failure { throw failure }
+        guard let first = bytes.first, !hasPeerEnded else { return }
+        guard hasReceived || first == SSL3_RT_HANDSHAKE || first == SSL3_RT_ALERT
         else { throw DatabaseError(.malformed, "the other side speaks plain text") }
         hasReceived = true
-        wire.pointee.incoming = bytes
+        wire.pointee.beginRead(bytes)
         defer { wire.pointee.incoming = UnsafeRawBufferPointer(start: nil, count: 0) }
-        try handshake()
-        // OpenSSL does not read ahead.
-        let rest = wire.pointee.incoming
-        try records?.receive(rest, into: buffer, plain)
+        if !isEstablished { try handshake() }
+        guard isEstablished else { return }
+        while true {
+            // Data that precedes an error is still delivered.
+            let count = read(into: buffer)
+            if count > 0, !plain(UnsafeRawBufferPointer(rebasing: buffer[..<count])) { return }
+            if let failure { throw failure }
+            if count < buffer.count { return }
+        }
+    }
+
+    /// Decrypts until `buffer` is full, the input is used up, or `failure` is set. Returns the number of bytes.
+    private func read(into buffer: UnsafeMutableRawBufferPointer) -> Int {
+        var filled = 0
+        // A read that finds nothing costs as much as a small record.
+        while filled < buffer.count, !wire.pointee.incoming.isEmpty || SSL_has_pending(session) == 1
+        {
+            var count = 0
+            clearErrors()
+            let status = SSL_read_ex(
+                session, buffer.baseAddress! + filled, buffer.count - filled, &count)
+            if let violation = wire.pointee.violation {
+                failure = DatabaseError(.malformed, "no TLS connection: \(violation)")
+                break
+            }
+            guard status == 1 else {
+                hasPeerEnded = SSL_get_error(session, status) == SSL_ERROR_ZERO_RETURN
+                if !hasPeerEnded { failure = error(of: status) }
+                break
+            }
+            filled += count
+        }
+        return filled
     }
 
     /// Precondition: `isEstablished`.
     public func send(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
-        guard let records else { preconditionFailure("nothing is sent within the handshake") }
-        wire.pointee.append(try records.seal(bytes))
+        precondition(isEstablished, "nothing is sent within the handshake")
+        if let failure { throw failure }
+        guard !hasEnded else { throw DatabaseError(.unavailable, "the TLS session has ended") }
+        guard !bytes.isEmpty else { return }
+        if recordsSent >= Self.recordsPerKey { updateKeys(ofBothSides: true) }
+        let records = (bytes.count + Self.recordBytesMax - 1) / Self.recordBytesMax
+        recordsSent += records
+        wire.pointee.reserve(bytes.count + records * Self.recordOverheadMax)
+        var count = 0
+        clearErrors()
+        // Partial writes are off, and the wire takes any amount.
+        let status = SSL_write_ex(session, bytes.baseAddress, bytes.count, &count)
+        guard status != 1 else { return }
+        let error =
+            error(of: status)
+            ?? DatabaseError(.malformed, "no TLS connection: a handshake message is incomplete")
+        failure = error
+        throw error
+    }
+
+    /// Sends a KeyUpdate message. TLS 1.2 has none.
+    func updateKeys(ofBothSides: Bool) {
+        let type = ofBothSides ? SSL_KEY_UPDATE_REQUESTED : SSL_KEY_UPDATE_NOT_REQUESTED
+        guard SSL_version(session) >= TLS1_3_VERSION, SSL_key_update(session, type) == 1,
+            SSL_do_handshake(session) == 1
+        else { return }
+        recordsSent = 0
     }
 
     /// Says that nothing more comes.
-    public func end() { records?.end() }
+    public func end() {
+        guard isEstablished, !hasEnded, case nil = failure else { return }
+        hasEnded = true
+        SSL_shutdown(session)
+        clearErrors()
+    }
 
     /// Takes what is to be sent to the other side; empty when there is nothing.
-    public func output() -> Bytes { wire.pointee.take() + (records?.takeLastWord() ?? []) }
+    public func output() -> Bytes { wire.pointee.take() }
+
+    /// `SSL_get_error` needs an empty error queue before each call. Checking is cheaper than clearing.
+    private func clearErrors() {
+        if ERR_peek_error() != 0 { ERR_clear_error() }
+    }
 
     private func handshake() throws(DatabaseError) {
-        ERR_clear_error()
+        clearErrors()
         let status = SSL_do_handshake(session)
         guard status == 1 else {
-            if let error = error(of: status) { throw error }
+            failure = error(of: status)
+            if let failure { throw failure }
             return
         }
         try checkFingerprint()
-        records = try TLSRecords(session, secrets: wire.pointee.takeSecrets())
-        SSL_free_buffers(session)
+        isEstablished = true
     }
 
     private func checkFingerprint() throws(DatabaseError) {
@@ -174,7 +247,12 @@ public final class TLSSession {
                         + (isOfTime ? ", by this machine's clock" : ""))
             }
             guard isAlert else { return DatabaseError(.malformed, "no TLS connection: \(reason)") }
-            return .endOfTLS(because: reason)
+            // `sslv3 alert certificate expired`: OpenSSL names the version that introduced the alert.
+            let words = reason.split(separator: " ").drop { $0 != "alert" }.dropFirst()
+            return DatabaseError(
+                .unauthenticated,
+                "the other side ends TLS: "
+                    + (words.isEmpty ? reason : words.joined(separator: " ")))
         }
     }
 }

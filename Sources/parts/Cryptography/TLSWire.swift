@@ -1,4 +1,4 @@
-// What the handshake of a TLS session reads from and writes to, in the place of a socket.
+// What a TLS session reads from and writes to, in the place of a socket.
 
 import COpenSSL
 import KVBase
@@ -10,32 +10,40 @@ struct TLSWire {
     var incoming = UnsafeRawBufferPointer(start: nil, count: 0)
     /// What is to be sent.
     private var outgoing: Bytes = []
-    /// From which the keys behind the handshake are made, by who seals with them.
-    private var secrets: (client: Bytes, server: Bytes) = ([], [])
+    /// Key updates in `incoming` so far.
+    private var keyUpdates = 0
+    /// Why the connection must end although OpenSSL would continue it.
+    private(set) var violation: String?
 
-    mutating func append(_ bytes: Bytes) { outgoing += bytes }
+    /// Per read: a key update costs the receiver far more than data of the same size.
+    private static let keyUpdatesMax = 64
+
+    mutating func beginRead(_ bytes: UnsafeRawBufferPointer) { (incoming, keyUpdates) = (bytes, 0) }
+
+    /// Avoids reallocations while one large write is split into records.
+    mutating func reserve(_ count: Int) {
+        if outgoing.isEmpty { outgoing.reserveCapacity(count) }
+    }
 
     mutating func take() -> Bytes {
         defer { outgoing = [] }
         return outgoing
     }
 
-    mutating func takeSecrets() -> (client: Bytes, server: Bytes) {
-        defer { secrets = ([], []) }
-        return secrets
-    }
-
-    /// Has the sessions of a context tell their secrets, each to its own wire only.
-    static func hearSecrets(of context: OpaquePointer) {
-        // `CLIENT_TRAFFIC_SECRET_0`, a number of the session, and the secret, both in hexadecimal digits.
-        SSL_CTX_set_keylog_callback(context) { session, line in
-            let words = String(cString: line!).split(separator: " ")
-            let secret = (try? HexText.decode(String(words[2]))) ?? []
+    /// Makes the sessions of a context detect each `violation`.
+    static func observeMessages(of context: OpaquePointer) {
+        SSL_CTX_set_msg_callback(context) { isSent, _, type, start, count, session, _ in
+            guard type == SSL3_RT_HANDSHAKE || type == SSL3_RT_ALERT, count >= 2 else { return }
+            let message = UnsafeRawBufferPointer(start: start, count: count)
             let wire = TLSWire.behind(SSL_get_rbio(session))
-            switch words[0] {
-            case "CLIENT_TRAFFIC_SECRET_0": wire.pointee.secrets.client = secret
-            case "SERVER_TRAFFIC_SECRET_0": wire.pointee.secrets.server = secret
-            default: break
+            if isSent == 0, type == SSL3_RT_HANDSHAKE, message[0] == SSL3_MT_KEY_UPDATE {
+                wire.pointee.keyUpdates += 1
+                if wire.pointee.keyUpdates > TLSWire.keyUpdatesMax {
+                    wire.pointee.violation = "too many key updates at once"
+                }
+            } else if isSent == 1, type == SSL3_RT_ALERT, message[1] == SSL_AD_NO_RENEGOTIATION {
+                // OpenSSL only warns, once per attempt: a peer that never reads would fill the write queue.
+                wire.pointee.violation = "renegotiation is not supported"
             }
         }
     }
@@ -60,7 +68,7 @@ struct TLSWire {
             BIO_clear_flags(bio, BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY)
             let incoming = wire.pointee.incoming
             let taken = min(Int(count), incoming.count)
-            guard taken > 0, let target else {
+            guard taken > 0, let target, case nil = wire.pointee.violation else {
                 BIO_set_flags(bio, BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY)
                 return -1
             }

@@ -21,8 +21,6 @@ public final class EventLoop {
     let readBuffer: UnsafeMutableRawBufferPointer
     /// Most bytes that a connection hands out at once.
     public static let readBytesMax = 256 << 10
-    /// Where TLS seals what is written, if it fits; its content lives for one write.
-    let sealBuffer: UnsafeMutableRawBufferPointer
     let handshakes = HandshakeTurns()
     private let prepare: UnsafeMutablePointer<uv_prepare_t>
     private var turnEndBodies: [() -> Void] = []
@@ -44,7 +42,6 @@ public final class EventLoop {
             throw DatabaseError(uv: status, "event loop")
         }
         readBuffer = .allocate(byteCount: Self.readBytesMax, alignment: 4096)
-        sealBuffer = .allocate(byteCount: 64 << 10, alignment: 4096)
         prepare = .allocate(capacity: 1)
         uv_prepare_init(uv, prepare)
         prepare.pointee.data = Unmanaged.passUnretained(self).toOpaque()
@@ -86,7 +83,6 @@ public final class EventLoop {
         isClosed = true
         prepare.deallocate()
         readBuffer.deallocate()
-        sealBuffer.deallocate()
         uv.deallocate()
     }
 

@@ -3,8 +3,8 @@
 import Cryptography
 import KVBase
 
-/// Belongs to one connection. Until the handshake is done, what comes goes through here, and what the owner writes
-/// waits as plain text. Then the connection gets the session's records, and comes here only to end.
+/// Belongs to one connection, and encrypts and decrypts its data. What the owner writes during the handshake waits as
+/// plain text.
 final class SecureLayer {
     private unowned let connection: TCPConnection
     private let isDialled: Bool
@@ -12,14 +12,14 @@ final class SecureLayer {
     private let context: TLSContext?
     private let takesPlainText: Bool
     /// Nil while the first bytes of an accepted connection have not told what it is.
-    private var session: TLSSession?
+    @exclusivity(unchecked) private var session: TLSSession?
     /// Those bytes.
     private var opening: Bytes = []
     private var waiting: [Bytes] = []
-    private(set) var waitingBytes = 0
+    @exclusivity(unchecked) private(set) var waitingBytes = 0
     /// The handshake is done, and the owner knows.
-    private(set) var isOpen = false
-    private var hasFailed = false
+    @exclusivity(unchecked) private(set) var isOpen = false
+    @exclusivity(unchecked) private var hasFailed = false
     /// The owner writes nothing more.
     private var isEnding = false
     private var timer: LoopTimer?
@@ -147,7 +147,7 @@ final class SecureLayer {
     }
 
     private func didOpen() {
-        guard !isOpen, let session, let records = session.records else { return }
+        guard !isOpen, let session else { return }
         isOpen = true
         endHandshake()
         let texts = waiting
@@ -155,7 +155,7 @@ final class SecureLayer {
         for text in texts { send(text, session) }
         if isEnding { session.end() }
         connection.transmit(session.output())
-        connection.didSecure(records, isDialled: isDialled)
+        connection.didSecure(isDialled: isDialled)
     }
 
     private func endHandshake() {
@@ -169,7 +169,8 @@ final class SecureLayer {
     /// Whether the next bytes may be read; not while others have their turn.
     var hasTurn: Bool {
         // What comes after a failure is dropped, which costs nothing.
-        isDialled || hasFailed || turns.isFree(isBegun: session != nil, isGranted: turn == .granted)
+        isOpen || isDialled || hasFailed
+            || turns.isFree(isBegun: session != nil, isGranted: turn == .granted)
     }
 
     /// There was no room; nothing more is read before `takeTurn`.
@@ -188,9 +189,14 @@ final class SecureLayer {
     func receive(_ bytes: UnsafeRawBufferPointer) {
         guard !hasFailed else { return }
         guard let session else { return open(with: bytes) }
+        guard !isOpen, !isDialled else { return receive(bytes, session) }
         turn = .free
         let began = HandshakeTurns.computingTime()
-        defer { if !isDialled { turns.didStep(since: began) } }
+        receive(bytes, session)
+        turns.didStep(since: began)
+    }
+
+    private func receive(_ bytes: UnsafeRawBufferPointer, _ session: TLSSession) {
         do throws(DatabaseError) {
             try session.receive(bytes, into: connection.loop.readBuffer) { plain in
                 didOpen()
@@ -215,7 +221,13 @@ final class SecureLayer {
 
     // MARK: Writing
 
-    func hold(_ bytes: consuming Bytes) {
+    func write(_ bytes: consuming Bytes) {
+        guard isOpen, let session else { return hold(bytes) }
+        send(bytes, session)
+        connection.transmit(session.output())
+    }
+
+    private func hold(_ bytes: consuming Bytes) {
         waitingBytes += bytes.count
         waiting.append(bytes)
         connection.didQueue()
@@ -240,7 +252,7 @@ final class SecureLayer {
     // MARK: Closing
 
     /// The other side hears why, as far as `alert`, by default that of the session, can say it.
-    func fail(_ error: DatabaseError, alert: Bytes? = nil) {
+    private func fail(_ error: DatabaseError, alert: Bytes? = nil) {
         guard !hasFailed else { return }
         hasFailed = true
         (waiting, waitingBytes) = ([], 0)

@@ -56,8 +56,6 @@ public final class TCPConnection: LoopHandle {
     @exclusivity(unchecked) private var writes = WriteQueue()
     /// Nil for plain text, as soon as that is known.
     @exclusivity(unchecked) private var layer: SecureLayer?
-    /// Of the layer, once its handshake is done.
-    @exclusivity(unchecked) private var records: TLSRecords?
     /// All that was ever given to `write` and not dropped.
     private var acceptedBytes = 0
     private var isAboveHighWater = false
@@ -271,10 +269,8 @@ public final class TCPConnection: LoopHandle {
     /// Where the next bytes go. Of TLS, plain bytes are put in front of what they are made of.
     private var room: UnsafeMutableRawBufferPointer {
         let whole = loop.readBuffer
-        if case nil = records {
-            guard let layer else { return whole }
-            guard layer.hasTurn else { return UnsafeMutableRawBufferPointer(rebasing: whole[..<0]) }
-        }
+        guard let layer else { return whole }
+        guard layer.hasTurn else { return UnsafeMutableRawBufferPointer(rebasing: whole[..<0]) }
         return UnsafeMutableRawBufferPointer(rebasing: whole[TLSSession.keptBytesMax...])
     }
 
@@ -283,7 +279,6 @@ public final class TCPConnection: LoopHandle {
             if count < 0 { close() }
         } else if count > 0 {
             let bytes = UnsafeRawBufferPointer(start: base, count: count)
-            if let records { return open(bytes, by: records) }
             guard let layer else {
                 delegate?.connection(self, didReceive: bytes)
                 return
@@ -304,13 +299,6 @@ public final class TCPConnection: LoopHandle {
         }
     }
 
-    private func open(_ bytes: UnsafeRawBufferPointer, by records: TLSRecords) {
-        do throws(DatabaseError) {
-            try records.receive(bytes, into: loop.readBuffer) { deliver($0) }
-            if records.hasPeerEnded { peerDidFinish() }
-        } catch { layer?.fail(error) }
-    }
-
     /// Nothing more comes, and the other side said so.
     func peerDidFinish() {
         guard !hasPeerEnded, phase != .closed else { return }
@@ -325,10 +313,7 @@ public final class TCPConnection: LoopHandle {
     // MARK: Writing
 
     /// Bytes given to `write` that the kernel has not taken yet; of TLS, what it makes of them.
-    public var pendingWriteBytes: Int {
-        guard case nil = records else { return writes.pendingBytes }
-        return writes.pendingBytes + (layer?.waitingBytes ?? 0)
-    }
+    public var pendingWriteBytes: Int { writes.pendingBytes + (layer?.waitingBytes ?? 0) }
 
     /// Bytes that the kernel has taken since the connection was opened, those of TLS itself included. Stands still
     /// while the peer reads nothing and all buffers between are full.
@@ -341,19 +326,8 @@ public final class TCPConnection: LoopHandle {
     /// it can. After `close` or `closeAfterWrites` they are dropped.
     public func write(_ bytes: consuming [UInt8]) {
         guard phase == .open || phase == .connecting, !bytes.isEmpty else { return }
-        guard let records else {
-            guard let layer else { return transmit(bytes) }
-            return layer.hold(bytes)
-        }
-        let buffer = loop.sealBuffer
-        if let sealed = bytes.withUnsafeBytes({ records.seal($0, into: buffer) }) {
-            guard let written = writeAtOnce(sealed), written < sealed.count else { return }
-            return queue(Bytes(sealed[written...]), from: 0)
-        }
-        do throws(DatabaseError) {
-            transmit(
-                try bytes.withRawBytes { (plain) throws(DatabaseError) in try records.seal(plain) })
-        } catch { layer?.fail(error) }
+        guard let layer else { return transmit(bytes) }
+        layer.write(bytes)
     }
 
     /// As `write`. Returns an empty array for the next bytes, in the same memory if that is free again and has
@@ -518,8 +492,7 @@ public final class TCPConnection: LoopHandle {
     }
 
     /// The handshake is done, and what waited for it was written.
-    func didSecure(_ records: TLSRecords, isDialled: Bool) {
-        self.records = records
+    func didSecure(isDialled: Bool) {
         guard phase != .closed else { return }
         if isDialled { delegate?.connectionDidConnect(self) }
         guard phase != .closed else { return }

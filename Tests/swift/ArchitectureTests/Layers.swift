@@ -45,7 +45,7 @@ enum Rules {
         "CRocksDB": "LSMEngine", "CRocksDBExtras": "LSMEngine", "CLMDB": "BTreeEngine",
         "CUV": "EventLoop",
         "CSystemd": "SystemdSupport", "CMicroHTTPD": "AdminHTTP", "CISAL": "Checksum",
-        "COpenSSL": "Cryptography", "CGcrypt": "RecordCipher", "CZlib": "Deflate",
+        "COpenSSL": "Cryptography", "CZlib": "Deflate",
         "CRevision": "BuildInfo", "CConsole": "ControllerRuntime", "CZstd": "Compression",
         "CCurl": "HTTPClient", "CPrefetch": "StorageOverlay",
     ]

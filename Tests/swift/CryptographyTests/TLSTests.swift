@@ -11,7 +11,6 @@ private final class Wire {
     let server: TLSSession
     private(set) var atClient: Bytes = []
     private(set) var atServer: Bytes = []
-    private var sent: (up: Bytes, down: Bytes) = ([], [])
     private let buffer = UnsafeMutableRawBufferPointer.allocate(
         byteCount: TLSSession.keptBytesMax, alignment: 1)
     /// The most that arrives at once.
@@ -25,33 +24,17 @@ private final class Wire {
 
     deinit { buffer.deallocate() }
 
-    /// Sends what a side seals by itself.
-    func send(from side: TLSSession, _ seal: (TLSRecords) -> Bytes) {
-        let bytes = side.output() + seal(side.records!)
-        if side === client { sent.up += bytes } else { sent.down += bytes }
-    }
-
-    /// The kind of each record is its last byte.
-    func send(_ records: [Bytes], from side: TLSSession) {
-        for record in records {
-            send(from: side) { sealer in
-                record.dropLast().withUnsafeBytes { sealer.seal($0, record.last!) }
-            }
-        }
-    }
-
     /// Until nobody has anything to say.
     func run() throws(DatabaseError) {
         while true {
-            let (up, down) = (sent.up + client.output(), sent.down + server.output())
-            sent = ([], [])
+            let (up, down) = (client.output(), server.output())
             if up.isEmpty, down.isEmpty { return }
             try give(up, to: server) { atServer += $0 }
             try give(down, to: client) { atClient += $0 }
         }
     }
 
-    private func give(
+    func give(
         _ bytes: Bytes, to side: TLSSession, _ plain: (UnsafeRawBufferPointer) -> Void
     ) throws(DatabaseError) {
         for start in stride(from: 0, to: bytes.count, by: pieceBytes) {
@@ -131,10 +114,10 @@ struct TLSTests {
             try wire.client.send(text)
             try wire.server.send(text)
             if number % 7 == 3 {
-                wire.send(from: wire.client) { $0.renewKey(ofBoth: number % 2 == 0) }
+                wire.client.updateKeys(ofBothSides: number % 2 == 0)
             }
             if number % 5 == 1 {
-                wire.send(from: wire.server) { $0.renewKey(ofBoth: number % 2 == 1) }
+                wire.server.updateKeys(ofBothSides: number % 2 == 1)
             }
             if number % 3 == 0 { try wire.run() }
             sent += text
@@ -181,80 +164,51 @@ struct TLSTests {
         return wire
     }
 
-    /// What a client seals: the kind of each record is its last byte.
-    @Test(
-        arguments: [
-            [[0]], [[1, 2, 99]], [[22]], [[1, 21]], [[24, 0, 0, 1, 2, 22]],
-            [[24, 0, 0, 1, 0, 24, 22]], [[24, 0, 0, 2, 22]], [[4, 0, 0, 0, 22]],
-            [[24, 0, 22], [7, 23]],
-        ] as [[Bytes]])
-    func whatTheProtocolForbidsEndsTheConnection(_ records: [Bytes]) throws {
+    // Records that OpenSSL never produces are tested in Tests/integration/test_tls_records.py.
+
+    @Test func dataBeforeABadRecordIsDeliveredAndNothingIsSentAfterIt() throws {
         let wire = try standing()
         try wire.client.send([5])
-        wire.send(records, from: wire.client)
         try wire.client.send([6])
-        #expect { try wire.run() } throws: { ($0 as? DatabaseError)?.code == .malformed }
-        #expect(wire.atServer == [5])
+        var (bytes, received) = (wire.client.output(), Bytes())
+        bytes[bytes.count - 1] ^= 1
+        #expect {
+            try wire.give(bytes, to: wire.server) { received += $0 }
+        } throws: { ($0 as? DatabaseError)?.code == .malformed }
+        #expect(received == [5])
         #expect(throws: DatabaseError.self) { try wire.server.send([1]) }
         #expect { try wire.run() } throws: { "\($0)".contains("the other side ends TLS") }
     }
 
-    /// As Java sends them: zeros behind the kind of a record that is full.
-    @Test(arguments: [(16_384, 239, true), (16_385, 0, false), (16_384, 240, false)])
-    func aFullRecordMayBePadded(count: Int, padding: Int, isTaken: Bool) throws {
-        let wire = try standing()
-        let length = count + 1 + padding + 16
-        var record: Bytes = [23, 3, 3, UInt8(length >> 8), UInt8(length & 0xFF)]
-        record += Bytes(repeating: 23, count: count + 1) + Bytes(repeating: 0, count: padding + 16)
-        wire.send(from: wire.client) { sealer in
-            record.withUnsafeMutableBytes { sealer.sending.seal($0) }
-            return record
-        }
-        #expect(((try? wire.run()) != nil) == isTaken)
-        #expect(wire.atServer.count == (isTaken ? count : 0))
-    }
-
-    /// What is refused there goes the other way, as if nobody had tried.
-    @Test(arguments: [
-        (1, 23, true), (1, 22, false), (16_385, 16_429, true), (16_385, 16_428, false),
-    ])
-    func whatFitsIsSealedInABuffer(count: Int, room: Int, fits: Bool) throws {
+    @Test(arguments: [(1, 23), (16_385, 16_429)])
+    func bothSidesUpdateTheirKeysAtTheRecordLimit(count: Int, encrypted: Int) throws {
         let wire = try standing()
         let text = (0..<count).map { UInt8(truncatingIfNeeded: $0 / 7) }
-        var buffer = Bytes(repeating: 0, count: room)
-        func sealed(by sealer: TLSRecords) -> Bytes? {
-            buffer.withUnsafeMutableBytes { buffer in
-                text.withUnsafeBytes { sealer.seal($0, into: buffer).map(Bytes.init) }
-            }
+        func bytesOnWire(from sender: TLSSession, to receiver: TLSSession) throws -> Int {
+            try sender.send(text)
+            let bytes = sender.output()
+            var received: Bytes = []
+            try wire.give(bytes, to: receiver) { received += $0 }
+            #expect(received == text)
+            return bytes.count
         }
-        wire.send(from: wire.client) { sealed(by: $0) ?? [] }
-        try wire.client.send([9])
-        wire.send(from: wire.server) { $0.renewKey(ofBoth: true) }
-        try wire.run()
-        #expect(wire.atServer == (fits ? text : []) + [9])
-        #expect(sealed(by: wire.client.records!) == nil, "a new key is owed")
+        let keyUpdateBytes = 27
+        wire.client.recordsSent = TLSSession.recordsPerKey - 1
+        for extra in [0, keyUpdateBytes, 0] {
+            #expect(try bytesOnWire(from: wire.client, to: wire.server) == encrypted + extra)
+            #expect(try bytesOnWire(from: wire.server, to: wire.client) == encrypted + extra)
+        }
     }
 
     @Test func newKeysAreBoundedInOneReadingOnly() throws {
         let wire = try standing(pieceBytes: 1 << 20)
         func renew(times: Int) throws {
-            for _ in 0..<times { wire.send(from: wire.client) { $0.renewKey(ofBoth: true) } }
+            for _ in 0..<times { wire.client.updateKeys(ofBothSides: true) }
             try wire.run()
         }
         try renew(times: 64)
         try renew(times: 64)
         #expect(throws: DatabaseError.self) { try renew(times: 65) }
-    }
-
-    @Test func paddingAndTicketsAreReadPast() throws {
-        let wire = try standing()
-        let records: [Bytes] = [
-            [1, 0, 23, 0, 0], [23], [4, 0, 22], [0, 2, 9, 9, 4, 0, 0, 0, 22],
-        ]
-        wire.send(records, from: wire.server)
-        try wire.server.send([2])
-        try wire.run()
-        #expect(wire.atClient == [1, 0, 2])
     }
 
     /// As an event loop has it: what came lies in the buffer that it is opened into.
