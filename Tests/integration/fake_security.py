@@ -57,14 +57,14 @@ class Authority:
         openssl("req", "-x509", "-newkey", *P256, "-nodes", *signer,
                 "-days", "2", "-subj", f"/CN={directory.name}", "-keyout", directory / "ca.key", "-out", self.certificate)
 
-    def issue(self, identity, hosts="", serial=None, days=2, usage="serverAuth,clientAuth", kind=P256):
+    def issue(self, identity, hosts="", serial=None, days=2, usage="serverAuth,clientAuth", kind=P256, subject="/O=x"):
         """Paths of the certificate and the key of `user/anna`."""
         name = identity.replace("/", "-")
         paths = [self.directory / f"{name}{end}" for end in (".pem", ".key", ".csr", ".names")]
         certificate, key, request, names = paths
         names.write_text(f"subjectAltName=URI:rangekeeper://{identity}{hosts}\nauthorityKeyIdentifier=keyid\n"
                          f"extendedKeyUsage={usage}\n")
-        openssl("req", "-newkey", *kind, "-nodes", "-subj", "/O=x", "-keyout", key, "-out", request)
+        openssl("req", "-newkey", *kind, "-nodes", "-subj", subject, "-keyout", key, "-out", request)
         openssl("x509", "-req", "-days", days, "-in", request, "-CA", self.certificate,
                 "-CAkey", self.directory / "ca.key", "-set_serial", serial or f"0x{os.urandom(19).hex()}",
                 "-extfile", names, "-out", certificate)

@@ -22,7 +22,8 @@ def address():
 class Site:
     """Daemons and tools with their files, as docs/security.md describes them."""
 
-    def __init__(self, directory):
+    def __init__(self, directory, subject="/O=x"):
+        self.subject = subject
         self.directory, self.address, self.processes = directory, address(), []
         self.authorities = directory / "authorities.pem"
         self.root = self.signer = Authority(directory / "root")
@@ -36,7 +37,7 @@ class Site:
         """A directory for `kvctl --identity`."""
         into = into or Path(tempfile.mkdtemp(dir=self.directory))
         into.mkdir(exist_ok=True)
-        certificate, key = self.signer.issue(identity, ",IP:127.0.0.1", **options)
+        certificate, key = self.signer.issue(identity, **{"hosts": ",IP:127.0.0.1", "subject": self.subject, **options})
         shutil.copy(key, into / "key.pem")
         (into / "certificate.pem").write_text(certificate.read_text() + self.authorities.read_text())
         return into
@@ -59,8 +60,8 @@ class Site:
         wait_for(lambda: self.ask("security", "status"), what="a controller")
         return process
 
-    def start_node(self):
-        self.start("kvnode", "node/n1", "--listen-rpc", address(), "--controllers", self.address)
+    def start_node(self, *flags):
+        self.start("kvnode", "node/n1", "--listen-rpc", address(), "--controllers", self.address, *flags)
         wait_for(lambda: any(group["leader"] for group in self.ask("groups")["groups"]), what="a leader")
 
     def kvctl(self, identity, *command):
@@ -74,16 +75,19 @@ class Site:
     def add_user(self, name):
         wait_for(lambda: self.ask("user", "add", name, "--role", "viewer", "--no-password"), what=f"the user {name}")
 
+    def stop(self):
+        for process in self.processes:
+            process.kill()
+            process.wait()
+        for log in self.directory.glob("*.log"):
+            print(log.read_text())
+
 
 @pytest.fixture
 def site(tmp_path):
     site = Site(tmp_path)
     yield site
-    for process in site.processes:
-        process.kill()
-        process.wait()
-    for log in tmp_path.glob("*.log"):
-        print(log.read_text())
+    site.stop()
 
 
 def test_a_restore_needs_no_seal_and_leaves_the_cluster_closed(site, tmp_path):

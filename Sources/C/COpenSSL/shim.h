@@ -16,21 +16,26 @@
 
 // TLS 1.3 alone, without tickets, which would let somebody in whose certificate is void by now. Buffers are
 // given back while a connection is silent: there may be thousands. Of the ciphers the one that costs least comes first.
-// The system's configuration may name an older version as the newest: none would be left. An authority that is trusted
-// need not be the topmost one.
+// The system's configuration may name an older version as the newest: none would be left.
 static inline int rangekeeper_tls_configure(SSL_CTX *context) {
     SSL_CTX_set_options(
         context, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION | SSL_OP_CIPHER_SERVER_PREFERENCE);
     SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
     SSL_CTX_set_read_ahead(context, 1);
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
-    X509_STORE_set_flags(SSL_CTX_get_cert_store(context), X509_V_FLAG_PARTIAL_CHAIN);
     return SSL_CTX_set_ciphersuites(
                context, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"
                         "TLS_CHACHA20_POLY1305_SHA256") == 1 &&
            SSL_CTX_set_num_tickets(context, 0) == 1 &&
            SSL_CTX_set_max_proto_version(context, 0) == 1 &&
            SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) == 1;
+}
+
+// Adds TLS 1.2, with forward-secret AEAD suites only.
+static inline int rangekeeper_tls_allow_1_2(SSL_CTX *context) {
+    SSL_CTX_set_options(context, SSL_OP_NO_COMPRESSION);
+    return SSL_CTX_set_cipher_list(context, "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20") == 1 &&
+           SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) == 1;
 }
 
 // The certificate must name the host, a name or an address. A name is also said in the handshake, for proxies that

@@ -3,7 +3,7 @@
 import KVBase
 
 /// What a certificate says of its holder, in one URI: `rangekeeper://node/node-7`. It names no address, since
-/// daemons move and who they are does not, and no cluster: each has an authority of its own.
+/// daemons move and who they are does not. The cluster follows from the CA, or from the certificate's subject.
 public struct Identity: Hashable, Comparable, Sendable, CustomStringConvertible {
     /// Raw values stand in certificates.
     public enum Kind: String, CaseIterable, Sendable {
@@ -32,6 +32,13 @@ public struct Identity: Hashable, Comparable, Sendable, CustomStringConvertible 
             Self.isValidName(String(parts[1]))
         else { return nil }
         self.init(kind, String(parts[1]))
+    }
+
+    /// Nil unless exactly one of a certificate's URIs has our scheme. Others, such as SPIFFE IDs, are ignored.
+    public init?(among uris: [String]) {
+        let own = uris.filter { $0.lowercased().hasPrefix(Self.scheme) }
+        guard own.count == 1 else { return nil }
+        self.init(uri: own[0])
     }
 
     public var uri: String { "\(Self.scheme)\(kind.rawValue)/\(name)" }

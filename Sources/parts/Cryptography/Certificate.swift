@@ -12,7 +12,7 @@ public final class Certificate: @unchecked Sendable {
     public let der: Bytes
     /// SubjectPublicKeyInfo, DER.
     public let publicKey: Bytes
-    /// Nil when it names none, or more than one.
+    /// Nil when it names none, or more than one. URIs of other schemes are ignored.
     public let identity: Identity?
     /// Names and addresses at which clients may reach its holder, as `Signer` writes them.
     public let hosts: [String]
@@ -26,7 +26,7 @@ public final class Certificate: @unchecked Sendable {
         self.certificate = certificate
         der = derBytes { i2d_X509(certificate, $0) }
         let names = Self.names(in: certificate)
-        identity = names.uris.count == 1 ? Identity(uri: names.uris[0]) : nil
+        identity = Identity(among: names.uris)
         hosts = names.hosts
         var number: UInt64 = 0
         let isNumber = ASN1_INTEGER_get_uint64(&number, X509_get0_serialNumber(certificate)) == 1
@@ -91,6 +91,23 @@ public final class Certificate: @unchecked Sendable {
         let key = X509_get0_pubkey(certificate)
         return EVP_DigestVerifyInit(context, nil, digest(for: key), nil, key) == 1
             && EVP_DigestVerify(context, signature, signature.count, message, message.count) == 1
+    }
+
+    /// The OU attributes of its subject.
+    public var organizationalUnits: [String] { Self.organizationalUnits(in: certificate) }
+
+    static func organizationalUnits(in certificate: OpaquePointer) -> [String] {
+        let subject = X509_get_subject_name(certificate)
+        return (0..<X509_NAME_entry_count(subject)).compactMap { index in
+            let entry = X509_NAME_get_entry(subject, index)
+            let isUnit =
+                OBJ_obj2nid(X509_NAME_ENTRY_get_object(entry)) == NID_organizationalUnitName
+            return isUnit ? text(X509_NAME_ENTRY_get_data(entry)) : nil
+        }
+    }
+
+    static func identity(in certificate: OpaquePointer) -> Identity? {
+        Identity(among: names(in: certificate).uris)
     }
 
     private static func seconds(_ time: UnsafePointer<ASN1_TIME>?) -> Int64? {

@@ -1,28 +1,36 @@
-// Whose signature counts where only a certificate is at hand, without its chain: on a connection that stands, or in a
+// The CAs that a daemon knows, for certificates that come without their chain: on an open connection, or in a
 // `PageProof`.
 
-/// Goes by signatures alone, so that a clock that is wrong for a moment shuts nobody out for longer.
+/// `current` and `former` ignore validity periods, so a clock that is briefly wrong has no lasting effect.
 public struct Issuers: Sendable {
     /// The trusted authorities, and the known intermediates below them.
     public private(set) var current: [Certificate] = []
     /// Known ones that lead to no trusted authority any more.
     public private(set) var former: [Certificate] = []
+    private var trust = TrustStore([])
 
-    public init() {}
+    public init(trusted: [Certificate] = []) { update(trusted: trusted, intermediates: []) }
 
     /// Earlier ones are remembered: others keep their intermediate when this daemon gets another.
-    public mutating func update(trusted: [Certificate], intermediates: [Certificate]) {
+    public mutating func update(
+        trusted: [Certificate], intermediates: [Certificate], cluster: ClusterBinding? = nil
+    ) {
+        trust = TrustStore(trusted, cluster: cluster)
         var seen = Set(trusted.map(\.der))
-        var rest = (former + current + intermediates.filter(\.isAuthority)).filter {
+        let rest = (former + current + intermediates.filter(\.isAuthority)).filter {
             seen.insert($0.der).inserted
         }
-        var found = trusted
-        while let place = rest.firstIndex(where: { found.contains(where: $0.isSigned) }) {
-            found.append(rest.remove(at: place))
-        }
+        let found =
+            trusted + rest.filter { trust.verify($0, intermediates: rest, at: .ignored) == nil }
         // One key may have several certificates, by the old authority and by the new.
         let keys = Set(found.map(\.publicKey))
         (current, former) = (found, rest.filter { !keys.contains($0.publicKey) })
+    }
+
+    /// Nil if a TLS handshake would accept this client certificate. `now`: in seconds since 1970.
+    func verify(client certificate: Certificate, now: UInt64) -> TrustStore.Failure? {
+        trust.verify(
+            certificate, intermediates: current, at: .secondsSince1970(now), asClient: true)
     }
 
     /// When it ends, or an authority above it if that is earlier: in seconds since 1970.

@@ -30,7 +30,7 @@ public enum PageProof {
     /// certificate by one of `issuers` that holds in `state`.
     public static func read(
         _ field: String, _ method: String, _ path: String, _ state: SecurityState,
-        issuers: [Certificate], now: UInt64
+        issuers: Issuers, now: UInt64
     ) throws(DatabaseError) -> Identity {
         func refuse(_ why: String) -> DatabaseError { DatabaseError(.unauthenticated, why) }
         guard field.hasPrefix(scheme),
@@ -46,14 +46,15 @@ public enum PageProof {
             throw refuse(
                 "the proof is of another minute: make a new one, or set the clocks")
         }
-        let valid = issuers.filter { $0.validity.contains(Int64(now)) }
-        guard valid.contains(where: certificate.isSigned) else {
-            throw refuse(
-                "the certificate of \(identity) is of another authority, or of an intermediate one that "
-                    + "security.authorities lacks")
-        }
         guard certificate.validity.contains(Int64(now)) else {
             throw refuse("the certificate of \(identity) has ended, or is not valid yet")
+        }
+        if let failure = issuers.verify(client: certificate, now: now) {
+            throw refuse(
+                failure.isUnknownIssuer
+                    ? "the certificate of \(identity) is of another authority, or of an intermediate one that "
+                        + "security.authorities lacks"
+                    : "the certificate of \(identity) is not accepted: \(failure)")
         }
         guard !state.isRevoked(certificate) else {
             throw refuse("the certificate of \(identity) was revoked")

@@ -1,4 +1,4 @@
-// TLS 1.3 (RFC 8446): what all sessions of one side have in common.
+// What all TLS sessions of one side have in common.
 
 import COpenSSL
 import KVBase
@@ -13,7 +13,14 @@ public final class TLSContext: @unchecked Sendable {
         case accepts(asks: Bool)
     }
 
+    /// Raw values are those of settings.
+    public enum Version: String, CaseIterable, Sendable {
+        case tls12 = "1.2"
+        case tls13 = "1.3"
+    }
+
     let context: OpaquePointer
+    private let trust: TrustStore
     let side: Side
     let checksPeer: Bool
     let fingerprint: Bytes?
@@ -27,7 +34,8 @@ public final class TLSContext: @unchecked Sendable {
     /// Throws `.invalidRequest` when key and certificate do not go together.
     public init(
         _ side: Side, chain: [Certificate], key: PrivateKey?, authorities: [Certificate],
-        fingerprint: Bytes? = nil, host: String? = nil
+        fingerprint: Bytes? = nil, host: String? = nil, cluster: ClusterBinding? = nil,
+        minimumVersion: Version = .tls13
     ) throws(DatabaseError) {
         ERR_clear_error()
         let method =
@@ -39,13 +47,14 @@ public final class TLSContext: @unchecked Sendable {
         self.side = side
         self.fingerprint = fingerprint
         self.host = host
-        guard rangekeeper_tls_configure(context) == 1 else {
+        trust = TrustStore(authorities, cluster: cluster)
+        guard rangekeeper_tls_configure(context) == 1,
+            minimumVersion == .tls13 || rangekeeper_tls_allow_1_2(context) == 1
+        else {
             fatalError("OpenSSL: \(openSSLReason())")
         }
         TLSWire.observeMessages(of: context)
-        for authority in authorities {
-            X509_STORE_add_cert(SSL_CTX_get_cert_store(context), authority.certificate)
-        }
+        SSL_CTX_set1_cert_store(context, trust.store)
         checksPeer =
             switch side {
             case .dials: fingerprint == nil
@@ -78,22 +87,6 @@ public final class TLSContext: @unchecked Sendable {
     /// when it would.
     public func objection(to chain: [Certificate]) -> String? {
         guard let own = chain.first else { return "there is none" }
-        // `between` has no share in what lies in it.
-        defer { withExtendedLifetime(chain) {} }
-        let between = OPENSSL_sk_new_null()
-        defer { OPENSSL_sk_free(between) }
-        for further in chain.dropFirst() {
-            OPENSSL_sk_push(between, UnsafeRawPointer(further.certificate))
-        }
-        let check = checked(X509_STORE_CTX_new())
-        defer { X509_STORE_CTX_free(check) }
-        defer { ERR_clear_error() }
-        guard
-            X509_STORE_CTX_init(
-                check, SSL_CTX_get_cert_store(context), own.certificate, between) == 1
-        else { return openSSLReason() }
-        return X509_verify_cert(check) == 1
-            ? nil
-            : String(cString: X509_verify_cert_error_string(Int(X509_STORE_CTX_get_error(check))))
+        return trust.verify(own, intermediates: Array(chain.dropFirst()), at: .now)?.description
     }
 }

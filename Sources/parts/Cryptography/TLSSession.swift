@@ -243,7 +243,7 @@ public final class TLSSession {
                 return DatabaseError(
                     .unauthenticated,
                     "the certificate of the other side is not accepted: "
-                        + String(cString: X509_verify_cert_error_string(verdict))
+                        + TrustStore.Failure(code: Int32(verdict)).description
                         + (isOfTime ? ", by this machine's clock" : ""))
             }
             guard isAlert else { return DatabaseError(.malformed, "no TLS connection: \(reason)") }

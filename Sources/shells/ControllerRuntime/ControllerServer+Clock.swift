@@ -102,12 +102,22 @@ extension ControllerServer {
     func ownFindings() -> [FindingView] {
         [
             routerFinding(), backupFinding(), dataBackupFinding(), dataBackupGapFinding(),
-            stalenessFinding(),
+            stalenessFinding(), clusterBindingFinding(),
         ].compactMap(\.self)
             + (controller.map { views(of: $0).securityFindings(canSign: signer != nil) } ?? [])
             + controllerFindings() + (quorum?.strayFindings(now: loop.now) ?? []) + clockFindings()
             + (foundations?.findings ?? [])
             + keyring.persistent.map { .refused($0.host, $0.reason) }
+    }
+
+    private func clusterBindingFinding() -> FindingView? {
+        guard keyring.credentials.settings.acceptsOtherClusters else { return nil }
+        return FindingView(
+            code: "RK075", severity: "notice",
+            text:
+                "certificates that your CA issued for other clusters are accepted here, also as admins",
+            advice:
+                "issue certificates with OU=NAME, then set security.cluster = NAME on every daemon")
     }
 
     private var foundations: Foundations? {

@@ -22,7 +22,7 @@ struct AdminAccess: Sendable {
 
     var state = SecurityState()
     /// Whose certificates count.
-    var issuers: [Certificate] = []
+    var issuers = Issuers()
     /// Of `openable`: for everybody who reaches the address.
     var open: Set<String> = []
     /// Whoever says it may see all of `openable`, and send alerts.
@@ -79,7 +79,7 @@ extension DaemonContext {
         }
         state.withLock {
             $0.security = credentials.state
-            $0.issuers = credentials.issuers.current
+            $0.issuers = credentials.issuers
             $0.adminCertificate = certificate ?? $0.adminCertificate
         }
         showAdminCertificate()

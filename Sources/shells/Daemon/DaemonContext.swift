@@ -45,7 +45,7 @@ public final class DaemonContext: Sendable {
         /// Of controllers: what `POST /alerts` does.
         var alerts: (@Sendable (AdminRequest) -> AdminResponse)?
         var security = SecurityState()
-        var issuers: [Certificate] = []
+        var issuers = Issuers()
         var adminCertificate: AdminCertificate?
         var isStopping = false
         /// The id of the thread that `serve` made.

@@ -70,6 +70,10 @@ public struct ClientIdentity: Sendable {
                 ? "the certificate in \(place) is not valid yet: look at the clock of this machine"
                 : "the certificate in \(place) has ended: kvctl login makes a new one"
         }
+        if !content.chain.isEmpty {
+            return
+                "the certificate in \(place) has no identity: it needs exactly one URI like rangekeeper://user/NAME"
+        }
         guard content.seal != nil else {
             return
                 "\(place) has no certificate: kvctl login makes one, and each controller has one in DATA/security; "

@@ -123,7 +123,12 @@ public struct Credentials: Sendable {
             throw refuse(
                 files.certificate,
                 "names \(chain[0].identity.map { "\($0)" } ?? "nobody"): this is \(identity), whose certificate "
-                    + "has one URI, \(identity.uri)")
+                    + "has one rangekeeper URI, \(identity.uri)")
+        }
+        if let cluster = files.cluster, !chain[0].organizationalUnits.contains(cluster) {
+            throw refuse(
+                files.certificate,
+                "lacks OU=\(cluster) in its subject, which security.cluster requires")
         }
         guard chain[0].publicKey == key.publicKey else {
             throw refuse(files.key, "is not the key of \(files.certificate)")
@@ -462,8 +467,17 @@ extension Credentials {
         state.hasOperatorsAuthority && !roots.isEmpty ? Self.authorities(roots[...]) : nil
     }
 
+    var clusterBinding: ClusterBinding? {
+        guard let name = settings.files?.cluster else { return nil }
+        let builtIn = state.authorities.filter { $0.number > 0 }
+        return ClusterBinding(
+            name: name, builtIn: builtIn.compactMap { Certificate(der: $0.certificate) })
+    }
+
     mutating func noteIssuers() {
-        issuers.update(trusted: trusted, intermediates: Array(content.chain.dropFirst()))
+        issuers.update(
+            trusted: trusted, intermediates: Array(content.chain.dropFirst()),
+            cluster: clusterBinding)
     }
 
     /// Of the authority that signs.

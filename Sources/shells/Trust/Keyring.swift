@@ -92,6 +92,11 @@ public final class Keyring {
         jobs = BackgroundJobs(loop)
         applicant = Applicant(loop: loop, clock: clock)
         for remark in credentials.remarks { log.warning(remark) }
+        if credentials.settings.acceptsOtherClusters {
+            log.notice(
+                "security.cluster is not set: certificates of other clusters under the same CA are accepted"
+            )
+        }
         makeContexts()
         // A controller has its own certificate before anybody comes.
         if credentials.step(at: clock()) == .sign { step() }
@@ -262,9 +267,13 @@ public final class Keyring {
     private func makeContexts() {
         let content = credentials.content
         let trusted = credentials.trusted
-        func context(_ side: TLSContext.Side, _ chain: [Certificate]) -> TLSContext? {
+        func context(
+            _ side: TLSContext.Side, _ chain: [Certificate], _ version: TLSContext.Version = .tls13
+        ) -> TLSContext? {
             do throws(DatabaseError) {
-                return try TLSContext(side, chain: chain, key: content.key, authorities: trusted)
+                return try TLSContext(
+                    side, chain: chain, key: content.key, authorities: trusted,
+                    cluster: credentials.clusterBinding, minimumVersion: version)
             } catch {
                 log.error("cannot speak TLS", [LogField("reason", error.message)])
                 return nil
@@ -274,7 +283,10 @@ public final class Keyring {
         contexts.accepting =
             content.chain.isEmpty ? nil : context(.accepts(asks: true), content.chain)
         contexts.clients =
-            content.hostChain.isEmpty ? nil : context(.accepts(asks: true), content.hostChain)
+            content.hostChain.isEmpty
+            ? nil
+            : context(
+                .accepts(asks: true), content.hostChain, credentials.settings.clientTLSVersion)
         figures.end.store(certificate.map(credentials.issuers.end) ?? 0, ordering: .relaxed)
     }
 

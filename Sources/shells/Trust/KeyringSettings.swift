@@ -15,6 +15,8 @@ public struct KeyringSettings: Sendable {
         public var key: String
         /// PEM: all authorities that are trusted, several while one is exchanged.
         public var authorities: String
+        /// The OU that their certificates must have; nil accepts all. See `ClusterBinding`.
+        public var cluster: String?
     }
 
     public var identity: Identity
@@ -27,6 +29,8 @@ public struct KeyringSettings: Sendable {
     /// File with the seal, as `SealText` has it. Of controllers.
     public var seal: String?
     public var files: Files?
+    /// Of routers: the oldest version that Redis clients may use.
+    private(set) var clientTLSVersion = TLSContext.Version.tls13
     /// Names and addresses at which clients and browsers reach this daemon.
     public private(set) var hosts: [String] = []
     /// Beside them the address from which this machine reaches the controllers: it has no other way to tell its own.
@@ -40,6 +44,9 @@ public struct KeyringSettings: Sendable {
         self.identity = identity
         self.directories = directories
     }
+
+    /// Whether an external CA's certificates are accepted whichever cluster they were issued for.
+    public var acceptsOtherClusters: Bool { files != nil && files?.cluster == nil }
 
     // MARK: Declarations
 
@@ -72,6 +79,11 @@ public struct KeyringSettings: Sendable {
                 help:
                     "PEM file with the authorities whose certificates are taken; several while one is exchanged."
             ),
+            Setting(
+                "security.cluster", .string,
+                help:
+                    "Accept only daemon and user certificates whose subject has this organizational unit (OU). Set it"
+                    + " on every daemon, so that other clusters under the same CA have no access."),
         ]
     }
 
@@ -82,6 +94,16 @@ public struct KeyringSettings: Sendable {
             help:
                 "Data directory of a controller on this machine: a daemon that can read it joins without a token."
         )
+    ]
+
+    /// Of routers, beside the others.
+    public static let routerDeclarations: [Setting] = [
+        Setting(
+            "clients.tls-min-version", .choice(TLSContext.Version.allCases.map(\.rawValue)),
+            default: TLSContext.Version.tls13.rawValue,
+            help:
+                "The oldest TLS version that Redis clients may use. 1.2 offers only ECDHE with AES-GCM or"
+                + " ChaCha20-Poly1305.")
     ]
 
     /// Of controllers, beside the others.
@@ -131,6 +153,20 @@ public struct KeyringSettings: Sendable {
                 paths[0] != nil && paths[2] != nil ? .unauthenticated : .invalidRequest,
                 "\(names[missing]) is missing: \(names.joined(separator: ", ")) go together")
         }
+        guard let cluster = settings.optionalString("security.cluster") else { return }
+        guard files != nil else {
+            throw DatabaseError(
+                .invalidRequest,
+                "\(settings.origin("security.cluster")): security.cluster requires security.certificate: the"
+                    + " built-in CA signs for one cluster only")
+        }
+        files?.cluster = cluster
+    }
+
+    /// Reads `routerDeclarations`.
+    public mutating func readRouterSettings(_ settings: Settings) {
+        // The choice admits nothing else.
+        clientTLSVersion = TLSContext.Version(rawValue: settings.string("clients.tls-min-version"))!
     }
 
     /// Where `listening` and its announcement lead clients to.

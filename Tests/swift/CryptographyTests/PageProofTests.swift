@@ -27,7 +27,8 @@ struct PageProofTests {
         _ state: SecurityState? = nil
     ) throws -> Identity {
         try PageProof.read(
-            proof, method, path, state ?? self.state, issuers: [signer.certificate], now: now)
+            proof, method, path, state ?? self.state,
+            issuers: Issuers(trusted: [signer.certificate]), now: now)
     }
 
     @Test func saysWhoAsks() throws {

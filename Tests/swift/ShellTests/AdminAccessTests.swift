@@ -19,7 +19,7 @@ import Testing
                     User(name: "vera", role: .viewer), User(name: "otto", role: .operator),
                     User(name: "app"), User(name: "off", isEnabled: false, role: .admin),
                 ]),
-            issuers: [authority.signer.certificate], open: ["livez", "readyz"],
+            issuers: Issuers(trusted: [authority.signer.certificate]), open: ["livez", "readyz"],
             token: Bytes("secret".utf8))
     }
 
