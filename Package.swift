@@ -206,7 +206,7 @@ package.targets += libraries(
         ],
         "OperatorClient": [
             "KVBase", "Threads", "ShardCore", "SecurityCore", "Cryptography", "SecurityFiles",
-            "WireProtocol", "RESP",
+            "WireProtocol", "RESP", "HTTPClient",
         ],
     ])
 

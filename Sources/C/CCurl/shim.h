@@ -20,6 +20,11 @@ static inline CURLcode rk_curl_set_pointer(CURL *handle, CURLoption option, cons
 static inline CURLcode rk_curl_set_sink(CURL *handle, CURLoption option, rk_curl_sink function) {
     return curl_easy_setopt(handle, option, function);
 }
+// libcurl copies the bytes.
+static inline CURLcode rk_curl_set_blob(CURL *handle, CURLoption option, const void *bytes, size_t count) {
+    struct curl_blob blob = {(void *)bytes, count, CURL_BLOB_COPY};
+    return curl_easy_setopt(handle, option, &blob);
+}
 static inline long rk_curl_status(CURL *handle) {
     long status = 0;
     curl_easy_getinfo(handle, CURLINFO_RESPONSE_CODE, &status);

@@ -39,6 +39,16 @@ public final class HTTPClient: Sendable {
         try run(request, abort: abort, receive: receive) { _ in }
     }
 
+    /// One request on a connection of its own, which is closed afterwards.
+    public static func performOnce(
+        _ request: HTTPRequest, _ security: HTTPSecurity
+    ) throws(HTTPFailure) -> HTTPResponse {
+        guard isReady, let handle = TransferHandle() else {
+            throw HTTPFailure(.connection, "libcurl does not start")
+        }
+        return try handle.run(request, security, abort: nil, receive: nil) { _ in }
+    }
+
     /// Percent escapes of RFC 3986, as signatures want them. ASCII that is in `kept` stays as it is.
     public static func escape(_ text: String, keeping kept: String = "") -> String {
         var escaped = ""
@@ -72,6 +82,10 @@ public final class HTTPClient: Sendable {
         defer {
             idle.withLock { if $0.count < Self.idleHandlesMax { $0.append(handle) } }
         }
-        return try handle.run(request, security, abort: abort, receive: receive, progress)
+        do throws(HTTPFailure) {
+            return try handle.run(request, security, abort: abort, receive: receive, progress)
+        } catch {
+            throw DatabaseError(.unavailable, error.message)
+        }
     }
 }

@@ -7,6 +7,8 @@ import Synchronization
 public struct HTTPSecurity: Sendable {
     /// PEM file of the authorities that the server's certificate is checked against; nil: the system's.
     public var authorityFile: String?
+    /// PEM text of the only CAs to trust. It replaces `authorityFile` and the system's CAs.
+    public var authorities: Bytes?
     /// PEM files of the client's own certificate and key.
     public var certificateFile: String?
     public var keyFile: String?
@@ -60,6 +62,23 @@ public struct HTTPResponse: Sendable {
     public var date: UInt64?
 
     public var isSuccess: Bool { (200..<300).contains(status) }
+}
+
+/// Why a request got no response.
+public struct HTTPFailure: Error {
+    public enum Cause: Sendable {
+        case connection, timeout, certificate
+        /// Not HTTP, or too long.
+        case response
+    }
+
+    public let cause: Cause
+    public let message: String
+
+    init(_ cause: Cause, _ message: String) {
+        self.cause = cause
+        self.message = message
+    }
 }
 
 /// Ends requests from another thread: those that run with it, at once, and those that begin later.

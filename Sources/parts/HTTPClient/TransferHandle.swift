@@ -62,7 +62,7 @@ final class TransferHandle: @unchecked Sendable {
     func run(
         _ request: HTTPRequest, _ security: HTTPSecurity, abort: HTTPAbort?,
         receive: ((UnsafeRawBufferPointer) -> Bool)?, _ progress: (Int) -> Void
-    ) throws(DatabaseError) -> HTTPResponse {
+    ) throws(HTTPFailure) -> HTTPResponse {
         let handle = UnsafeMutableRawPointer(easy)
         let answer = Answer(
             easy: handle, bytesMax: request.responseBytesMax, receive: receive)
@@ -99,13 +99,13 @@ final class TransferHandle: @unchecked Sendable {
         } else {
             ended = transfer(abort) { progress(Int(rk_curl_received(handle))) }
         }
-        return try withExtendedLifetime(answer) { () throws(DatabaseError) in
+        return try withExtendedLifetime(answer) { () throws(HTTPFailure) in
             guard let ended else {
-                throw DatabaseError(.unavailable, "\(Self.origin(request.url)): aborted")
+                throw HTTPFailure(.connection, "\(Self.origin(request.url)): aborted")
             }
             if answer.isTooLong {
-                throw DatabaseError(
-                    .unavailable,
+                throw HTTPFailure(
+                    .response,
                     "\(Self.origin(request.url)): its answer is longer than "
                         + "\(request.responseBytesMax) bytes")
             }
@@ -158,6 +158,13 @@ final class TransferHandle: @unchecked Sendable {
         for (option, text) in texts {
             if let text { codes.append(rk_curl_set_text(handle, option, text)) }
         }
+        if let pem = security.authorities {
+            codes += [
+                rk_curl_set_blob(handle, CURLOPT_CAINFO_BLOB, pem, pem.count),
+                rk_curl_set_text(handle, CURLOPT_CAINFO, nil),
+                rk_curl_set_text(handle, CURLOPT_CAPATH, nil),
+            ]
+        }
         return codes
     }
 
@@ -189,9 +196,16 @@ final class TransferHandle: @unchecked Sendable {
         return nil
     }
 
-    private func failure(_ code: CURLcode, _ request: HTTPRequest) -> DatabaseError {
-        DatabaseError(
-            .unavailable,
+    private func failure(_ code: CURLcode, _ request: HTTPRequest) -> HTTPFailure {
+        let cause: HTTPFailure.Cause =
+            switch code {
+            case CURLE_OPERATION_TIMEDOUT: .timeout
+            case CURLE_PEER_FAILED_VERIFICATION, CURLE_SSL_CACERT_BADFILE: .certificate
+            case CURLE_UNSUPPORTED_PROTOCOL, CURLE_WEIRD_SERVER_REPLY: .response
+            default: .connection
+            }
+        return HTTPFailure(
+            cause,
             "\(Self.origin(request.url)): \(String(cString: curl_easy_strerror(code)))")
     }
 

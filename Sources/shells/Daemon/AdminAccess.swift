@@ -80,6 +80,7 @@ extension DaemonContext {
         state.withLock {
             $0.security = credentials.state
             $0.issuers = credentials.issuers
+            $0.origins = OriginPolicy(hosts: credentials.settings.hosts)
             $0.adminCertificate = certificate ?? $0.adminCertificate
         }
         showAdminCertificate()
@@ -111,7 +112,17 @@ extension DaemonContext {
 
     /// The same page, for those who may see it.
     func guarded(_ page: @escaping AdminServer.Handler) -> AdminServer.Handler {
-        { [self] request in refusal(of: request) ?? page(request) }
+        { [self] request in originRefusal(of: request) ?? refusal(of: request) ?? page(request) }
+    }
+
+    /// Programs may use any DNS name. So may health checkers, some of which pose as browsers, and the runbook links
+    /// in alerts.
+    private func originRefusal(of request: AdminRequest) -> AdminResponse? {
+        let allowsAnyHost =
+            ["/livez", "/readyz"].contains(request.path) || request.path.hasPrefix("/runbooks/")
+        return state.withLock(\.origins)
+            .refusal(of: request, checksHost: request.mayBeFromBrowser && !allowsAnyHost)
+            .map { .text($0.reason + "\n", status: $0.status) }
     }
 
     /// As `AdminAccess` has it, now.

@@ -46,6 +46,7 @@ public final class DaemonContext: Sendable {
         var alerts: (@Sendable (AdminRequest) -> AdminResponse)?
         var security = SecurityState()
         var issuers = Issuers()
+        var origins = OriginPolicy(hosts: [])
         var adminCertificate: AdminCertificate?
         var isStopping = false
         /// The id of the thread that `serve` made.

@@ -1,5 +1,7 @@
 // Reading a page of a daemon's admin server: `/readyz`, `/livez`, `/metrics`.
 
+import Cryptography
+import HTTPClient
 import KVBase
 
 /// One answer of an admin server.
@@ -15,44 +17,59 @@ public struct AdminPage: Sendable {
     public static func get(
         _ path: String, from address: String, identity: ClientIdentity? = nil, deadline: Deadline
     ) throws(ClientError) -> AdminPage {
-        let plain = Result { () throws(ClientError) in
-            try get(
-                path, on: BlockingSocket(address: address, deadline: deadline), identity, deadline)
-        }
-        // A server that speaks TLS says so, or hangs up.
-        let maySpeakTLS =
-            switch plain {
-            case .success(let page):
-                page.status == 400 && page.body.hasPrefix("this port speaks TLS")
-            case .failure(let error): error.kind != .timeout
-            }
-        guard let identity, maySpeakTLS else { return try plain.get() }
-        let socket = try BlockingSocket(
-            address: address, security: identity.context, checksHost: true, deadline: deadline)
-        return try get(path, on: socket, identity, deadline)
+        guard let (host, port) = BlockingSocket.split(address),
+            !host.contains(where: "/?#@".contains)
+        else { throw ClientError(.answered(.invalidRequest), "'\(address)' is not HOST:PORT") }
+        let server = (host.contains(":") ? "[\(host)]" : host) + ":" + port
+        let target = server + HTTPClient.escape(path, keeping: "/?&=%+,:;@")
+        guard let identity else { return try fetch("http://" + target, deadline) }
+        let scheme = try servesPlainHTTP(server, deadline) ? "http://" : "https://"
+        let signature = identity.proof(of: "GET", String(path.prefix { $0 != "?" }))
+        return try fetch(
+            scheme + target, deadline, headers: [HTTPHeader("Authorization", signature)],
+            authorities: identity.authorities)
     }
 
-    private static func get(
-        _ path: String, on socket: BlockingSocket, _ identity: ClientIdentity?, _ deadline: Deadline
+    /// Asks for the public index page without credentials; a TLS port answers 400 or hangs up. Trying TLS first would
+    /// be slow: a plain port may wait for the end of a request line until it times out.
+    private static func servesPlainHTTP(_ server: String, _ deadline: Deadline) throws(ClientError)
+        -> Bool
+    {
+        do throws(ClientError) {
+            return try fetch("http://\(server)/", deadline).status != 400
+        } catch {
+            guard error.kind != .timeout else { throw error }
+            return false
+        }
+    }
+
+    private static func fetch(
+        _ url: String, _ deadline: Deadline, headers: [HTTPHeader] = [],
+        authorities: [Certificate]? = nil
     ) throws(ClientError) -> AdminPage {
-        let address = socket.address
-        let page = String(path.prefix { $0 != "?" })
-        let proof = identity.map { "Authorization: \($0.proof(of: "GET", page))\r\n" } ?? ""
-        let request =
-            "GET \(path) HTTP/1.0\r\nHost: \(address)\r\n\(proof)Connection: close\r\n\r\n"
-        try socket.send(Bytes(request.utf8), deadline: deadline)
-        var received: Bytes = []
-        while try socket.receive(into: &received, deadline: deadline) {
-            guard received.count <= bytesMax else {
-                throw ClientError(.malformed, "\(path) of \(address) is over \(bytesMax) bytes")
+        var security = HTTPSecurity()
+        security.usesProxies = false
+        security.authorities = authorities?.flatMap(\.pem)
+        var request = HTTPRequest("GET", url, headers: headers)
+        request.connectTimeout = .milliseconds(deadline.millisecondsLeft)
+        request.timeout = request.connectTimeout
+        request.responseBytesMax = bytesMax
+        do throws(HTTPFailure) {
+            let response = try HTTPClient.performOnce(request, security)
+            return AdminPage(
+                status: response.status, body: String(decoding: response.body, as: UTF8.self))
+        } catch {
+            switch error.cause {
+            case .connection: throw ClientError(.unreachable, error.message)
+            case .timeout: throw ClientError(.timeout, error.message)
+            case .response: throw ClientError(.malformed, error.message)
+            case .certificate:
+                throw ClientError(
+                    .answered(.unauthenticated),
+                    error.message
+                        + ": it must be valid now, name this host, and come from the cluster's CA")
             }
         }
-        let text = String(decoding: received, as: UTF8.self)
-        let statusLine = text.prefix { $0 != "\r\n" && $0 != "\n" }.split(separator: " ")
-        guard statusLine.count >= 2, let status = Int(statusLine[1]),
-            let end = text.range(ofText: "\r\n\r\n")
-        else { throw ClientError(.malformed, "\(address) does not speak HTTP") }
-        return AdminPage(status: status, body: String(text[end...]))
     }
 
     /// The sum of all samples of a metric family in a `/metrics` page; nil when it has none.
@@ -66,21 +83,5 @@ public struct AdminPage: Sendable {
             sum = (sum ?? 0) + number
         }
         return sum
-    }
-}
-
-extension String {
-    /// The index behind the first occurrence of `text`.
-    fileprivate func range(ofText text: String) -> Index? {
-        let wanted = Array(text.utf8)
-        let bytes = utf8
-        var position = bytes.startIndex
-        while position != bytes.endIndex {
-            if bytes[position...].starts(with: wanted) {
-                return bytes.index(position, offsetBy: wanted.count)
-            }
-            position = bytes.index(after: position)
-        }
-        return nil
     }
 }

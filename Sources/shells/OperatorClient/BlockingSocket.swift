@@ -218,7 +218,7 @@ final class BlockingSocket {
         return .success(descriptor)
     }
 
-    private static func split(_ address: String) -> (host: String, port: String)? {
+    static func split(_ address: String) -> (host: String, port: String)? {
         guard let colon = address.lastIndex(of: ":") else { return nil }
         var host = address[..<colon]
         let port = address[address.index(after: colon)...]

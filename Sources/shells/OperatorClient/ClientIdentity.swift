@@ -13,6 +13,8 @@ public struct ClientIdentity: Sendable {
     /// What was known of the cluster's security when that was written; nil where it was not.
     public let state: SecurityState?
     let context: TLSContext
+    /// The CAs by which daemons are verified.
+    let authorities: [Certificate]
     private let certificate: Certificate
     private let key: PrivateKey
 
@@ -54,9 +56,8 @@ public struct ClientIdentity: Sendable {
             let known = (content.state?.authorities ?? []).compactMap {
                 Certificate(der: $0.certificate)
             }
-            context = try TLSContext(
-                .dials, chain: chain, key: key,
-                authorities: trusted ?? (known.isEmpty ? Array(chain.dropFirst()) : known))
+            authorities = trusted ?? (known.isEmpty ? Array(chain.dropFirst()) : known)
+            context = try TLSContext(.dials, chain: chain, key: key, authorities: authorities)
         } catch {
             throw Self.failure(error)
         }
