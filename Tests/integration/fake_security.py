@@ -1,5 +1,6 @@
 """Users, modes and certificates of a cluster, for a router beside the scripted ones of fake_cluster.py."""
 
+import functools
 import hashlib
 import os
 import struct
@@ -34,8 +35,9 @@ class User:
                 + struct.pack("<B", self.role) + sequence(rules))
 
 
+@functools.cache
 def verifier(password):
-    """As `Password` of the module Cryptography writes it."""
+    """As `Password` of the module Cryptography writes it. Cached, because a new salt is a password change and ends sessions."""
     salt = os.urandom(16)
     return bytes([14]) + salt + hashlib.scrypt(
         password.encode(), salt=salt, n=1 << 14, r=8, p=1, maxmem=64 << 20, dklen=32)
