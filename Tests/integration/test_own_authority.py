@@ -45,11 +45,11 @@ class Site:
     def renew(self, identity, **options):
         return self.certify(identity, self.directory / identity.replace("/", "-"), **options)
 
-    def start(self, program, identity, *flags):
-        name, files = identity.partition("/")[2], self.renew(identity)
+    def start(self, program, identity, *flags, binaries=BINARIES, **options):
+        name, files = identity.partition("/")[2], self.renew(identity, **options)
         with (self.directory / f"{name}.log").open("a") as log:
             self.processes.append(subprocess.Popen(
-                [BINARIES / program, "--name", name, "--security-dir" if program == "kvrouter" else "--data", self.directory / name,
+                [binaries / program, "--name", name, "--security-dir" if program == "kvrouter" else "--data", self.directory / name,
                  "--security-certificate", files / "certificate.pem", "--security-key", files / "key.pem",
                  "--security-authorities", self.authorities, *flags], stderr=log))
         return self.processes[-1]
