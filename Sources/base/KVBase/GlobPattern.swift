@@ -1,76 +1,173 @@
 // Patterns of MATCH and KEYS, as Redis has them: `*`, `?`, `[abc]`, `[^a-c]`, `\` before a literal.
 
+/// Matches in one pass over the text, without backtracking.
 public struct GlobPattern: Hashable, Sendable {
-    public let bytes: Bytes
+    /// Limit on the part of a new pattern from its first wildcard to its last. A class counts as one character and
+    /// `*` as none. It bounds the work per byte of text to four machine words.
+    public static let wildcardSpanMax = 255
 
-    public init(_ bytes: Bytes) { self.bytes = bytes }
+    public let bytes: Bytes
+    /// The literal text before the first wildcard and after the last, unescaped.
+    private let head: Bytes
+    private let tail: Bytes
+    private let middle: GlobAutomaton
+
+    /// For constant and stored patterns, which have no limit.
+    public init(_ bytes: Bytes) { self.init(bytes, GlobSyntax(bytes, spanMax: .max)!) }
+
+    /// For patterns from clients and operators.
+    public init(validating bytes: Bytes) throws(DatabaseError) {
+        guard let syntax = GlobSyntax(bytes, spanMax: Self.wildcardSpanMax) else {
+            throw DatabaseError(
+                .tooLarge,
+                "a pattern may have at most \(Self.wildcardSpanMax) characters from its first wildcard to its last"
+            )
+        }
+        self.init(bytes, syntax)
+    }
+
+    private init(_ bytes: Bytes, _ syntax: GlobSyntax) {
+        self.bytes = bytes
+        head = syntax.head
+        tail = syntax.tail
+        middle = GlobAutomaton(syntax)
+    }
+
+    public static func == (a: GlobPattern, b: GlobPattern) -> Bool { a.bytes == b.bytes }
+    public func hash(into hasher: inout Hasher) { hasher.combine(bytes) }
 
     /// What every match begins with.
     public var prefix: ArraySlice<UInt8> { bytes.prefix { !"*?[\\".utf8.contains($0) } }
 
-    /// Whether the whole of `text` matches. Takes at most pattern times text steps.
+    /// Whether the whole of `text` matches.
     public func matches(_ text: Bytes) -> Bool {
-        var place = 0
-        var offset = 0
-        // Where to go on when a guess about the last star was wrong.
-        var starPlace: Int?
-        var starOffset = 0
-        while true {
-            if place < bytes.count, bytes[place] == UInt8(ascii: "*") {
-                starPlace = place
-                starOffset = offset
-                place += 1
-                continue
+        text.count >= head.count + tail.count && text.starts(with: head)
+            && text.suffix(tail.count).elementsEqual(tail)
+            && middle.accepts(text[head.count..<text.count - tail.count])
+    }
+}
+
+/// A parsed pattern.
+private struct GlobSyntax {
+    /// Matches one byte.
+    struct Element {
+        /// Sorted and disjoint.
+        var ranges: [ClosedRange<UInt8>]
+        var isNegated = false
+    }
+
+    private(set) var head: Bytes = []
+    private(set) var elements: [Element] = []
+    /// For each run of stars, the number of elements before it.
+    private(set) var stars: [Int] = []
+    private(set) var tail: Bytes = []
+
+    /// Nil if there would be more than `spanMax` elements.
+    init?(_ pattern: Bytes, spanMax: Int) {
+        var rest = pattern[...]
+        while let byte = rest.popFirst() {
+            switch byte {
+            case UInt8(ascii: "*"):
+                guard endLiteral(elementsMax: spanMax) else { return nil }
+                if stars.last != elements.count { stars.append(elements.count) }
+            case UInt8(ascii: "?"):
+                guard endLiteral(elementsMax: spanMax - 1) else { return nil }
+                elements.append(Element(ranges: [], isNegated: true))
+            case UInt8(ascii: "["):
+                guard endLiteral(elementsMax: spanMax - 1) else { return nil }
+                elements.append(Self.parseClass(&rest))
+            case UInt8(ascii: "\\"): tail.append(rest.popFirst() ?? byte)
+            default: tail.append(byte)
             }
-            if offset == text.count, place == bytes.count { return true }
-            if offset < text.count, place < bytes.count,
-                let next = step(place, matches: text[offset])
-            {
-                place = next
-                offset += 1
-                continue
-            }
-            guard let star = starPlace, starOffset < text.count else { return false }
-            starOffset += 1
-            offset = starOffset
-            place = star + 1
         }
     }
 
-    /// The place behind the element at `place` if that matches `byte`.
-    private func step(_ place: Int, matches byte: UInt8) -> Int? {
-        switch bytes[place] {
-        case UInt8(ascii: "?"): return place + 1
-        case UInt8(ascii: "["): return stepClass(place + 1, matches: byte)
-        case UInt8(ascii: "\\") where place + 1 < bytes.count:
-            return bytes[place + 1] == byte ? place + 2 : nil
-        default: return bytes[place] == byte ? place + 1 : nil
+    /// A wildcard follows, so the literal text collected in `tail` is not the tail after all.
+    private mutating func endLiteral(elementsMax: Int) -> Bool {
+        if elements.isEmpty, stars.isEmpty { swap(&head, &tail) }
+        guard elements.count + tail.count <= elementsMax else { return false }
+        for byte in tail { elements.append(Element(ranges: [byte...byte])) }
+        tail = []
+        return true
+    }
+
+    /// An unterminated class extends to the end of the pattern.
+    private static func parseClass(_ rest: inout ArraySlice<UInt8>) -> Element {
+        var element = Element(ranges: [], isNegated: rest.first == UInt8(ascii: "^"))
+        if element.isNegated { rest.removeFirst() }
+        // The end of the longest range that starts at each byte; -1 if none does.
+        var ends = [Int16](repeating: -1, count: 256)
+        while var first = rest.popFirst(), first != UInt8(ascii: "]") {
+            var last = first
+            if first == UInt8(ascii: "\\"), let escaped = rest.popFirst() {
+                (first, last) = (escaped, escaped)
+            } else if rest.first == UInt8(ascii: "-"), let end = rest.dropFirst().first,
+                end != UInt8(ascii: "]")
+            {
+                (first, last) = (min(first, end), max(first, end))
+                rest.removeFirst(2)
+            }
+            ends[Int(first)] = max(ends[Int(first)], Int16(last))
+        }
+        var covered: Int16 = -1
+        for (start, end) in ends.enumerated() where end > covered {
+            element.ranges.append(UInt8(max(Int16(start), covered + 1))...UInt8(end))
+            covered = end
+        }
+        return element
+    }
+}
+
+/// A bit-parallel nondeterministic automaton (shift-and). State bit `n` is set if the text so far matches the first
+/// `n` elements.
+private struct GlobAutomaton: Sendable {
+    private let elementCount: Int
+    /// The states that a star keeps active, 64 in a word.
+    private var loops: [UInt64]
+    /// The states of negated elements.
+    private var negated: [UInt64]
+    /// For each byte value, the states whose element lists it.
+    private var listed: [UInt64]
+
+    init(_ syntax: GlobSyntax) {
+        elementCount = syntax.elements.count
+        let words = elementCount / 64 + 1
+        loops = [UInt64](repeating: 0, count: words)
+        negated = loops
+        listed = [UInt64](repeating: 0, count: elementCount == 0 ? 0 : 256 * words)
+        for state in syntax.stars { loops[state / 64] |= Self.bit(state) }
+        for (state, element) in zip(1..., syntax.elements) {
+            if element.isNegated { negated[state / 64] |= Self.bit(state) }
+            for byte in element.ranges.joined() {
+                listed[Int(byte) * words + state / 64] |= Self.bit(state)
+            }
         }
     }
 
-    private func stepClass(_ start: Int, matches byte: UInt8) -> Int? {
-        var place = start
-        let isNegated = place < bytes.count && bytes[place] == UInt8(ascii: "^")
-        if isNegated { place += 1 }
-        var isMatch = false
-        // A class without end reaches to the end of the pattern.
-        while place < bytes.count, bytes[place] != UInt8(ascii: "]") {
-            if bytes[place] == UInt8(ascii: "\\"), place + 1 < bytes.count {
-                if bytes[place + 1] == byte { isMatch = true }
-                place += 2
-            } else if place + 2 < bytes.count, bytes[place + 1] == UInt8(ascii: "-"),
-                bytes[place + 2] != UInt8(ascii: "]")
-            {
-                let low = min(bytes[place], bytes[place + 2])
-                let high = max(bytes[place], bytes[place + 2])
-                if (low...high).contains(byte) { isMatch = true }
-                place += 3
-            } else {
-                if bytes[place] == byte { isMatch = true }
-                place += 1
+    private static func bit(_ state: Int) -> UInt64 { 1 << UInt64(state % 64) }
+
+    func accepts(_ text: ArraySlice<UInt8>) -> Bool {
+        guard elementCount > 0 else { return text.isEmpty || loops[0] != 0 }
+        let words = loops.count
+        let accepting = Self.bit(elementCount)
+        let acceptingAnyRest = loops[words - 1] & accepting
+        return withUnsafeTemporaryAllocation(of: UInt64.self, capacity: words) { states in
+            states.initialize(repeating: 0)
+            states[0] = 1
+            for byte in text {
+                var carry: UInt64 = 0
+                var active: UInt64 = 0
+                for word in 0..<words {
+                    let old = states[word]
+                    let enterable = listed[Int(byte) * words + word] ^ negated[word]
+                    let advanced: UInt64 = (old << 1 | carry) & enterable
+                    states[word] = advanced | (old & loops[word])
+                    carry = old >> 63
+                    active |= states[word]
+                }
+                if active == 0 || states[words - 1] & acceptingAnyRest != 0 { break }
             }
+            return states[words - 1] & accepting != 0
         }
-        guard isMatch != isNegated else { return nil }
-        return min(place + 1, bytes.count)
     }
 }

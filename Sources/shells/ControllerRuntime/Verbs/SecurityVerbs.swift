@@ -176,7 +176,10 @@ extension ControllerServer {
                     "rights are a list of read, write, create and drop, or all, not '\(pair.last ?? "")'"
                 )
             }
-            change.rules.append(AccessRule(GlobPattern(Bytes(pair[0].utf8)), rights))
+            let text = Bytes(pair[0].utf8)
+            // A stored rule that exceeds the limit can still be removed.
+            let pattern = rights.isEmpty ? GlobPattern(text) : try GlobPattern(validating: text)
+            change.rules.append(AccessRule(pattern, rights))
         }
         change.password = try password(arguments)
         submit(.change(user: try required(arguments.name, "name"), change), call)

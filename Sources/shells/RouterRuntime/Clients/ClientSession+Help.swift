@@ -115,17 +115,20 @@ extension ClientSession {
     }
 
     fileprivate func listCommands(_ command: ParsedCommand) {
-        guard let specs = filteredCommands(command) else { return refuseSyntax() }
+        guard let specs = filteredCommands(command) else { return }
         reply { writer in
             writer.array(count: specs.count)
             for spec in specs { writer.bulk(spec.name) }
         }
     }
 
-    /// Those that COMMAND LIST asks for; nil: a syntax error.
+    /// Those that COMMAND LIST asks for; nil after an error reply.
     private func filteredCommands(_ command: ParsedCommand) -> [CommandSpec]? {
         if command.count == 2 { return CommandTable.specs }
-        guard command.count == 5, command.argument(2, is: "FILTERBY") else { return nil }
+        guard command.count == 5, command.argument(2, is: "FILTERBY") else {
+            refuseSyntax()
+            return nil
+        }
         if command.argument(3, is: "MODULE") { return [] }
         let wanted = Bytes(command.text(4).lowercased().utf8)
         if command.argument(3, is: "ACLCAT") {
@@ -133,8 +136,11 @@ extension ClientSession {
                 spec.categories.contains { Bytes($0.utf8) == wanted }
             }
         }
-        guard command.argument(3, is: "PATTERN") else { return nil }
-        let pattern = GlobPattern(wanted)
+        guard command.argument(3, is: "PATTERN") else {
+            refuseSyntax()
+            return nil
+        }
+        guard let pattern = readPattern(wanted) else { return nil }
         return CommandTable.specs.filter { pattern.matches(Bytes($0.name.utf8)) }
     }
 

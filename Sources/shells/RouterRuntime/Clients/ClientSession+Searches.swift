@@ -51,7 +51,8 @@ extension ClientSession {
             guard let options = readScan(command, from: 1) else { return }
             begin(id, options)
         case .keys:
-            let names = NameSearch(GlobPattern(command.bytes(1)), within: beginning)
+            guard let pattern = readPattern(command.bytes(1)) else { return }
+            let names = NameSearch(pattern, within: beginning)
             begin(id, names.query) { $0.names = names }
         case .dbsize where isFree: begin(id, Self.count(of: ClusterMap.namesTable))
         case .dbsize:
@@ -64,6 +65,16 @@ extension ClientSession {
                 1, of: ClusterMap.namesTable, table, hasValues: false,
                 limit: Self.wholeTableRecordsMax, within: beginning, &router.random)
             begin(id, sample.query) { $0.choice = sample }
+        }
+    }
+
+    /// Nil after an error reply.
+    func readPattern(_ bytes: Bytes) -> GlobPattern? {
+        do throws(DatabaseError) {
+            return try GlobPattern(validating: bytes)
+        } catch {
+            reply(error)
+            return nil
         }
     }
 

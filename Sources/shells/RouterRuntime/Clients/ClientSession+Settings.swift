@@ -34,9 +34,22 @@ extension CommandTable {
 }
 
 extension ClientSession {
+    private static let settingPatternBytesMax = 16 << 10
+
     fileprivate func tellSettings(_ command: ParsedCommand) {
-        let patterns = (2..<command.count).map {
-            GlobPattern(Bytes(command.text($0).lowercased().utf8))
+        guard command.byteCount <= Self.settingPatternBytesMax else {
+            return reply(
+                DatabaseError(
+                    .tooLarge,
+                    "CONFIG GET takes at most \(Self.settingPatternBytesMax >> 10) KiB of patterns")
+            )
+        }
+        var patterns: [GlobPattern] = []
+        for index in 2..<command.count {
+            guard let pattern = readPattern(Bytes(command.text(index).lowercased().utf8)) else {
+                return
+            }
+            patterns.append(pattern)
         }
         let found = settings.filter { entry in
             patterns.contains { $0.matches(Bytes(entry.name.utf8)) }
