@@ -37,6 +37,9 @@ public struct ScanPage: Sendable {
     private var records: [ListedRecord] = []
     private var byteCount = 0
     private var hasMore = true
+    /// Where reading continues, if hidden keys follow the last record.
+    private var continuation: (key: Bytes, isExclusive: Bool)?
+    private var hiddenCount = 0
     /// The record that has least in common with the one before it: the place there is the shortest.
     private var narrowest = (end: 0, common: Int.max)
 
@@ -84,6 +87,28 @@ public struct ScanPage: Sendable {
             records.append(record)
         }
         self.hasMore = hasMore
+        if !found.isEmpty { continuation = nil }
+    }
+
+    /// The same for a client that may see only some keys, each of which starts with one of `prefixes`.
+    /// A cursor spells out the start of the next page's first key, so a page must end before a visible key.
+    public mutating func receive(
+        _ found: [ListedRecord], hasMore: Bool, prefixes: [Bytes], isVisible: (Bytes) -> Bool
+    ) {
+        guard asked == nil, let last = found.last?.key else {
+            return receive(found, hasMore: hasMore)
+        }
+        let visible = found.filter { isVisible($0.key) }
+        hiddenCount += found.count - visible.count
+        receive(visible, hasMore: hasMore)
+        let later = prefixes.filter { compareBytes($0, last) > 0 }
+        if prefixes.contains(where: { last.starts(with: $0) }) {
+            continuation = (last, true)
+        } else if let next = later.min(by: { compareBytes($0, $1) < 0 }) {
+            continuation = (next, false)
+        } else {
+            self.hasMore = false
+        }
     }
 
     private mutating func advance(_ cursors: inout CursorTable) throws(Unknown) -> Step {
@@ -109,9 +134,10 @@ public struct ScanPage: Sendable {
 
     private func read(_ limit: Int) -> Step {
         var query = ListWalk.Query(table: table)
-        query.from = records.last?.key ?? place!
-        query.isFromExclusive = !records.isEmpty
-        query.limit = limit
+        query.from = continuation?.key ?? records.last?.key ?? place!
+        query.isFromExclusive = continuation?.isExclusive ?? !records.isEmpty
+        // Reads double in size along a run of hidden keys.
+        query.limit = max(limit, min(hiddenCount, Limits.listPageMax))
         query.bytesMax = min(max(query.bytesMax, byteCount), Self.bytesMax - byteCount)
         return .ask(query)
     }

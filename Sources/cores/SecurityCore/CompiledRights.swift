@@ -61,10 +61,15 @@ public struct CompiledRights: Sendable {
         name.withUnsafeBytes { cover(wanted, on: $0) }
     }
 
+    /// Every name with one of `rights` starts with one of these.
+    public func prefixes(of rights: TableRights) -> [Bytes] {
+        guard everywhere.isDisjoint(with: rights) else { return [[]] }
+        return rules.filter { !$0.rights.isDisjoint(with: rights) }.map(\.beginning)
+    }
+
     /// What all names begin with on which there may be one of `rights`. Nil when there is no such name.
     public func commonBeginning(of rights: TableRights) -> Bytes? {
-        guard everywhere.isDisjoint(with: rights) else { return [] }
-        let beginnings = rules.lazy.filter { !$0.rights.isDisjoint(with: rights) }.map(\.beginning)
+        let beginnings = prefixes(of: rights)
         guard let first = beginnings.first else { return nil }
         return beginnings.reduce(first) { common, other in
             Bytes(zip(common, other).prefix { $0 == $1 }.map(\.0))

@@ -4,6 +4,7 @@ import EventLoop
 import KVBase
 import RESP
 import RouterCore
+import SecurityCore
 import ShardCore
 import ValueCore
 import WireProtocol
@@ -34,8 +35,8 @@ struct ScanOptions {
     }
 
     var count = 10
-    /// Only keys that match are answered.
-    var pattern: GlobPattern?
+    /// Only keys that match are answered. Validated by `checkPattern` before the scan begins.
+    var pattern: Bytes?
     var type: NameType?
     var hasValues: Bool
 
@@ -51,7 +52,7 @@ struct ScanOptions {
             }
             guard place + 1 < command.count else { return nil }
             if command.argument(place, is: "MATCH") {
-                pattern = GlobPattern(command.bytes(place + 1))
+                pattern = command.bytes(place + 1)
             } else if command.argument(place, is: "COUNT"),
                 let wanted = command.integer(place + 1), wanted > 0
             {
@@ -83,6 +84,7 @@ extension ClientSession {
     private static let noRecord = ListedRecord(key: [], value: [], sequencer: .zero)
 
     func list(_ command: ParsedCommand, _ id: CommandID) {
+        if id == .hscan, !checkPattern(ScanOptions(command, from: 3, isOfNames: false)) { return }
         let isThere = router.core.map.clientTable(named: command[1]) != nil
         if !isThere, id != .kvList { return readWholeHash(command, id) }
         guard isThere || isMapConfirmed else { return lookUpTable(command) }
@@ -141,6 +143,7 @@ extension ClientSession {
             refuseSyntax()
             return nil
         }
+        guard table != nil || checkPattern(options) else { return nil }
         let page = UInt64(command.text(cursor)).flatMap {
             ScanPage(
                 table: table ?? [], cursor: $0,
@@ -152,6 +155,11 @@ extension ClientSession {
             return nil
         }
         return (page, options)
+    }
+
+    /// False after an error reply.
+    private func checkPattern(_ options: ScanOptions?) -> Bool {
+        options?.pattern.map { readPattern($0) != nil } ?? true
     }
 
     /// A page of a table without a leader asks each virtual range: so it has a few records of each, whatever COUNT says.
@@ -398,15 +406,20 @@ extension ClientSession {
         walk = nil
         running.scan = nil
         let (records, hasMore) = found(running)
-        scan.page.receive(records, hasMore: hasMore)
+        if running.id == .scan, !isFree {
+            scan.page.receive(
+                records, hasMore: hasMore, prefixes: account?.rights.prefixes(of: .read) ?? [],
+                isVisible: mayRead)
+        } else {
+            scan.page.receive(records, hasMore: hasMore)
+        }
         let step = scan.page.next(&router.cursors)
         running.scan = scan
         walk = running
         switch step {
         case .ask(let query): continueWalk(Self.query(query, for: running.id))
-        case .answer(var records, var cursor):
+        case .answer(var records, let cursor):
             if running.id == .scan {
-                if isBehindReadable(records.last?.key) { cursor = 0 }
                 records.removeAll {
                     router.core.isGone($0) || !scan.options.wants($0) || !mayRead($0.key)
                 }
@@ -414,13 +427,6 @@ extension ClientSession {
             count(.list, nil, slot: running.slot)
             finish(running.slot) { Self.write(records, cursor: cursor, scan.options, &$0) }
         }
-    }
-
-    /// From there on there is no name that its user may read.
-    private func isBehindReadable(_ name: Bytes?) -> Bool {
-        let beginning = readableBeginning
-        guard !beginning.isEmpty, let name, !name.starts(with: beginning) else { return false }
-        return compareBytes(name, beginning) > 0
     }
 
     /// The records of a list. One over names has the map's tables while there is no table of names.
@@ -527,7 +533,7 @@ extension ClientSession {
     static func write(
         _ records: [ListedRecord], cursor: UInt64, _ scan: ScanOptions, _ writer: inout RESPWriter
     ) {
-        let matching = scan.pattern.map { pattern in
+        let matching = scan.pattern.map { GlobPattern($0) }.map { pattern in
             records.filter { pattern.matches($0.key) }
         }
         writer.array(count: 2)
