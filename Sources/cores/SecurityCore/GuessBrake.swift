@@ -12,8 +12,14 @@ public struct GuessBrake: Sendable {
     private static let sourcesMax = 10_000
 
     private struct Source: Hashable {
-        var user: String
-        var network: String
+        let user: Bytes
+        let network: String
+
+        init(user: String, network: String) {
+            // Longer names belong to no user, and need not be told apart.
+            self.user = Bytes(user.utf8.prefix(Limits.daemonNameBytesMax + 1))
+            self.network = network
+        }
     }
 
     private struct Record {
@@ -63,7 +69,7 @@ public struct GuessBrake: Sendable {
     }
 
     /// One machine has all addresses of an IPv6 network of 64 bits. As the system writes them.
-    static func network(of host: String) -> String {
+    public static func network(of host: String) -> String {
         let parts = host.prefix { $0 != "%" }.split(
             separator: ":", omittingEmptySubsequences: false)
         guard parts.count > 2, !host.contains(".") else { return host }

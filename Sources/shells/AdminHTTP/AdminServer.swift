@@ -251,10 +251,35 @@ public final class AdminServer: @unchecked Sendable {
 
     /// What has come of the body of an action.
     private final class Upload {
-        var bytes: Bytes = []
-        var isTooLong = false
+        /// Bodies arrive before their senders are authenticated, so they share a budget. Small ones always fit.
+        private static let totalBytesMax = 32 << 20
+        private static let smallBytesMax = 16 << 10
+        private static let totalBytes = Atomic(0)
+
+        private(set) var bytes: Bytes = []
+        /// Set once the body is being discarded.
+        private(set) var refusal: AdminResponse?
         /// Of one that is answered later.
         var reply: AdminReply?
+
+        deinit { release() }
+
+        func append(_ part: UnsafeRawBufferPointer) {
+            guard refusal == nil else { return }
+            bytes += part
+            let total = Self.totalBytes.add(part.count, ordering: .relaxed).newValue
+            if bytes.count > bodyBytesMax {
+                refusal = .text("more than \(bodyBytesMax) bytes\n", status: 413)
+            } else if bytes.count > Self.smallBytesMax, total > Self.totalBytesMax {
+                refusal = .text("too many large requests are in progress\n", status: 503)
+            }
+            if refusal != nil { release() }
+        }
+
+        private func release() {
+            Self.totalBytes.subtract(bytes.count, ordering: .relaxed)
+            bytes = []
+        }
     }
 
     private static let completed: MHD_RequestCompletedCallback = { _, _, state, _ in
@@ -271,12 +296,7 @@ public final class AdminServer: @unchecked Sendable {
         let count = uploadSize!.pointee
         if count > 0 {
             // One that nobody asked for is taken in and dropped; the answer follows.
-            if let upload, let data, !upload.isTooLong {
-                upload.isTooLong = upload.bytes.count + count > bodyBytesMax
-                if !upload.isTooLong {
-                    upload.bytes += UnsafeRawBufferPointer(start: data, count: count)
-                }
-            }
+            if let data { upload?.append(UnsafeRawBufferPointer(start: data, count: count)) }
             uploadSize!.pointee = 0
             return .YES
         }
@@ -300,9 +320,7 @@ public final class AdminServer: @unchecked Sendable {
             state!.pointee = Unmanaged.passRetained(Upload()).toOpaque()
             return .YES
         }
-        guard upload?.isTooLong != true else {
-            return send(.text("more than \(bodyBytesMax) bytes\n", status: 413), on: connection)
-        }
+        if let refusal = upload?.refusal { return send(refusal, on: connection) }
         let request = request(method, path, upload?.bytes ?? [], on: connection!)
         if let handler = isReading ? page : action {
             return send(handler(request), on: connection)

@@ -42,8 +42,9 @@ public final class RPCConnection {
     private static let reusedBytesMax = 16 << 10
     /// By then others lead in the place of a node that was cut off, so nothing is lost with the connection.
     private static let silenceMax = Nanoseconds.seconds(5)
-    /// Whoever has not said who it is fills no more of this side's memory.
-    private static let helloBytesMax = 64 << 10
+    /// Limits on the frames of an unauthenticated peer. The largest is a certificate request with 64 host names.
+    private static let unauthenticatedFrameBytesMax = 32 << 10
+    private static let unauthenticatedFramesMax = 16
     /// For who is refused to read why, whatever it has sent meanwhile.
     private static let linger = Nanoseconds.seconds(1)
 
@@ -78,8 +79,11 @@ public final class RPCConnection {
     /// TLS with this one came to nothing there a moment ago.
     private let avoided: TLSContext?
     private var closeReason: DatabaseError?
-    /// Runs until the hello of an accepted connection comes.
+    /// Runs until the hello of an accepted connection comes, and then for the lifetime of a joiner.
     private var helloTimer: LoopTimer?
+    /// True until the hello is accepted, and always for a joiner.
+    private var isUnauthenticated = true
+    private var unauthenticatedFrames = 0
 
     /// Takes over an accepted connection. Its hello answers the other side's, so that who is refused gets
     /// a goodbye in its place and dials again after growing pauses.
@@ -181,6 +185,12 @@ public final class RPCConnection {
         flush()
         isClosed = true
         tcp.closeAfterWrites(linger: linger)
+    }
+
+    /// Closes without waiting for the peer to read the goodbye or finish a handshake.
+    func abort(_ reason: DatabaseError) {
+        close(reason)
+        tcp.close()
     }
 
     func flush() {
@@ -409,19 +419,34 @@ extension RPCConnection: TCPConnectionDelegate {
             let frame = try Frame.parse(UnsafeRawBufferPointer(rebasing: bytes[offset...]))
         {
             offset += frame.byteCount
+            if isUnauthenticated {
+                unauthenticatedFrames += 1
+                try checkUnauthenticated(frameBytes: frame.byteCount)
+            }
             try receive(frame.kind, frame.levels, frame.body)
             if case .agreed = exchange, offset < bytes.count {
                 throw DatabaseError(.malformed, "plain text behind the wish for TLS")
             }
         }
         guard !isClosed else { return bytes.count }
-        if !isGreeted,
+        if isUnauthenticated,
             let expected = Frame.expectedByteCount(
-                UnsafeRawBufferPointer(rebasing: bytes[offset...])), expected > Self.helloBytesMax
+                UnsafeRawBufferPointer(rebasing: bytes[offset...]))
         {
-            throw DatabaseError(.malformed, "a frame of \(expected) bytes before hello")
+            try checkUnauthenticated(frameBytes: expected)
         }
         return offset
+    }
+
+    private func checkUnauthenticated(frameBytes: Int) throws(DatabaseError) {
+        let stage = isGreeted ? "before authentication" : "before hello"
+        guard frameBytes <= Self.unauthenticatedFrameBytesMax else {
+            throw DatabaseError(.malformed, "a frame of \(frameBytes) bytes \(stage)")
+        }
+        guard unauthenticatedFrames <= Self.unauthenticatedFramesMax else {
+            throw DatabaseError(
+                .malformed, "more than \(Self.unauthenticatedFramesMax) frames \(stage)")
+        }
     }
 
     private func receive(
@@ -437,6 +462,15 @@ extension RPCConnection: TCPConnectionDelegate {
             if !isDialled { sendHello() }
             peer = greeting
             helloTimer?.cancel()
+            if speaker == .joiner {
+                helloTimer = transport.loop.schedule(after: transport.joinerTimeout) {
+                    [weak self] in
+                    self?.abort(DatabaseError(.unavailable, "the certificate request timed out"))
+                }
+            } else {
+                isUnauthenticated = false
+                transport.didAuthenticate(self)
+            }
             transport.keep(self)
             delegate?.connectionDidOpen(self)
             // One that was dialled a moment before that was wanted.

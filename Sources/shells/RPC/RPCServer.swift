@@ -17,22 +17,24 @@ public final class RPCServer {
         listener = try TCPListener(loop: transport.loop, address: address, backlog: 1_024) { tcp in
             let hello = hello()
             let connection = RPCConnection(accepted: tcp, transport: transport, hello: hello)
-            guard RPCServer.canSpare(tcp.descriptor ?? 0) else {
+            let descriptorsMax = RPCServer.descriptorsMax
+            // A quarter of the descriptors is kept for files and outgoing connections, so that incoming ones
+            // cannot stop the log and the engines.
+            guard Int(tcp.descriptor ?? 0) < descriptorsMax / 4 * 3 else {
                 return connection.close(
                     DatabaseError(.exhausted, "\(hello.name) may not open more files"))
             }
+            transport.didAccept(connection, descriptorsMax: descriptorsMax)
             connection.delegate = accept(connection)
         }
     }
 
-    /// A quarter of the descriptors that the process may have is kept for files, and for connections that
-    /// it makes itself: whoever only connects cannot stop log and engines.
-    private static func canSpare(_ descriptor: Int32) -> Bool {
+    private static var descriptorsMax: Int {
         var limit = rlimit()
         guard getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 else {
-            return true
+            return .max
         }
-        return UInt64(max(0, descriptor)) < UInt64(limit.rlim_cur / 4 * 3)
+        return Int(clamping: limit.rlim_cur)
     }
 
     public var localAddress: SocketAddress { listener.localAddress }

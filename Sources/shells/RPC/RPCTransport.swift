@@ -2,6 +2,7 @@
 
 import EventLoop
 import KVBase
+import SecurityCore
 
 /// Flushes the connections of one event loop at the end of each turn. Create it after registering
 /// the turn-end hooks that still send.
@@ -9,6 +10,10 @@ public final class RPCTransport {
     public let loop: EventLoop
     /// An accepted connection whose hello has not come by then is closed.
     public var helloTimeout = Nanoseconds.seconds(10)
+    /// The lifetime of a connection that only asks for a certificate. It covers the longest password delay.
+    let joinerTimeout = Nanoseconds.seconds(30)
+    /// Limit on accepted connections that have not said hello, or only ask for a certificate.
+    private let unauthenticatedMax = 4_096
     /// Frames that came with other bytes than they were sent with; their connections were closed.
     public internal(set) var checksumFailures: UInt64 = 0
     /// What connections are secured by; nil: everything is plain text. Not retained.
@@ -21,6 +26,7 @@ public final class RPCTransport {
     /// Those on which both sides have said hello.
     private var open: [ObjectIdentifier: RPCConnection] = [:]
     private var dirty: [RPCConnection] = []
+    private var unauthenticated = PendingLogins<RPCConnection>()
 
     public init(loop: EventLoop) {
         self.loop = loop
@@ -35,7 +41,25 @@ public final class RPCTransport {
     }
 
     func keep(_ connection: RPCConnection) { open[ObjectIdentifier(connection)] = connection }
-    func forget(_ connection: RPCConnection) { open[ObjectIdentifier(connection)] = nil }
+
+    func forget(_ connection: RPCConnection) {
+        open[ObjectIdentifier(connection)] = nil
+        unauthenticated.remove(connection)
+    }
+
+    /// Unauthenticated connections displace each other before they use up the descriptors that members need.
+    func didAccept(_ connection: RPCConnection, descriptorsMax: Int) {
+        if unauthenticated.count >= min(unauthenticatedMax, descriptorsMax / 2) {
+            unauthenticated.evict()?.abort(
+                DatabaseError(.overloaded, "too many unauthenticated connections"))
+        }
+        unauthenticated.insert(
+            connection, host: connection.remoteAddress.host)
+    }
+
+    func didAuthenticate(_ connection: RPCConnection) {
+        unauthenticated.remove(connection)
+    }
 
     func markDirty(_ connection: RPCConnection) { dirty.append(connection) }
 
