@@ -36,6 +36,11 @@ public enum ControllerMain {
         ),
         CommonSettings.announcement("rpc", of: "listen.rpc"),
         Setting(
+            "log.redact-keys", .boolean, default: "false",
+            help:
+                "Omit the text of decisions, which may quote keys, from the log. `kvctl why` still shows it."
+        ),
+        Setting(
             "peers", .list,
             help:
                 "NAME=HOST:PORT of every controller when the cluster is founded, this one included; "
@@ -188,6 +193,7 @@ struct ControllerServerSettings: Sendable {
     /// What a person should look at.
     var warnings: [String]
     var dataDirectory: String
+    var redactsKeys = false
     var core: ControllerSettings
     var quorum: QuorumNode.Settings
     /// Nil when the metadata is not in etcd.
@@ -224,6 +230,7 @@ extension ControllerServerSettings {
         let directory = try settings.directory("data")
         let data = directory.value
         dataDirectory = data
+        redactsKeys = settings.boolean("log.redact-keys")
         let knownName = Self.knownName(in: data)
         let ownName = try settings.ownName(known: knownName)
         core = ControllerSettings(name: ownName.value)

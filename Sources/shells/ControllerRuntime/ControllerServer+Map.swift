@@ -100,8 +100,8 @@ extension ControllerServer {
         }
         session.followsMap = true
         session.wholeMapBytes = session.connection.pendingBytes
-        for (request, token) in session.takeHeld() {
-            tableRequest(request, token: token, of: session)
+        for (request, origin, token) in session.takeHeld() {
+            tableRequest(request, for: origin, token: token, of: session)
         }
     }
 

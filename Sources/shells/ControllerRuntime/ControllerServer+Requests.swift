@@ -8,7 +8,10 @@ import ShardCore
 import WireProtocol
 
 extension ControllerServer {
-    func tableRequest(_ request: TableRequest, token: UInt32, of session: ControllerSession) {
+    func tableRequest(
+        _ request: TableRequest, for origin: RequestOrigin?, token: UInt32,
+        of session: ControllerSession
+    ) {
         guard
             session.requestsWaiting + session.held.count < ControllerSession.requestsWaitingMax
         else {
@@ -19,8 +22,8 @@ extension ControllerServer {
         guard isActing else { return session.answer(token, notActing) }
         // A router takes what its map does not name for missing, once it is confirmed, and looks in its map
         // for what it had created: no answer overtakes the map.
-        guard session.followsMap else { return session.held.append((request, token)) }
-        audit(request, token, of: session)
+        guard session.followsMap else { return session.held.append((request, origin, token)) }
+        audit(request, for: origin, token, of: session)
         submit(
             request,
             for: .router(session.id, token: token, isRepeatable: request.isRepeatable), of: session)

@@ -410,7 +410,11 @@ final class ControllerServer: LoopService {
         case .security(let state): tell(state)
         case .securityAnswer(let request, let result): answerSecurity(request, result)
         case .heat(let count): heat.take(count)
-        case .decided(let text): log.info(text, event: .decision)
+        case .decided(let text):
+            // The text may quote a hot key or a shard boundary.
+            log.info(
+                settings.redactsKeys ? "decision (redacted): see kvctl why" : text, event: .decision
+            )
         }
     }
 
@@ -451,6 +455,7 @@ final class ControllerServer: LoopService {
         keepHeat()
         pages.publish(self)
         keepConsole()
+        auditFailedLogins()
         guard let store = home.metadata, let state = home.state else { return }
         metrics.revision.set(Int64(state.revision.rawValue))
         metrics.storeRecords.set(Int64(state.records.count))

@@ -19,7 +19,7 @@ final class ControllerSession: RPCConnectionDelegate {
     /// What waited to be sent when it began to follow: a whole map may take its time.
     var wholeMapBytes = 0
     /// Table requests that wait until the map has been sent.
-    var held: [(request: TableRequest, token: UInt32)] = []
+    var held: [(request: TableRequest, origin: RequestOrigin?, token: UInt32)] = []
 
     /// Table requests of one connection that wait for their answers.
     static let requestsWaitingMax = 1_000
@@ -89,7 +89,9 @@ final class ControllerSession: RPCConnectionDelegate {
             server.watchMap(self, from: revision, reader.isAtEnd ? .whole : try reader.readEnum())
         case .tableRequest:
             let token = try reader.readUInt32()
-            server.tableRequest(try TableRequest(from: &reader), token: token, of: self)
+            let request = try TableRequest(from: &reader)
+            let origin = reader.isAtEnd ? nil : try RequestOrigin(from: &reader)
+            server.tableRequest(request, for: origin, token: token, of: self)
         case .adminRequest:
             let token = try reader.readUInt32()
             server.adminRequest(Bytes(try reader.readRaw(reader.remaining)), token, of: self)
@@ -135,12 +137,12 @@ final class ControllerSession: RPCConnectionDelegate {
         standing.takesClientHeat = role == .router
         if !standing.isActing {
             (followsMap, waitsForMap) = (false, false)
-            for (_, token) in takeHeld() { answer(token, server.notActing) }
+            for (_, _, token) in takeHeld() { answer(token, server.notActing) }
         }
         connection.send(.standing) { standing.encode(into: &$0) }
     }
 
-    func takeHeld() -> [(request: TableRequest, token: UInt32)] {
+    func takeHeld() -> [(request: TableRequest, origin: RequestOrigin?, token: UInt32)] {
         let taken = held
         held = []
         return taken

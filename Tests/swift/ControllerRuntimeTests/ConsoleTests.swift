@@ -66,6 +66,22 @@ import Testing
         #expect(holder(shown("anna"), passwords: []) == nil)
     }
 
+    @Test func aLogoutIsNeverForgotten() {
+        var tickets = tickets
+        func isValid() -> Bool {
+            tickets.holder(in: shown("anna"), of: 7, now: now) { _ in [[1]] } != nil
+        }
+        tickets.logOut("bert", since: now)
+        tickets.logOut("anna", since: now + 1)
+        #expect(isValid())
+        tickets.logOut("anna", since: now)
+        #expect(!isValid())
+        for later in 0...UInt64(ConsoleTickets.logoutsMax) {
+            tickets.logOut("anna", since: now + 2 + later)
+        }
+        #expect(!isValid())
+    }
+
     @Test func aTicketOfTheFutureIsNone() {
         #expect(
             tickets.holder(in: shown("anna"), of: 7, now: now - 3_600_000) { _ in [[1]] } == nil)

@@ -339,6 +339,7 @@ extension ControllerServer {
                 "this controller has no plan \(job): another one acts now; ask for the restore again"
             )
         }
+        try authorize(request, by: call.caller.speaker)
         submit(.restoreTable(request), call)
     }
 

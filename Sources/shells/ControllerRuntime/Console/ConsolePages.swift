@@ -32,6 +32,9 @@ final class ConsolePages: Sendable {
         (name: "Cross-Origin-Opener-Policy", value: "same-origin"),
     ]
 
+    /// Logins are unauthenticated input, and are decoded on the event loop.
+    private static let loginBytesMax = 16 << 10
+
     /// Nil until the loop listens.
     private let inbox = Mutex<Mailbox<ConsoleRequest>?>(nil)
     /// For while this controller does not act.
@@ -67,6 +70,10 @@ final class ConsolePages: Sendable {
             daemon.addPatientAction(path) { [self] request, reply in
                 if let (status, error) = origin.refusal(of: request) {
                     return reply.send(.failure(error, status: status))
+                }
+                if path == Self.sessionPath, request.body.count > Self.loginBytesMax {
+                    let cause = "a login request may have at most \(Self.loginBytesMax >> 10) KiB"
+                    return reply.send(.failure(DatabaseError(.tooLarge, cause), status: 413))
                 }
                 let isTaken = inbox.withLock {
                     $0?.post(ConsoleRequest(request: request, reply: reply)) ?? false

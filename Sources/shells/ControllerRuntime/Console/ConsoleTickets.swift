@@ -1,4 +1,4 @@
-// What a browser shows after somebody has logged in. This process alone makes and knows them, and keeps no list.
+// What a browser shows after somebody has logged in. This process alone makes and knows them.
 
 import AdminHTTP
 import Cryptography
@@ -10,8 +10,12 @@ struct ConsoleTickets {
     private static let seconds: UInt64 = 12 * 3_600
     /// By so many milliseconds the clock may be set back; one that is dated further ahead would outlast a revocation.
     private static let tolerance: UInt64 = 60_000
+    /// Logouts remembered per user. Once there are so many, all tickets older than those count as logged out.
+    static let logoutsMax = 256
 
     private let key = SecureRandom.bytes(32)
+    /// By user, the issue times of the tickets that were logged out, in ascending order. For look-up only.
+    private var loggedOut: [String: [UInt64]] = [:]
 
     /// The value of `Set-Cookie`. `now`: in milliseconds since 1970, as in all of this. `password`: the verifier that
     /// fitted. The ticket ends with it, so it is none of a later user of the same name.
@@ -21,6 +25,16 @@ struct ConsoleTickets {
         let content = "\(now).\(user)"
         return Self.name(cluster) + "=\(code(content, password)).\(content)"
             + Self.attributes(isSecure, seconds: Self.seconds)
+    }
+
+    /// Invalidates a ticket and every copy of it.
+    mutating func logOut(_ user: String, since: UInt64) {
+        loggedOut[user] = (loggedOut[user, default: []] + [since]).sorted().suffix(Self.logoutsMax)
+    }
+
+    private func isLoggedOut(_ user: String, since: UInt64) -> Bool {
+        guard let times = loggedOut[user] else { return false }
+        return times.contains(since) || times.count == Self.logoutsMax && since < times[0]
     }
 
     /// Has the browser forget it.
@@ -41,7 +55,8 @@ struct ConsoleTickets {
                 passwords(String(parts[2])).contains(where: {
                     SecureBytes.areEqual(
                         Bytes(parts[0].utf8), Bytes(code("\(since).\(parts[2])", $0).utf8))
-                }), since <= now + Self.tolerance, now < since + Self.seconds * 1_000
+                }), since <= now + Self.tolerance, now < since + Self.seconds * 1_000,
+                !isLoggedOut(String(parts[2]), since: since)
             else { continue }
             return (Identity(.user, String(parts[2])), since)
         }

@@ -43,7 +43,7 @@ final class ConsoleDesk {
     /// Longer than any verb takes.
     static let patience = Nanoseconds.seconds(150)
 
-    let tickets = ConsoleTickets()
+    var tickets = ConsoleTickets()
     var calls: [ConnectionID: BrowserCall] = [:]
     /// When this controller acted last, or knew one that does; nil: not since its start.
     var actingKnownAt: Instant?
@@ -139,14 +139,20 @@ extension ControllerServer {
     /// Nil where who has proven nothing is not heard.
     private func speaker(_ request: AdminHTTP.AdminRequest, of cluster: UInt64) -> Speaker? {
         let state = keyring.state
-        if let holder = desk.tickets.holder(
-            in: request.field("Cookie"), of: cluster, now: wallClock,
-            passwords: { state.user(named: $0)?.passwords ?? [] }),
+        if let holder = ticketHolder(request, of: cluster),
             !state.isRevoked(holder.identity, issuedAt: holder.since)
         {
             return .member(holder.identity)
         }
         return state.mode == .require ? nil : .nobody
+    }
+
+    private func ticketHolder(
+        _ request: AdminHTTP.AdminRequest, of cluster: UInt64
+    ) -> (identity: Identity, since: UInt64)? {
+        desk.tickets.holder(in: request.field("Cookie"), of: cluster, now: wallClock) {
+            keyring.state.user(named: $0)?.passwords ?? []
+        }
     }
 
     // MARK: Logging in
@@ -158,6 +164,9 @@ extension ControllerServer {
                 .failure(DatabaseError(.invalidRequest, "not a request of the console")))
         }
         if login.end == true {
+            if let holder = ticketHolder(asked, of: cluster) {
+                desk.tickets.logOut(holder.identity.name, since: holder.since)
+            }
             let cookie = ConsoleTickets.end(of: cluster, isSecure: asked.isSecure)
             let isOpen = keyring.state.mode != .require
             return reply.send(session(isOpen ? .nobody : nil, asked, cookie: cookie))
@@ -171,7 +180,8 @@ extension ControllerServer {
             }
             let identity = Identity(.user, user)
             let address = asked.client ?? SocketAddress(host: "unknown", port: 0)
-            try lookUp(Bytes(password.utf8), of: identity, from: address) { [weak self] result in
+            try lookUp(Bytes(password.utf8), of: identity, from: address, tool: "console") {
+                [weak self] result in
                 guard let self else { return }
                 do throws(DatabaseError) {
                     let verifier = try result.get()

@@ -12,6 +12,7 @@ struct SecurityMetrics: Sendable {
     private let admitted: Counter
     private let refused: Counter
     private let tokens: Gauge
+    let failedLogins: Counter
     /// On while this controller acts.
     private let acting = MetricsSwitch()
 
@@ -28,6 +29,8 @@ struct SecurityMetrics: Sendable {
             "kvcontroller_admissions_total", help, MetricLabel("result", "admitted"))
         refused = registry.counter(
             "kvcontroller_admissions_total", help, MetricLabel("result", "refused"))
+        failedLogins = registry.counter(
+            "kvcontroller_failed_logins_total", "Failed password logins of the console and kvctl.")
         tokens = registry.gauge(
             "kvcontroller_join_tokens", "Join tokens that can still be used.", shownBy: acting)
     }

@@ -5,9 +5,11 @@ import ControllerCore
 import Cryptography
 import EventLoop
 import KVBase
+import Metrics
 import RPC
 import SecurityCore
 import ShardCore
+import SystemdSupport
 import Trust
 import WireProtocol
 
@@ -106,7 +108,9 @@ extension ControllerServer {
                 .renewal(issuedAt: issueTime(of: der, for: identity, asker.publicKey, state)),
                 asker, session)
         case .password(let password):
-            try lookUp(password, of: identity, from: session.connection.remoteAddress) {
+            try lookUp(
+                password, of: identity, from: session.connection.remoteAddress, tool: "kvctl"
+            ) {
                 [weak self, weak session] result in
                 guard let self, let session else { return }
                 switch result {
@@ -133,14 +137,17 @@ extension ControllerServer {
 
     /// Finds the verifier that the password fits; an empty one for none. Off the loop, and for who guesses later.
     func lookUp(
-        _ password: Bytes, of identity: Identity, from address: SocketAddress,
+        _ password: Bytes, of identity: Identity, from address: SocketAddress, tool: String,
         _ completion: @escaping (Result<Bytes, DatabaseError>) -> Void
     ) throws(DatabaseError) {
-        let (desk, name) = (passwords, identity.name)
+        let desk = passwords
+        // Keeps oversized names and control characters out of memory and logs.
+        let name = Identity.isValidName(identity.name) ? identity.name : "(invalid name)"
         let wait = try desk.enter(name, from: address, now: loop.now)
         loop.schedule(after: wait) { [weak self] in
             guard let self else { return }
-            let known = controller?.security.state.user(named: name)?.passwords ?? []
+            let user = identity.kind == .user ? controller?.security.state.user(named: name) : nil
+            let known = user.flatMap { $0.isEnabled ? $0.passwords : nil } ?? []
             desk.jobs.run("password") { () throws(DatabaseError) -> Bytes in
                 // For a user whom there is not it takes as long.
                 guard !known.isEmpty else {
@@ -152,9 +159,18 @@ extension ControllerServer {
                 guard let self else { return }
                 let isRight = (try? result.get()).map { !$0.isEmpty }
                 desk.leave(name, from: address, isRight: isRight, now: loop.now)
+                if isRight == false { recordFailedLogin(of: name, from: address, tool: tool) }
                 completion(result)
             }
         }
+    }
+
+    private func recordFailedLogin(of user: String, from address: SocketAddress, tool: String) {
+        securityMetrics.failedLogins.increment()
+        log.warning(
+            "login failed: wrong password, or unknown or disabled user",
+            [LogField("user", user), LogField("address", address), LogField("tool", tool)])
+        auditBook.failedLogins.record(user: user, address: address, tool: tool)
     }
 
     private func submit(

@@ -1,8 +1,10 @@
 // Which verbs somebody may use.
 
+import ControllerCore
 import KVBase
 import RPC
 import SecurityCore
+import ShardCore
 import Trust
 
 extension ControllerServer {
@@ -13,6 +15,24 @@ extension ControllerServer {
         case .joiner: return nil
         case .member(let identity): return keyring.state.role(of: identity)
         }
+    }
+
+    /// Refuses a restore that would disclose records which its caller may not read.
+    func authorize(_ restore: RestoreRequest, by speaker: Speaker) throws(DatabaseError) {
+        func scope(_ name: String) -> RecordScope {
+            name == Table.ofNames ? .keyspace : .table(name)
+        }
+        let (source, state) = (restore.source.name, keyring.state)
+        // Any other speaker that may restore is an admin.
+        guard case .member(let identity) = speaker, identity.kind == .user,
+            let caller = state.user(named: identity.name),
+            let reader = state.unauthorizedReader(
+                ofCopy: scope(restore.name), from: scope(source), by: caller)
+        else { return }
+        throw DatabaseError(
+            .refused,
+            "user \(reader.name) may read \(restore.name) but not \(source), so this restore needs read "
+                + "permission on \(source) or the role admin; choose another name, or ask an admin")
     }
 
     /// Why whoever speaks may not use the verb, and what it takes; nil when it may.

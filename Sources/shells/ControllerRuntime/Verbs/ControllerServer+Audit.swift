@@ -32,6 +32,22 @@ struct AuditBook {
     var answered: [(request: Request, isDone: Bool, text: String)] = []
     /// What was read of the log for the story, which open pages of the console ask for every few seconds.
     var read = AuditedCommands()
+    var failedLogins = FailedLogins()
+}
+
+/// A request's arguments, and the Redis client that sent it. Callers cannot supply the latter as arguments.
+private struct AuditedArguments: Encodable {
+    private enum Key: String, CodingKey { case clientUser, clientAddress }
+
+    let arguments: AdminRequest.Arguments
+    let origin: RequestOrigin?
+
+    func encode(to encoder: any Encoder) throws {
+        try arguments.encode(to: encoder)
+        var container = encoder.container(keyedBy: Key.self)
+        try container.encodeIfPresent(origin?.user, forKey: .clientUser)
+        try container.encodeIfPresent(origin?.address, forKey: .clientAddress)
+    }
 }
 
 extension ControllerServer {
@@ -48,7 +64,10 @@ extension ControllerServer {
     }
 
     /// Notes a client's request that came through a router.
-    func audit(_ request: TableRequest, _ token: UInt32, of session: ControllerSession) {
+    func audit(
+        _ request: TableRequest, for origin: RequestOrigin?, _ token: UInt32,
+        of session: ControllerSession
+    ) {
         var arguments = AdminRequest.Arguments()
         let verb: String
         switch request {
@@ -82,25 +101,28 @@ extension ControllerServer {
             arguments.name = name
         case .confirmMap, .number: return
         }
-        _ = audit(verb, arguments, token, of: session)
+        _ = audit(verb, arguments, token, of: session, for: origin)
     }
 
     private func audit(
         _ verb: String, _ arguments: AdminRequest.Arguments, _ token: UInt32,
-        of caller: any AdminCaller
+        of caller: any AdminCaller, for origin: RequestOrigin? = nil
     ) -> UInt64? {
-        guard let request = note(verb, arguments, of: caller) else { return nil }
+        guard let request = note(verb, arguments, of: caller, for: origin) else { return nil }
         auditBook.open[.init(connection: caller.id, token: token)] = request
         return request.number
     }
 
     private func note(
-        _ verb: String, _ arguments: AdminRequest.Arguments, of caller: any AdminCaller
+        _ verb: String, _ arguments: AdminRequest.Arguments, of caller: any AdminCaller,
+        for origin: RequestOrigin? = nil
     ) -> AuditBook.Request? {
         guard isActing, let controller else { return nil }
         var shown = arguments
         shown.secret = nil
-        let text = String(decoding: AdminJSON.encode(shown), as: UTF8.self)
+        let text = String(
+            decoding: AdminJSON.encode(AuditedArguments(arguments: shown, origin: origin)),
+            as: UTF8.self)
         var proven: String?
         if case .member(let identity) = caller.speaker, controller.level >= .third {
             proven = identity.description
@@ -113,7 +135,7 @@ extension ControllerServer {
         return request
     }
 
-    /// Notes that somebody was given a certificate. Who is refused is not in the log: anybody could fill it.
+    /// Notes that somebody was given a certificate.
     func auditAdmission(
         of identity: Identity, _ arguments: AdminRequest.Arguments, on caller: any AdminCaller
     ) {
@@ -121,12 +143,29 @@ extension ControllerServer {
         auditBook.answered.append((request, true, "\(identity) has a certificate"))
     }
 
-    /// Notes that somebody uses the console from now on; likewise.
+    /// Notes that somebody uses the console from now on.
     func auditLogin(of identity: Identity, on caller: any AdminCaller) {
         var arguments = AdminRequest.Arguments()
         arguments.name = identity.name
         guard let request = note("console.login", arguments, of: caller) else { return }
         auditBook.answered.append((request, true, "\(identity) has logged in"))
+    }
+
+    /// Adds a summary of failed logins, if one is due.
+    func auditFailedLogins() {
+        guard isActing, let number = controller?.auditHead.next,
+            let report = auditBook.failedLogins.takeReport(now: loop.now)
+        else { return }
+        var arguments = AdminRequest.Arguments()
+        arguments.name = report.user
+        let request = AuditBook.Request(
+            number: number, caller: report.tool, proven: nil, address: report.address.description,
+            verb: "login.failed")
+        append(
+            request,
+            .requested(arguments: String(decoding: AdminJSON.encode(arguments), as: UTF8.self)))
+        auditBook.answered.append(
+            (request, false, "failed logins since the previous summary: \(report.count)"))
     }
 
     /// Notes the answer to a request, if it is in the log. Stored at the end of the turn, for the

@@ -1,0 +1,35 @@
+// Who may copy records to another name.
+
+import KVBase
+
+/// The records that a copy reads or creates.
+public enum RecordScope: Equatable, Sendable {
+    case table(String)
+    /// All strings and inline hashes. Permissions apply to each key, not to the table that holds them.
+    case keyspace
+}
+
+extension SecurityState {
+    /// A user who could read the copy but not its source, if that forbids `caller` to make it. Admins and users who may
+    /// read the source are never forbidden: they could pass the records on anyway.
+    public func unauthorizedReader(
+        ofCopy copy: RecordScope, from source: RecordScope, by caller: User
+    ) -> User? {
+        guard copy != source, caller.role != .admin, !caller.readsAll(source) else { return nil }
+        // Disabled users count, because they can be enabled again.
+        return users.first { $0.readsAny(copy) && !$0.readsAll(source) }
+    }
+}
+
+extension User {
+    fileprivate func readsAll(_ scope: RecordScope) -> Bool {
+        switch scope {
+        case .table(let name): rights(on: Bytes(name.utf8)).contains(.read)
+        case .keyspace: CompiledRights(rules).everywhere.contains(.read)
+        }
+    }
+
+    fileprivate func readsAny(_ scope: RecordScope) -> Bool {
+        scope == .keyspace ? rules.contains { $0.rights.contains(.read) } : readsAll(scope)
+    }
+}

@@ -1,0 +1,65 @@
+// Limits on unauthenticated clients, and on copies of records.
+
+import KVBase
+import SecurityCore
+import Testing
+
+@Suite struct AccessLimitTests {
+    private final class Connection {}
+
+    private let address = SocketAddress(host: "10.0.0.1", port: 1)
+
+    @Test func aFloodDisplacesItsOwnConnections() {
+        var pending = PendingLogins<Connection>()
+        let admin = Connection()
+        let flood = (0..<4).map { _ in Connection() }
+        pending.insert(admin, host: "10.0.0.1")
+        for connection in flood { pending.insert(connection, host: "10.0.0.66") }
+        pending.remove(flood[0])
+        for expected in [flood[1], flood[2], admin, flood[3], nil] {
+            let evicted = pending.evict()
+            #expect(evicted === expected)
+        }
+    }
+
+    @Test func oversizedUserNamesShareOneRecord() {
+        var brake = GuessBrake()
+        let long = String(repeating: "n", count: 1_000)
+        brake.failed(long + "1", from: address, now: .origin)
+        #expect(brake.wait(for: long + "2", from: address, now: .origin) > .zero)
+    }
+
+    @Test func aDayOfGuessingMakesFewReportsAndLosesNoFailure() {
+        var failures = FailedLogins()
+        var now = Instant.origin
+        var counts: [Int] = []
+        for step in 0..<9_000 {
+            if step < 8_640 { failures.record(user: "anna", address: address, tool: "kvctl") }
+            if let report = failures.takeReport(now: now) { counts.append(report.count) }
+            now = now + .seconds(10)
+        }
+        #expect(counts.first == 1 && counts.count <= 31)
+        #expect(counts.reduce(0, +) == 8_640)
+    }
+
+    @Test func aCopyGainsReadersOnlyThroughAReaderOrAnAdmin() {
+        func user(_ name: String, _ pattern: String, _ role: OperatorRole = .operator) -> User {
+            User(
+                name: name, role: role, rules: [AccessRule(GlobPattern(Bytes(pattern.utf8)), .read)]
+            )
+        }
+        let (ops, clerk, odd) = (user("ops", "scratch*"), user("clerk", "pay*"), user("odd", "_*"))
+        let state = SecurityState(users: [ops, clerk, odd])
+        func reader(_ source: RecordScope, _ copy: RecordScope, by caller: User) -> String? {
+            state.unauthorizedReader(ofCopy: copy, from: source, by: caller)?.name
+        }
+        #expect(reader(.table("pay"), .table("scratch"), by: ops) == "ops")
+        #expect(reader(.table("pay"), .table("scratch"), by: odd) == "ops")
+        #expect(reader(.table("pay"), .table("scratch"), by: clerk) == nil)
+        #expect(reader(.table("pay"), .table("scratch"), by: user("root", "x", .admin)) == nil)
+        #expect(reader(.table("pay"), .table("pay2"), by: ops) == nil)
+        #expect(reader(.table("pay"), .keyspace, by: ops) == "ops")
+        #expect(reader(.keyspace, .table("scratch"), by: odd) == "ops")
+        #expect(reader(.keyspace, .keyspace, by: ops) == nil)
+    }
+}
