@@ -99,6 +99,17 @@ struct CommandParser {
         }
     }
 
+    var isWithinCommand: Bool { if case .start = phase { false } else { true } }
+
+    /// The least size of the unfinished command, by the headers seen so far.
+    var announcedBytes: Int {
+        switch phase {
+        case .start, .inline: 0
+        case .header: dropped + offset
+        case .body(let count), .skip(let count): dropped + offset + count
+        }
+    }
+
     /// Forgets the command that was just reported.
     mutating func startNext() {
         arguments.removeAll(keepingCapacity: true)

@@ -15,6 +15,18 @@ public struct CommandReader {
     /// Bytes that wait for the rest of their command, or for `resume`.
     public var bufferedBytes: Int { input.count }
 
+    /// Bytes that wait for the rest of their command.
+    public var unfinishedBytes: Int { parser.isWithinCommand ? input.count : 0 }
+
+    /// The least size of the unfinished command, by the headers seen so far.
+    public var announcedBytes: Int { parser.announcedBytes }
+
+    /// Frees the buffered input and ignores all further input.
+    public mutating func discard() {
+        self = CommandReader(limits: parser.limits)
+        hasFailed = true
+    }
+
     /// Takes bytes that came and calls `handle` for each command that is complete. When `handle`
     /// answers false the rest is kept for `resume`. `handle` must not touch this reader, and what
     /// it is given is valid during the call only.

@@ -38,6 +38,7 @@ final class ControllerLink {
 
     private struct PendingTableRequest {
         var request: TableRequest
+        var origin: RequestOrigin?
         var asked: Instant
         var deadline: Instant
         var completion: (DatabaseError?) -> Void
@@ -185,7 +186,10 @@ final class ControllerLink {
 
     /// Asks the acting controller; `completion` gets its answer, or an error of the router's own. Never before this
     /// returns: whoever asks has a command at hand, and goes on with the next ones when that is done.
-    func request(_ request: TableRequest, _ completion: @escaping (DatabaseError?) -> Void) {
+    func request(
+        _ request: TableRequest, for origin: RequestOrigin? = nil,
+        _ completion: @escaping (DatabaseError?) -> Void
+    ) {
         guard requests.count < Self.requestsMax else {
             router.loop.schedule(after: .zero) {
                 completion(DatabaseError(.overloaded, "too many table requests are under way"))
@@ -194,7 +198,7 @@ final class ControllerLink {
         }
         lastRequestID &+= 1
         requests[lastRequestID] = PendingTableRequest(
-            request: request, asked: router.now,
+            request: request, origin: origin, asked: router.now,
             deadline: router.now + router.core.tuning.requestDeadline, completion: completion,
             end: nil)
         send(lastRequestID)
@@ -267,9 +271,11 @@ final class ControllerLink {
             return
         }
         requests[id]!.end = preferred
+        let takesOrigin = connection.peer.map { $0.levels.highest >= Level.sixth.rawValue } ?? false
         connection.send(.tableRequest) {
             $0.write(id)
             requests[id]!.request.encode(into: &$0)
+            if takesOrigin { requests[id]!.origin?.encode(into: &$0) }
         }
     }
 

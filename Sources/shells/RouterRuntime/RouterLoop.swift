@@ -11,6 +11,7 @@ import Metrics
 import RESP
 import RPC
 import RouterCore
+import SecurityCore
 import ShardCore
 import SystemdSupport
 import Trust
@@ -71,6 +72,8 @@ final class RouterLoop: LoopService {
     private var listener: TCPListener?
     /// Who clients are, as the cluster has it.
     var access: AccessBook
+    var pendingLogins = PendingLogins<ClientSession>()
+    var inputBudget = InputBudget()
     private(set) var passwords: PasswordChecks!
     private(set) var nodes: [NodeID: NodeClient] = [:]
     private var cluster: UInt64 = 0
@@ -164,6 +167,11 @@ final class RouterLoop: LoopService {
             tick()
             surveySessions()
         }
+        loop.schedule(after: Self.deadlineInterval, repeating: Self.deadlineInterval) {
+            [unowned self] in
+            tick()
+            for session in sessions { session?.enforceDeadlines(interval: Self.deadlineInterval) }
+        }
         loop.schedule(after: Self.usageInterval, repeating: Self.usageInterval) { [unowned self] in
             tick()
             publishUsage()
@@ -212,7 +220,8 @@ final class RouterLoop: LoopService {
 
     private func accept(_ connection: TCPConnection) {
         let descriptors = descriptorsMax - Self.descriptorsKept - 2 * nodes.count
-        guard sessionCount < min(options.clientsMax, max(1, descriptors)) else {
+        guard sessionCount < min(options.clientsMax, max(1, descriptors)) || evictPendingLogin()
+        else {
             refuse(connection)
             return
         }
@@ -226,6 +235,7 @@ final class RouterLoop: LoopService {
         connection.accept(keyring.clients, plain: true)
         while sessions.count <= Int(client) { sessions.append(nil) }
         sessions[Int(client)] = session
+        session.classifySilentClient()
     }
 
     private func refuse(_ connection: TCPConnection) {
@@ -562,6 +572,7 @@ final class RouterLoop: LoopService {
         passwords.close()
         keyring.close()
         (sessions, dirty, resumable) = ([], [], [])
+        pendingLogins = PendingLogins()
         nodes = [:]
     }
 }

@@ -39,7 +39,17 @@ public enum RouterMain {
             reloads: true, help: "How long a request is tried before its client gets an error."),
         Setting(
             "clients.max", .integer(1...1_000_000), default: "10000", reloads: true,
-            help: "Most client connections; one more is answered with an error and closed."),
+            help:
+                "Most client connections. One more replaces a connection that has yet to authenticate,"
+                + " or is answered with an error and closed."),
+        Setting(
+            "clients.login-timeout", .duration(.seconds(1)...(.seconds(3_600))), default: "10s",
+            reloads: true,
+            help: "How long a client may take to authenticate, where that is required."),
+        Setting(
+            "clients.input-max", .bytes((1 << 20)...(1 << 40)), default: "512MiB", reloads: true,
+            help: "Limit on the incomplete commands and open transactions of all clients together."
+                + " Above it, the client that holds most is closed."),
         Setting(
             "auth.password", .string, secret: true, reloads: true,
             help: "Password of the user `default`; without it clients of an open cluster need none."
@@ -56,6 +66,14 @@ public enum RouterMain {
             "slow.request", .duration(.zero...(.seconds(3_600))), default: "500ms", reloads: true,
             help: "A command that takes longer is logged, with the time of each stage; 0 logs none."
         ),
+        Setting(
+            "log.redact-keys", .boolean, default: "false",
+            help:
+                "Omit the keys of slow requests from the log, SLOWLOG, `kvctl slow` and the console."
+        ),
+        Setting(
+            "metrics.names", .boolean, default: "true",
+            help: "Export the metrics that are labelled with table and user names."),
         Setting(
             "stop.delay", .duration(.zero...(.seconds(30))), default: "2s", reloads: true,
             help:
@@ -76,6 +94,9 @@ public enum RouterMain {
         let status = RouterStatus()
         do throws(DatabaseError) {
             RouterMetrics.register(in: daemon.metrics, status)
+            if daemon.settings.boolean("metrics.names") {
+                RouterMetrics.registerUsage(daemon.metrics, status)
+            }
             daemon.addReadinessCheck("map") { status.current.problems.first }
             status.addPages(to: daemon)
             let inherited = ServiceManager.listeningSockets
@@ -136,6 +157,7 @@ extension RouterOptions {
         announced = try settings.address("announce.resp")
         controllers = try settings.addresses("controllers")
         clientsMax = 0
+        redactsKeys = settings.boolean("log.redact-keys")
         advertisedAdmin = try settings.adminAddress(port: adminPort)
         for text in settings.list("proxy.from") where HostNetwork(text) == nil {
             throw DatabaseError(
@@ -149,6 +171,8 @@ extension RouterOptions {
     /// Takes over what a running router follows.
     mutating func follow(_ settings: Settings) {
         clientsMax = settings.integer("clients.max")
+        loginTimeout = settings.duration("clients.login-timeout")
+        inputBytesMax = settings.integer("clients.input-max")
         let own = settings.optionalString("auth.password").map { Bytes($0.utf8) }
         let former = settings.former.optionalString("auth.password").map { Bytes($0.utf8) }
         formerPassword = former == own || former?.isEmpty == true ? nil : former

@@ -19,6 +19,11 @@ struct RouterOptions: Sendable {
     /// Where its admin server is; empty without one.
     var advertisedAdmin: String
     var clientsMax: Int
+    var loginTimeout = Nanoseconds.seconds(10)
+    /// Limit on the unfinished commands of all clients together.
+    var inputBytesMax = 512 << 20
+    /// Slow requests are recorded without their keys.
+    var redactsKeys = false
     var password: Bytes?
     /// The same as the first release read it, with quotes or a remark: clients may still say that. Nil when
     /// that is no other.

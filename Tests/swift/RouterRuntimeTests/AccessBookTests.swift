@@ -80,13 +80,31 @@ import Testing
             Issue.record("no such user")
             return
         }
-        #expect(before.successor(of: account)?.name == "app")
-        #expect(AccessBook(state(.accept, [])).successor(of: account) == nil)
+        let login = before.login(as: account, matching: [1])
+        #expect(before.successor(of: login)?.name == "app")
+        #expect(AccessBook(state(.accept, [])).successor(of: login) == nil)
         // The one of the setting goes on until the cluster has its own.
-        let everybody = try #require(before.stranger)
+        let everybody = before.login(as: try #require(before.stranger), matching: [9])
         #expect(AccessBook(state(.require, [])).successor(of: everybody)?.isFree == true)
         let other = AccessBook(state(.accept, [User(name: "default", rules: rules)]))
         #expect(other.successor(of: everybody)?.isFree == false)
+        let guarded = AccessBook(state(.accept, [User(name: "default", passwords: [[1]])]))
+        #expect(guarded.successor(of: everybody) == nil)
+    }
+
+    @Test func aLoginEndsWithItsPasswordOrALaterRevocation() {
+        func book(_ passwords: [Bytes], revoked: UInt64? = 5) -> AccessBook {
+            var state = state(.require, [User(name: "app", passwords: passwords)])
+            state.revocations =
+                revoked.map { [Revocation(identity: Identity(.user, "app"), through: $0)] } ?? []
+            return AccessBook(state)
+        }
+        let login = book([[1]]).login(as: Account(User(name: "app")), matching: [1])
+        #expect(book([[1], [2]]).successor(of: login) != nil)
+        #expect(book([[1]], revoked: nil).successor(of: login) != nil)
+        #expect(book([[2]]).successor(of: login) == nil)
+        #expect(book([]).successor(of: login) == nil)
+        #expect(book([[1]], revoked: 6).successor(of: login) == nil)
     }
 
     private func certificate(_ identity: Identity, _ signer: Signer? = nil) -> Certificate {

@@ -29,13 +29,14 @@ import Testing
         isWaiting: Bool = true
     ) -> Bool {
         answers.wanted += 1
-        let isKnown = checks.accepts(
+        let verdict = checks.check(
             Bytes(password.utf8), secret ?? .verifiers([verifier]),
             from: PasswordChecks.Source(user: "anna", host: host),
-            PasswordChecks.Asker(isWaiting: { isWaiting }) { [answers, loop] isRight in
-                answers.given.append(isRight)
+            PasswordChecks.Asker(isWaiting: { isWaiting }) { [answers, loop] match in
+                answers.given.append(match != nil)
                 if answers.given.count == answers.wanted { loop.stop() }
             })
+        let isKnown = verdict == .accepted(match: verifier)
         if isKnown { answers.wanted -= 1 }
         return isKnown
     }
@@ -65,12 +66,12 @@ import Testing
         var order: [String] = []
         func note(_ name: String, _ password: String, from host: String) {
             answers.wanted += 1
-            _ = checks.accepts(
+            _ = checks.check(
                 Bytes(password.utf8), .texts([Bytes("right".utf8)]),
                 from: PasswordChecks.Source(user: "anna", host: host),
-                PasswordChecks.Asker(isWaiting: { true }) { [answers, loop] isRight in
-                    order.append("\(name) \(isRight)")
-                    answers.given.append(isRight)
+                PasswordChecks.Asker(isWaiting: { true }) { [answers, loop] match in
+                    order.append("\(name) \(match != nil)")
+                    answers.given.append(match != nil)
                     if answers.given.count == answers.wanted { loop.stop() }
                 })
         }
@@ -81,6 +82,33 @@ import Testing
         run()
         #expect(order.last == "owner true" && order.count == 5)
         #expect(order.firstIndex(of: "neighbour false")! < 3)
+    }
+
+    @Test func aCachedPasswordDoesNotOvertakeGuesses() {
+        _ = checks.check(
+            Bytes("right".utf8), .verifiers([verifier]),
+            from: .init(user: "anna", host: "10.0.0.7"),
+            PasswordChecks.Asker(isWaiting: { true }) { _ in
+                for password in ["a", "b", "right"] { #expect(!ask(password, from: "10.0.0.66")) }
+                #expect(ask("right"))
+            })
+        run()
+        #expect(answers.given == [false, false, true])
+    }
+
+    @Test func waitingAttemptsAreLimitedPerAddress() {
+        func check(_ user: String, _ host: String) -> PasswordChecks.Verdict {
+            checks.check(
+                [1], .none, from: .init(user: user, host: host), .init(isWaiting: { true }) { _ in }
+            )
+        }
+        for number in 0..<PasswordChecks.waitingPerAddressMax {
+            #expect(check("user\(number)", "10.0.0.66") == .pending)
+        }
+        #expect(check("anna", "10.0.0.66") == .overloaded)
+        #expect(!ask("right"))
+        run()
+        #expect(answers.given == [true])
     }
 
     @Test func whoLeftCostsNoLook() {

@@ -16,10 +16,21 @@ struct AccessBook {
         case nobody
     }
 
+    /// The credential that a session logged in with.
+    struct PasswordLogin {
+        fileprivate let user: String
+        /// Nil for `auth.password`.
+        fileprivate let verifier: Bytes?
+        /// The user's latest revocation at the time. Comparing revocations needs no synchronized clocks.
+        fileprivate let revokedThrough: UInt64
+    }
+
     let state: SecurityState
     /// `auth.password`, as it is meant and as the first release read it; empty when it is not set.
     private let ownPasswords: [Bytes]
     private let accounts: [String: Account]
+    /// By user name.
+    private let revokedThrough: [String: UInt64]
     /// Trusted once: whose certificate is of one of them is nobody any more.
     let formerAuthorities: [Certificate]
     /// Where the cluster has no user `default`: its rights are those that everybody had before there were users.
@@ -32,6 +43,11 @@ struct AccessBook {
         self.state = state
         self.ownPasswords = ownPasswords
         self.formerAuthorities = formerAuthorities
+        revokedThrough = Dictionary(
+            state.revocations.filter { $0.identity.kind == .user }.map {
+                ($0.identity.name, $0.through)
+            },
+            uniquingKeysWith: max)
         accounts = Dictionary(
             state.users.filter(\.isEnabled).map { ($0.name, Account($0)) }, uniquingKeysWith: { $1 }
         )
@@ -55,9 +71,22 @@ struct AccessBook {
         return user.passwords.isEmpty ? accounts[user.name] : nil
     }
 
-    /// What one is now that logged in by a password before; nil when the user is gone or switched off.
-    func successor(of account: Account) -> Account? {
-        account.isUser || hasDefaultUser ? accounts[account.name] : everybody
+    /// `match`: the entry of the account's secret that the password matched.
+    func login(as account: Account, matching match: Bytes) -> PasswordLogin {
+        PasswordLogin(
+            user: account.name, verifier: account.isUser ? match : nil,
+            revokedThrough: revokedThrough[account.name] ?? 0)
+    }
+
+    /// The current account of an earlier login; nil if the session must end.
+    func successor(of login: PasswordLogin) -> Account? {
+        guard revokedThrough[login.user] ?? 0 <= login.revokedThrough else { return nil }
+        guard let verifier = login.verifier else {
+            // `auth.password` holds one password, so rotating it relies on sessions surviving a reload.
+            // It counts for nothing once the cluster has a user `default`.
+            return hasDefaultUser ? formerStranger : everybody
+        }
+        return accounts[login.user].flatMap { $0.verifiers.contains(verifier) ? $0 : nil }
     }
 
     static let untold = DatabaseError(

@@ -8,6 +8,8 @@ final class Account: Sendable {
     let name: String
     let role: OperatorRole?
     let rights: CompiledRights
+    /// Of the user's current passwords.
+    let verifiers: [Bytes]
     /// One of the cluster's users, and not whoever is held to none of them.
     let isUser: Bool
     /// May do everything with every name: nobody looks at names for it.
@@ -17,6 +19,7 @@ final class Account: Sendable {
         name = user.name
         role = user.role
         rights = CompiledRights(user.rules)
+        verifiers = user.passwords
         isUser = true
         isFree = rights.everywhere == .all
     }
@@ -25,6 +28,7 @@ final class Account: Sendable {
         self.name = name
         role = .admin
         rights = CompiledRights([AccessRule(GlobPattern(Bytes("*".utf8)), .all)])
+        verifiers = []
         isUser = false
         isFree = true
     }

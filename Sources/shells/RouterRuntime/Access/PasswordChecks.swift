@@ -34,19 +34,33 @@ final class PasswordChecks {
     /// Who says a password.
     struct Source: Hashable, Sendable {
         var user: String
-        /// Its port does not matter.
+        /// The network as `GuessBrake` groups addresses, without a port.
         var address: SocketAddress
 
         init(user: String, host: String) {
             self.user = user
-            address = SocketAddress(host: host, port: 0)
+            address = SocketAddress(host: GuessBrake.network(of: host), port: 0)
         }
     }
 
     /// Somebody who waits for an answer. One that does not want it any more costs no look.
     struct Asker {
         var isWaiting: () -> Bool
-        var answer: (_ isRight: Bool) -> Void
+        /// `match`: the entry of the secret that the password matched; nil if it is wrong.
+        var answer: (_ match: Bytes?) -> Void
+    }
+
+    enum Verdict: Equatable {
+        case accepted(match: Bytes)
+        /// The asker is answered later.
+        case pending
+        case overloaded
+    }
+
+    /// One password from one source.
+    private struct Attempt: Hashable {
+        var code: Bytes
+        var source: Source
     }
 
     private struct Question {
@@ -54,11 +68,13 @@ final class PasswordChecks {
         var source: Source
         var password: Bytes
         var secret: Secret
+
+        var attempt: Attempt { Attempt(code: code, source: source) }
     }
 
     private struct Result: Sendable {
         var question: Question
-        var isRight: Bool
+        var match: Bytes?
         var took: Nanoseconds
         var thread: WorkerThread
     }
@@ -70,16 +86,22 @@ final class PasswordChecks {
     /// Before a password is called wrong that was wrong before. It is no guess, and holds up nobody else.
     private static let repeatedDelay = Nanoseconds.seconds(1)
     private static let memoryMax = 10_000
+    /// Limits on distinct waiting attempts, which outlive their connections: in total, and from one address.
+    private static let waitingMax = 4_096
+    static let waitingPerAddressMax = 512
 
     private let loop: EventLoop
     /// Of this process: what it remembers says nothing to anybody else.
     private let key = SecureRandom.bytes(32)
     /// Codes of passwords with what they were held to, so that nothing has to be forgotten when a user changes.
-    private var right: Set<Bytes> = []
+    private var right: [Bytes: Bytes] = [:]
     private var wrong: Set<Bytes> = []
+    /// Attempts that succeeded before. Only these skip the delay.
+    private var trusted: Set<Attempt> = []
     private var brake = GuessBrake()
-    /// By code. Whoever says the same meanwhile waits for the same answer.
-    private var askers: [Bytes: [Asker]] = [:]
+    /// Whoever says the same meanwhile waits for the same answer.
+    private var askers: [Attempt: [Asker]] = [:]
+    private var waitingByAddress: [SocketAddress: Int] = [:]
     /// Waiting for a thread, in the order of their coming.
     private var questions: [Question] = []
     /// Under way: one of each source, so that guesses of one leave threads to others.
@@ -105,40 +127,54 @@ final class PasswordChecks {
 
     // MARK: Asking
 
-    /// True when the password is known to be right; else `asker` hears of it later.
-    func accepts(
-        _ password: Bytes, _ secret: Secret, from source: Source, _ asker: Asker
-    ) -> Bool {
+    /// Never answers `asker` before it returns.
+    func check(_ password: Bytes, _ secret: Secret, from source: Source, _ asker: Asker) -> Verdict
+    {
         let code = code(of: password, secret, source.user)
-        if right.contains(code) { return true }
+        let question = Question(code: code, source: source, password: password, secret: secret)
+        if let match = right[code], trusted.contains(question.attempt) {
+            return .accepted(match: match)
+        }
         if wrong.contains(code) {
             refuse(asker, after: Self.repeatedDelay)
-            return false
+            return .pending
         }
-        guard askers[code] == nil else {
-            askers[code]!.append(asker)
-            return false
+        guard askers[question.attempt] == nil else {
+            askers[question.attempt]!.append(asker)
+            return .pending
+        }
+        let waiting = waitingByAddress[source.address] ?? 0
+        guard waiting < Self.waitingPerAddressMax, askers.count < Self.waitingMax else {
+            return .overloaded
         }
         let delay = min(
             brake.wait(for: source.user, from: source.address, now: loop.now), Self.delayMax)
-        let question = Question(code: code, source: source, password: password, secret: secret)
         if delay == .zero, case .texts(let texts) = secret {
-            let isRight = Self.isAny(password, of: texts)
-            note(question, isRight: isRight)
-            if !isRight { refuse(asker, after: lookDuration) }
-            return isRight
+            let match = Self.match(password, in: texts)
+            note(question, match: match)
+            if let match { return .accepted(match: match) }
+            refuse(asker, after: lookDuration)
+            return .pending
         }
-        askers[code] = [asker]
-        if delay > .zero {
-            loop.schedule(after: delay) { [weak self] in self?.look(question) }
-        } else {
-            look(question)
+        // The cache must not overtake earlier attempts: among parallel guesses, the fast one would be the right one.
+        if delay == .zero, waiting == 0, let match = right[code] {
+            note(question, match: match)
+            return .accepted(match: match)
         }
-        return false
+        askers[question.attempt] = [asker]
+        waitingByAddress[source.address] = waiting + 1
+        loop.schedule(after: delay) { [weak self] in self?.look(question) }
+        return .pending
+    }
+
+    private func removeAskers(of question: Question) -> [Asker] {
+        let address = question.source.address
+        waitingByAddress[address] = waitingByAddress[address].flatMap { $0 > 1 ? $0 - 1 : nil }
+        return askers.removeValue(forKey: question.attempt) ?? []
     }
 
     private func refuse(_ asker: Asker, after delay: Nanoseconds) {
-        loop.schedule(after: delay) { if asker.isWaiting() { asker.answer(false) } }
+        loop.schedule(after: delay) { if asker.isWaiting() { asker.answer(nil) } }
     }
 
     private func code(of password: Bytes, _ secret: Secret, _ user: String) -> Bytes {
@@ -155,29 +191,34 @@ final class PasswordChecks {
         switch question.secret {
         case .verifiers:
             questions.append(question)
-            startNext()
+            if !busy.contains(question.source) { startNext() }
         case .texts(let texts):
-            finish(question, isRight: Self.isAny(question.password, of: texts))
+            finish(question, match: Self.match(question.password, in: texts))
         case .none:
             loop.schedule(after: lookDuration) { [weak self] in
-                self?.finish(question, isRight: false)
+                self?.finish(question, match: nil)
             }
         }
     }
 
     /// Looks at all of them, whichever it is.
-    private static func isAny(_ password: Bytes, of texts: [Bytes]) -> Bool {
-        texts.count { SecureBytes.areEqual(password, $0) } > 0
+    private static func match(_ password: Bytes, in texts: [Bytes]) -> Bytes? {
+        texts.filter { SecureBytes.areEqual(password, $0) }.first
     }
 
     private func startNext() {
         while let place = questions.firstIndex(where: { !busy.contains($0.source) }) {
             let question = questions[place]
             guard case .verifiers(let verifiers) = question.secret,
-                askers[question.code]!.contains(where: { $0.isWaiting() })
+                askers[question.attempt]!.contains(where: { $0.isWaiting() })
             else {
-                askers[question.code] = nil
+                _ = removeAskers(of: question)
                 questions.remove(at: place)
+                continue
+            }
+            if right[question.code] != nil || wrong.contains(question.code) {
+                questions.remove(at: place)
+                finish(question, match: right[question.code])
                 continue
             }
             guard let thread = takeThread() else { return }
@@ -186,10 +227,10 @@ final class PasswordChecks {
             let results = results!
             thread.submit {
                 let start = EventLoop.monotonicNow()
-                let isRight = verifiers.contains { Password.matches(question.password, $0) }
+                let match = verifiers.first { Password.matches(question.password, $0) }
                 let took = EventLoop.monotonicNow() - start
                 _ = results.post(
-                    Result(question: question, isRight: isRight, took: took, thread: thread))
+                    Result(question: question, match: match, took: took, thread: thread))
             }
         }
     }
@@ -212,22 +253,23 @@ final class PasswordChecks {
         idle.append(result.thread)
         busy.remove(result.question.source)
         lookDuration = result.took
-        finish(result.question, isRight: result.isRight)
+        finish(result.question, match: result.match)
         startNext()
     }
 
-    private func finish(_ question: Question, isRight: Bool) {
-        note(question, isRight: isRight)
-        for asker in askers.removeValue(forKey: question.code) ?? [] where asker.isWaiting() {
-            asker.answer(isRight)
+    private func finish(_ question: Question, match: Bytes?) {
+        note(question, match: match)
+        for asker in removeAskers(of: question) where asker.isWaiting() {
+            asker.answer(match)
         }
     }
 
-    private func note(_ question: Question, isRight: Bool) {
+    private func note(_ question: Question, match: Bytes?) {
         let source = question.source
-        if isRight {
-            if right.count >= Self.memoryMax { right = [] }
-            right.insert(question.code)
+        if let match {
+            if trusted.count >= Self.memoryMax { (right, trusted) = ([:], []) }
+            right[question.code] = match
+            trusted.insert(question.attempt)
             brake.passed(source.user, from: source.address)
         } else {
             if wrong.count >= Self.memoryMax { wrong = [] }

@@ -9,8 +9,10 @@ import SystemdSupport
 import Trust
 
 extension RouterLoop {
-    /// Certificates that end, and clients that `require` would cut off, are looked for so often.
+    /// Clients that `require` would cut off are looked for so often.
     static let surveyInterval = Nanoseconds.seconds(10)
+    /// How often overdue logins and expired certificates are looked for.
+    static let deadlineInterval = Nanoseconds.seconds(1)
 
     /// Takes over what a controller said of users and modes, and which authorities have gone.
     func followKeyring() {
@@ -44,12 +46,36 @@ extension RouterLoop {
 
     /// Looks at all clients.
     func surveySessions() {
-        let seconds = Int64(EventLoop.wallClockNanoseconds() / 1_000_000_000)
-        for case let session? in sessions {
-            survey(session)
-            guard case .certificate(let certificate) = session.proof else { continue }
-            if certificate.validity.upperBound < seconds { session.hasExpired = true }
-            if session.hasExpired { session.part(isLast: false) }
+        for case let session? in sessions { survey(session) }
+    }
+
+    /// Frees a client slot by closing an unauthenticated connection. False if there is none.
+    func evictPendingLogin() -> Bool {
+        while let session = pendingLogins.evict() {
+            session.classifySilentClient()
+            guard session.allowance != nil else { continue }
+            session.noteRefusal(.login, "not authenticated, and a new client needs its slot")
+            session.disconnect()
+            return true
+        }
+        return false
+    }
+
+    /// Closes the clients with the most unfinished input until the rest fits.
+    func enforceInputBudget() {
+        while inputBudget.total.unfinished > options.inputBytesMax,
+            let largest = sessions.lazy.compactMap({ $0 }).max(by: {
+                $0.inputShare.unfinished < $1.inputShare.unfinished
+            })
+        {
+            let cause = "the unfinished commands of all clients exceed clients.input-max"
+            log.warning(
+                "client closed: \(cause)",
+                [
+                    LogField("user", largest.userName), LogField("address", largest.address),
+                    LogField("bytes", largest.inputShare.unfinished),
+                ])
+            largest.discardInput(DatabaseError(.overloaded, cause))
         }
     }
 

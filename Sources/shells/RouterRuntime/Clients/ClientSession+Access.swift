@@ -10,17 +10,26 @@ import RESP
 import RouterCore
 import SecurityCore
 import SystemdSupport
+import WireProtocol
 
 /// How a client has shown who it is.
 enum ClientProof {
     case nothing
-    case password
+    case password(AccessBook.PasswordLogin)
     case certificate(Certificate)
+}
+
+extension Certificate {
+    fileprivate var hasExpired: Bool {
+        validity.upperBound < Int64(EventLoop.wallClockNanoseconds() / 1_000_000_000)
+    }
 }
 
 extension ClientSession {
     /// For people, and for CLIENT LIST: Redis calls everybody so who has said nothing.
     var userName: String { account?.name ?? User.defaultName }
+
+    var origin: RequestOrigin { RequestOrigin(user: userName, address: address.description) }
 
     // MARK: Who it is
 
@@ -34,6 +43,10 @@ extension ClientSession {
         guard let certificate = connection.peerCertificate else { return }
         do throws(DatabaseError) {
             guard let known = try router.access.account(of: certificate) else { return }
+            // RESET logs in again, possibly long after the handshake checked this.
+            guard !certificate.hasExpired else {
+                throw DatabaseError(.unauthenticated, "the client certificate has expired")
+            }
             (account, proof) = (known, .certificate(certificate))
             router.statistics.certificateLogins += 1
         } catch {
@@ -45,13 +58,13 @@ extension ClientSession {
     /// The cluster's users, or what this router goes by, are others now.
     /// `judged`: by certificate. Thousands of clients may share one, and its signature may have to be checked.
     func accessDidChange(judged: inout [Bytes: Account?]) {
-        guard isIdentified else { return }
+        guard isIdentified else { return classifySilentClient() }
         let access = router.access
         isBarred = !router.takes(connection)
         switch proof {
         case _ where isBarred: (account, proof) = (nil, .nothing)
         case .nothing: account = account == nil ? access.stranger : access.formerStranger
-        case .password: go(on: account.flatMap(access.successor))
+        case .password(let login): go(on: access.successor(of: login))
         case .certificate(let certificate):
             let successor = judged[certificate.der, default: try? access.account(of: certificate)]
             judged.updateValue(successor, forKey: certificate.der)
@@ -62,9 +75,9 @@ extension ClientSession {
     private func go(on successor: Account?) {
         guard let successor else {
             router.log.notice(
-                "client closed: its user is gone, switched off or revoked",
+                "client closed: its user is gone, switched off or revoked, or its password was changed",
                 [LogField("user", userName), LogField("address", address)])
-            return connection.close()
+            return disconnect()
         }
         account = successor
     }
@@ -74,6 +87,60 @@ extension ClientSession {
     func noteHandshake(_ reason: DatabaseError) {
         guard connection.lacksHandshake || reason.code != .unavailable else { return }
         noteRefusal(.handshake, reason.message)
+    }
+
+    // MARK: Limits
+
+    func setLoginPending(_ isPending: Bool) {
+        guard isPending == (allowance == nil) else { return }
+        if !isPending {
+            allowance = nil
+            router.pendingLogins.remove(self)
+        } else if !isClosed {
+            allowance = LoginAllowance()
+            router.pendingLogins.insert(self, host: address.host)
+        }
+    }
+
+    /// Decides whether a client that has sent no command has to authenticate. Connection pools open connections ahead
+    /// of use, and those may stay idle if they have a certificate or need no password.
+    func classifySilentClient() {
+        guard !isIdentified, mode == .open else { return }
+        if connection.isSecure, connection.isOpen, !router.access.isUntold { return identify() }
+        setLoginPending(router.access.stranger == nil || !router.takes(connection))
+    }
+
+    /// Ends the session if its login is overdue or its certificate has expired. Called once per `interval`.
+    func enforceDeadlines(interval: Nanoseconds) {
+        classifySilentClient()
+        // The handshake has its own timeout, and a password check is the router's delay.
+        if mode != .working, !connection.lacksHandshake,
+            allowance?.wait(interval, timeout: router.options.loginTimeout) == false
+        {
+            noteRefusal(.login, "not authenticated within clients.login-timeout")
+            return disconnect()
+        }
+        // A busy client has had one interval to reach the end of a pipeline.
+        if hasExpired { return part(isLast: true) }
+        guard case .certificate(let certificate) = proof, certificate.hasExpired else { return }
+        hasExpired = true
+        part(isLast: false)
+        // A client that reads no replies could otherwise keep buffered commands for later.
+        router.loop.schedule(after: interval * 2 + router.options.tuning.requestDeadline) {
+            [weak self] in self?.disconnect()
+        }
+    }
+
+    func refuseInputBeforeLogin() {
+        let cause =
+            "more than \(LoginAllowance.bytesMax >> 10) KiB or \(LoginAllowance.commandsMax) commands before authentication"
+        noteRefusal(isBarred ? .plainText : .login, cause)
+        discardInput(
+            router.access.isUntold
+                ? AccessBook.untold
+                : DatabaseError(
+                    .unauthenticated, isBarred ? Self.needsTLS : "Authentication required: \(cause)"
+                ))
     }
 
     // MARK: Passwords
@@ -102,26 +169,34 @@ extension ClientSession {
         case .nobody: secret = .none
         }
         let destination = Destination(client, slot, 0)
-        func end(_ session: ClientSession, isRight: Bool) {
+        func end(_ session: ClientSession, match: Bytes?) {
             // The user may have been switched off meanwhile, or have another password.
-            guard isRight, case .password(secret, let account) = session.router.access.claim(name)
+            guard let match, case .password(secret, let account) = session.router.access.claim(name)
             else {
                 session.noteRefusal(.password, "wrong password, or no such user", user: name)
                 return session.finish(slot) {
                     $0.error("WRONGPASS", "invalid username-password pair or user is disabled.")
                 }
             }
-            (session.account, session.proof) = (account, .password)
+            let login = session.router.access.login(as: account, matching: match)
+            (session.account, session.proof) = (account, .password(login))
             session.router.statistics.passwordLogins += 1
             session.noteFormerPassword(password, account)
             welcome(session, slot)
         }
-        let isKnown = router.passwords.accepts(
+        let verdict = router.passwords.check(
             password, secret, from: PasswordChecks.Source(user: name, host: address.host),
             PasswordChecks.Asker(
                 isWaiting: { [weak self] in self?.isWaiting(for: destination) ?? false },
-                answer: { [weak self] isRight in if let self { end(self, isRight: isRight) } }))
-        if isKnown { end(self, isRight: true) } else { mode = .working }
+                answer: { [weak self] match in if let self { end(self, match: match) } }))
+        switch verdict {
+        case .accepted(let match): end(self, match: match)
+        case .pending: mode = .working
+        case .overloaded:
+            let error = DatabaseError(.overloaded, "too many passwords are waiting to be verified")
+            noteRefusal(.password, error.message, user: name)
+            finish(slot) { $0.error(error) }
+        }
     }
 
     private func noteFormerPassword(_ password: Bytes, _ account: Account) {

@@ -4,6 +4,7 @@ import KVBase
 import RESP
 import RouterCore
 import ShardCore
+import SystemdSupport
 
 extension ClientSession {
     func execute(_ command: ParsedCommand) {
@@ -136,6 +137,13 @@ extension ClientSession {
     }
 
     private func refuseUnknown(_ command: ParsedCommand) {
+        // A web page or a webhook can send HTTP to this port, and each line of its body would run as a command.
+        if command.argument(0, is: "POST") || command.argument(0, is: "HOST:") {
+            router.log.warning(
+                "client closed: it sent an HTTP request to the Redis port",
+                [LogField("address", address)])
+            return disconnect()
+        }
         let name = String(command.text(0).prefix(64))
         reply(
             DatabaseError(

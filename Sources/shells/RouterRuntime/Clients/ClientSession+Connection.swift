@@ -87,6 +87,7 @@ extension ClientSession {
     /// For what stands before several routers and asks each of them which to use.
     fileprivate func tellReadiness() {
         router.checkedAt = router.now
+        if connection.pendingWriteBytes == 0 { allowance?.countHealthCheck() }
         if let reason = router.uselessness {
             reply(DatabaseError(.unavailable, reason))
         } else {

@@ -102,6 +102,7 @@ extension ClientSession {
             entry.queued = submitted - slot.opened
             entry.upstream = router.now - submitted
         }
+        if router.options.redactsKeys, !entry.key.isEmpty { entry.key = Bytes("(redacted)".utf8) }
         router.tell(entry)
     }
 

@@ -110,8 +110,14 @@ final class ClientSession {
     /// Who it is; nil while it has not shown that, where it must.
     var account: Account? {
         willSet { closeBooks() }
-        didSet { isFree = account?.isFree ?? false }
+        didSet {
+            isFree = account?.isFree ?? false
+            setLoginPending(account == nil)
+        }
     }
+    /// Nil unless the client has yet to authenticate.
+    @exclusivity(unchecked) var allowance: LoginAllowance?
+    @exclusivity(unchecked) private(set) var inputShare = InputBudget.Share()
     /// May do everything with every name.
     @exclusivity(unchecked) private(set) var isFree = false
     var proof = ClientProof.nothing
@@ -177,6 +183,8 @@ final class ClientSession {
     private var takenBytes = -1
     private var takenAt = Instant.origin
     @exclusivity(unchecked) private(set) var isClosed = false
+    /// Closed by the router; `isClosed` follows when the connection reports that.
+    private var isDisconnected = false
     /// Reads nothing more, and ends when all that was read is answered.
     private var isDraining = false
     /// Among the replies to write is one to a command on data.
@@ -219,6 +227,7 @@ final class ClientSession {
     // MARK: Commands in
 
     private func take(_ command: ClientCommand) -> Bool {
+        if allowance?.admitCommand() == false { return false }
         if replies == .skipNext { replies = .skipping }
         switch command {
         case .command(let command):
@@ -445,7 +454,7 @@ final class ClientSession {
     /// Goes on with commands that are here already, then with reading.
     func resume() {
         isResumable = false
-        guard !isClosed else { return }
+        guard !isClosed, !isDisconnected else { return }
         if kept.hasRefused { executeRefused() }
         switch mode {
         case .waitingForEarlier where ring.isEmpty:
@@ -486,6 +495,7 @@ final class ClientSession {
         } catch {
             fail(error)
         }
+        limitInput()
         updateReading()
         if isDraining { endIfAnswered() }
     }
@@ -504,6 +514,50 @@ final class ClientSession {
         reply { $0.error(error) }
         mode = .closing
         finishIfDone()
+    }
+
+    /// Closes the connection at once. Buffered commands are not executed.
+    func disconnect() {
+        isDisconnected = true
+        mode = .closing
+        setLoginPending(false)
+        connection.close()
+    }
+
+    /// Applies the limits on buffered input, after the reader has run.
+    private func limitInput() {
+        var share = InputBudget.Share()
+        if let allowance {
+            share.unauthenticated = allowance.receivedBytes
+        } else {
+            share.unfinished = reader.unfinishedBytes + (transaction?.commands.count ?? 0)
+        }
+        if share != inputShare {
+            setInputShare(share)
+            router.enforceInputBudget()
+        }
+        guard let allowance, mode != .closing else { return }
+        if router.inputBudget.refuses(share)
+            || mode == .open && allowance.isExceeded(announcedBytes: reader.announcedBytes)
+        {
+            refuseInputBeforeLogin()
+        }
+    }
+
+    private func setInputShare(_ share: InputBudget.Share) {
+        router.inputBudget.replace(inputShare, with: share)
+        inputShare = share
+    }
+
+    /// Frees the input that was not executed and closes, with `error` as the last reply where the order of replies
+    /// allows it. Must not be called from a command.
+    func discardInput(_ error: DatabaseError) {
+        reader.discard()
+        setInputShare(InputBudget.Share())
+        guard mode == .open, kept.isEmpty else { return disconnect() }
+        forgetTransaction()
+        fail(error)
+        updateReading()
     }
 
     /// To be called at the end of every turn while the router parts from its clients, and now and then for one whose
@@ -768,11 +822,13 @@ extension ClientSession: TCPConnectionDelegate {
             identify()
             guard mode == .open else { return }
         }
+        allowance?.countRead(of: bytes.count)
         do throws(DatabaseError) {
             try reader.receive(bytes) { take($0) }
         } catch {
             fail(error)
         }
+        limitInput()
         if mode != .open { updateReading() }
     }
 
@@ -787,6 +843,8 @@ extension ClientSession: TCPConnectionDelegate {
             router.log.warning("client \(address) closed: \(reason.message)")
         }
         if let reason, !isIdentified { noteHandshake(reason) }
+        setLoginPending(false)
+        setInputShare(InputBudget.Share())
         router.survey(self)
         use(.none)
         router.sessionDidClose(self)

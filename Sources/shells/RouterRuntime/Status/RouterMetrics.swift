@@ -13,7 +13,6 @@ enum RouterMetrics {
         registerRouting(registry, status)
         registerQuorum(registry, status)
         registerConnections(registry, status)
-        registerUsage(registry, status)
         registry.gauge(ClockOffset.metricName, ClockOffset.metricHelp) {
             status.clockOffset.value(at: EventLoop.monotonicNow()).map { Double($0) / 1e9 }
         }
@@ -99,7 +98,8 @@ enum RouterMetrics {
         }
     }
 
-    private static func registerUsage(_ registry: MetricsRegistry, _ status: RouterStatus) {
+    /// The metrics that are labelled with table and user names.
+    static func registerUsage(_ registry: MetricsRegistry, _ status: RouterStatus) {
         registry.collector(
             "kvrouter_table_operations_total", .counter,
             "Requests of clients, of the 32 busiest tables."
