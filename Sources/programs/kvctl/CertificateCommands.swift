@@ -166,6 +166,14 @@ extension Command {
                     : "there are \(kinds.joined(separator: " and ")) \(name): kvctl certs revoke "
                         + "\(kinds[0]) \(name)")
         }
+        // Not an error: an external CA may have issued a certificate that the cluster has never seen.
+        if known.isEmpty {
+            let members = try cluster.call(found == "user" ? "user.list" : "status")["\(found)s"]
+            if !members.elements.contains(where: { $0["name"].string == name }) {
+                Terminal.say(
+                    "warning: the cluster has no \(found) named \(name); check the spelling")
+            }
+        }
         if !invocation.has("yes") {
             try confirm("\(found) \(name) is cut off at once", word: name)
         }

@@ -76,6 +76,18 @@ struct DebugBundle {
         files.append(File(name: name, text: text))
     }
 
+    mutating func redactKeys() {
+        let collected = files
+        files = []
+        for file in collected {
+            if let text = KeyRedaction.redact(file) {
+                add(file.name, text)
+            } else {
+                gaps.append(Gap(name: file.name, reason: "left out by --redact-keys"))
+            }
+        }
+    }
+
     /// What is in it, and what is not.
     func summary(madeAt: String, by program: String) -> JSONValue {
         [
@@ -155,6 +167,9 @@ struct DebugBundle {
 
     /// Packs everything into the compressed archive `path`, below a folder called `name`.
     func pack(into path: String, name: String) throws(Failure) {
+        // Inherited by tar, so that the archive is private from its creation.
+        let previousMask = umask(0o077)
+        defer { umask(previousMask) }
         let folder = FileManager.default.temporaryDirectory.path + "/\(name)-\(getpid())"
         defer { try? FileManager.default.removeItem(atPath: folder) }
         do {

@@ -17,7 +17,8 @@ extension Command {
                 do not answer are named.
                 """,
             flags: [
-                .option("to", "FILE", "the archive; default: rangekeeper-debug-TIME.tar.gz")
+                .option("to", "FILE", "the archive; default: rangekeeper-debug-TIME.tar.gz"),
+                .toggle("redact-keys", "omit keys, and the messages and logs that may quote them"),
             ],
             examples: [
                 "debug bundle --dir /tmp/rk", "debug bundle --dir /tmp/rk --to case-17.tar.gz",
@@ -100,6 +101,7 @@ extension Command {
                 .unreachable,
                 "nothing answers: \(bundle.gaps.first?.reason ?? "no daemon is known")")
         }
+        if invocation.has("redact-keys") { bundle.redactKeys() }
         progress("packs \(Quantity.of(bundle.files.count, "file"))")
         let summary = bundle.summary(madeAt: time, by: "kvctl \(BuildInfo.text)")
         bundle.add("summary.json", summary.encoded(pretty: true) + "\n")

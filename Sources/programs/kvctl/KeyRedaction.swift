@@ -1,0 +1,38 @@
+// Removes the keys of records from a support bundle.
+
+import OperatorClient
+
+/// Keys appear in fields of their own and inside messages. So text is kept only where it is known to hold none,
+/// and a field that a later version adds is redacted by default.
+enum KeyRedaction {
+    private static let keylessFiles: Set<Substring> = [
+        "config.json", "metrics.txt", "debug.json", "debug-settings.json",
+    ]
+    private static let keylessFields: Set<String> = [
+        "acks", "address", "admin", "caller", "cluster", "code", "engine", "form", "group", "kind",
+        "leader", "level", "name", "node", "nodes", "origin", "partitioning", "proven", "replica",
+        "resp", "role", "rpc", "runbook", "severity", "stage", "state", "step", "table", "tables",
+        "user", "verb", "verdict", "version", "zone",
+    ]
+
+    /// Nil for unstructured text, such as a log, which has to be left out.
+    static func redact(_ file: DebugBundle.File) -> String? {
+        if let name = file.name.split(separator: "/").last, keylessFiles.contains(name) {
+            return file.text
+        }
+        return JSONValue(parsing: Array(file.text.utf8)).map {
+            redact($0, field: "").encoded(pretty: true) + "\n"
+        }
+    }
+
+    private static func redact(_ value: JSONValue, field: String) -> JSONValue {
+        switch value {
+        case .string(let text) where !text.isEmpty && !keylessFields.contains(field):
+            .string("(redacted)")
+        case .array(let elements): .array(elements.map { redact($0, field: field) })
+        case .object(let fields):
+            .object(Dictionary(uniqueKeysWithValues: fields.map { ($0, redact($1, field: $0)) }))
+        default: value
+        }
+    }
+}
