@@ -14,7 +14,7 @@ import Trust
 public enum RouterMain {
     /// Beside those that every daemon has.
     static let settings: [Setting] =
-        ownSettings + KeyringSettings.memberDeclarations
+        ownSettings + KeyringSettings.memberDeclarations + KeyringSettings.routerDeclarations
         + KeyringSettings.declarations(directory: "`security` in $STATE_DIRECTORY")
 
     private static let ownSettings: [Setting] = [
@@ -140,6 +140,7 @@ extension KeyringSettings {
             settings, Identity(.router, settings.string("name")),
             data: state.split(separator: ":").prefix(1).map(String.init))
         controller = settings.optionalString("join.controller")
+        readRouterSettings(settings)
         let own = try settings.address("listen.resp")
         addHosts(listening ?? own, try settings.address("announce.resp"))
         addHosts(try settings.address("listen.admin"), try settings.address("announce.admin"))
