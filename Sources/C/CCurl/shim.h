@@ -30,6 +30,12 @@ static inline long rk_curl_status(CURL *handle) {
     curl_easy_getinfo(handle, CURLINFO_RESPONSE_CODE, &status);
     return status;
 }
+// The errno of the last failed connection attempt; 0 if there was none.
+static inline int rk_curl_errno(CURL *handle) {
+    long number = 0;
+    curl_easy_getinfo(handle, CURLINFO_OS_ERRNO, &number);
+    return (int)number;
+}
 // What the answer's header Date says, in seconds since 1970; -1 when there is none.
 static inline curl_off_t rk_curl_date(CURL *handle) {
     struct curl_header *header = NULL;

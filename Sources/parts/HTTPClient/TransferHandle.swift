@@ -1,6 +1,7 @@
 // One libcurl transfer at a time, with the connections that it leaves open.
 
 import CCurl
+import Glibc
 import KVBase
 
 /// Used by one thread at a time; libcurl's handles may move between threads.
@@ -204,9 +205,12 @@ final class TransferHandle: @unchecked Sendable {
             case CURLE_UNSUPPORTED_PROTOCOL, CURLE_WEIRD_SERVER_REPLY: .response
             default: .connection
             }
-        return HTTPFailure(
-            cause,
-            "\(Self.origin(request.url)): \(String(cString: curl_easy_strerror(code)))")
+        var reason = String(cString: curl_easy_strerror(code))
+        let number = rk_curl_errno(UnsafeMutableRawPointer(easy))
+        if code == CURLE_COULDNT_CONNECT, number != 0 {
+            reason += ": " + String(cString: strerror(number))
+        }
+        return HTTPFailure(cause, "\(Self.origin(request.url)): \(reason)")
     }
 
     /// Scheme, host and port: a path or query is no matter of a message.
