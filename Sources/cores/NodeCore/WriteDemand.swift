@@ -46,7 +46,7 @@ extension Operation {
     public var dependsOnPrevious: Bool {
         switch code {
         case .put, .delete: !flags.isDisjoint(with: [.conditional, .wantsPrevious])
-        case .get, .look, .update, .updateName, .transact: true
+        case .get, .look, .lookMany, .update, .updateName, .transact: true
         case .list: false
         }
     }
@@ -86,7 +86,7 @@ extension Operation {
         case .put:
             demand.needsRoom = true
             demand.written = value.count
-        case .delete, .list, .transact: break
+        case .delete, .list, .transact, .lookMany: break
         }
         return demand
     }

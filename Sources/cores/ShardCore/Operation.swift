@@ -18,11 +18,13 @@ public enum OperationCode: UInt8, Sendable {
     case look = 7
     /// Several operations that take effect at once, or none; an encoded `Transaction`.
     case transact = 8
+    /// Several looks at one position of the log, encoded and answered like a `Transaction`. Never logged.
+    case lookMany = 9
     // From 16 on: what only a group's log holds (`LogCommand` and `ImportedRecord` in NodeCore).
 
     /// Goes through the log.
     @inlinable
-    public var isWrite: Bool { self != .get && self != .list && self != .look }
+    public var isWrite: Bool { self != .get && self != .list && self != .look && self != .lookMany }
 
     /// Most bytes of the value.
     var valueBytesMax: Int {
@@ -30,7 +32,7 @@ public enum OperationCode: UInt8, Sendable {
         case .list: Limits.listRequestBytesMax
         // With what an update says besides the new value.
         case .update, .updateName: Limits.valueBytesMax + (64 << 10)
-        case .transact: Limits.atomicBytesMax
+        case .transact, .lookMany: Limits.atomicBytesMax
         case .get, .put, .delete, .look: Limits.valueBytesMax
         }
     }
@@ -62,6 +64,12 @@ public struct OperationFlags: OptionSet, Hashable, Sendable {
     /// Who has to have a write before it is answered, when that is not a majority (`WriteAcks`).
     public static let acksLeader = OperationFlags(rawValue: 512)
     public static let acksAll = OperationFlags(rawValue: 1_024)
+    /// The look of a WATCH: for a missing key, the answer has a token of `AbsenceWatches` as its sequencer.
+    public static let watches = OperationFlags(rawValue: 2_048)
+    /// Within a transaction: if this write fails, the whole transaction fails with its error.
+    public static let abortsOnError = OperationFlags(rawValue: 4_096)
+    /// A claim that converts a small hash: the new records keep the sequencer of the hash.
+    public static let keepsSequencer = OperationFlags(rawValue: 8_192)
 
     /// Those in the byte at `Operation.flagsOffset`.
     public var lowByte: UInt8 { UInt8(truncatingIfNeeded: rawValue) }

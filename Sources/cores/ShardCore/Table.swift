@@ -108,6 +108,8 @@ public struct Table: Hashable, Sendable {
     /// Of a table without a leader, for `replicas` copies; it lives on groups that are not led. Nil: a leader orders
     /// the writes of each group.
     public var quorum: QuorumTerms?
+    /// It was a small hash, so DEL needs only the permission to write. Recorded from format version 6 on.
+    public var isConvertedHash = false
 
     /// In the byte of the state: options that the first tables do not have stand behind it.
     private static let optionsFlag: UInt8 = 128
@@ -133,14 +135,15 @@ public struct Table: Hashable, Sendable {
         partitioning.encode(into: &writer)
         writer.write(engine.rawValue)
         writer.write(replicas)
-        guard acks != .majority || quorum != nil else { return writer.write(state.rawValue) }
+        guard acks != .majority || quorum != nil || isConvertedHash else {
+            return writer.write(state.rawValue)
+        }
         writer.write(state.rawValue | Self.optionsFlag)
         var options = ByteWriter()
         options.write(acks.rawValue)
-        if let quorum {
-            options.write(true)
-            quorum.encode(into: &options)
-        }
+        if quorum != nil || isConvertedHash { options.write(quorum != nil) }
+        quorum?.encode(into: &options)
+        if isConvertedHash { options.write(true) }
         writer.write(options.take())
     }
 
@@ -162,5 +165,6 @@ public struct Table: Hashable, Sendable {
         var options = ByteReader(try reader.readSlice())
         acks = try options.readEnum()
         if !options.isAtEnd, try options.readBool() { quorum = try QuorumTerms(from: &options) }
+        if !options.isAtEnd { isConvertedHash = try options.readBool() }
     }
 }

@@ -40,7 +40,7 @@ public struct Transaction {
         operations = try reader.readList(elementBytesMin: Operation.headerByteCount) {
             (reader) throws(DatabaseError) in
             let operation = try Operation(from: &reader)
-            guard operation.code != .list, operation.code != .transact,
+            guard operation.code != .list, operation.code != .transact, operation.code != .lookMany,
                 !operation.flags.contains(.previousImported)
             else {
                 throw DatabaseError(

@@ -1,7 +1,9 @@
 // A small hash becomes a table in one operation: nothing of it is lost, and nothing comes back.
 
+import BackupCore
 import KVBase
 import NodeCore
+import ReplicationCore
 import ShardCore
 import Testing
 import ValueCore
@@ -35,10 +37,10 @@ private func raw(_ text: String) -> UnsafeRawBufferPointer {
         self.fixture = fixture
     }
 
-    private func operation(_ action: RecordUpdate.Action) -> Bytes {
+    private func operation(_ action: RecordUpdate.Action, flags: OperationFlags = []) -> Bytes {
         var writer = ByteWriter()
         RecordUpdate(action).encode(into: &writer)
-        return fixture.bytes(.updateName, "h", writer.take())
+        return fixture.bytes(.updateName, "h", writer.take(), flags: flags)
     }
 
     private func set(_ name: String, _ value: String, _ lifetime: Lifetime? = nil) -> FieldUpdate {
@@ -91,6 +93,32 @@ private func raw(_ text: String) -> UnsafeRawBufferPointer {
             // A claim that comes twice changes nothing.
             #expect(try fixture.write(claim, at: 108)?.error == nil)
         }
+    }
+
+    @Test func fieldsKeepTheSequencerOfTheHashAndBackupsGetThatOfTheClaim() throws {
+        try fixture.write(operation(.fields([set("a", "1")])), at: 100)
+        let claim = operation(.claim(table, into: ShardID(2)), flags: .keepsSequencer)
+        let before = fixture.store.state.applied
+        try fixture.apply(last: fixture.at(106)) { store in
+            store.changes.notesChanges = true
+            try fixture.with(claim) { try store.apply($0, fixture.at(106), .noOne) }
+        }
+        #expect(fixture.store.changes.noted.map(\.sequencer) == [fixture.at(106), fixture.at(106)])
+        #expect(try record("a", in: 2, at: 107)?.1 == fixture.at(100))
+
+        // The same when the changes are recovered from the engine after a restart.
+        var payload = ByteWriter()
+        payload.write(fixture.at(106))
+        payload.write(UInt32(1))
+        payload.writeRaw(claim)
+        let state = fixture.store.state
+        let entry = LogEntry(
+            term: Term(1), index: state.applied.index, kind: .command, payload: payload.take())
+        let source = SpanSource(
+            group: GroupID(1), store: fixture.store.id, applied: state.applied,
+            shards: state.shards, before: before, entries: [entry])
+        let span = try #require(try source.read(behind: nil, from: fixture.engine))
+        #expect(span.changes.changes.map(\.sequencer) == [fixture.at(106), fixture.at(106)])
     }
 
     @Test func whatCannotGrowStaysAsItIs() throws {

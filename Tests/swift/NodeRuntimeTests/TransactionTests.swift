@@ -64,6 +64,18 @@ import ValueCore
         #expect(try value(of: "a") == "8" && value(of: "b") == nil && value(of: "c") == "x")
     }
 
+    @Test func aFailedOperationCanAbortTheTransaction() throws {
+        var increment = ByteWriter()
+        ValueUpdate(.add(1)).encode(into: &increment)
+        let outcome = try fixture.write(
+            transaction([
+                fixture.bytes(.put, "a", Bytes("x".utf8)),
+                fixture.bytes(.update, "a", increment.take(), flags: .abortsOnError),
+            ]), at: 50)
+        #expect(outcome?.error?.code == .invalidRequest)
+        #expect(try value(of: "a") == nil)
+    }
+
     /// By the time of the transaction, as what was written just before.
     @Test func fieldsOfASmallHashAreReadAmongOtherOperations() throws {
         let (a, b) = (Bytes("a".utf8), Bytes("b".utf8))

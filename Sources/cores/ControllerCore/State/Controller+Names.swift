@@ -115,12 +115,16 @@ extension Controller {
     ) -> Bytes {
         var update = ByteWriter()
         RecordUpdate(action).encode(into: &update)
+        var flags: OperationFlags = []
+        if case .claim(_, into: let shard) = action, shard != .none, level >= .sixth {
+            flags = .keepsSequencer
+        }
         var writer = ByteWriter()
         Bytes(name.utf8).withUnsafeBytes { key in
             update.bytes.withUnsafeBytes {
                 writer.writeOperation(
                     group: home.group, shard: home.id, epoch: home.epoch, code: .updateName,
-                    key: key, value: $0)
+                    flags: flags, key: key, value: $0)
             }
         }
         return writer.take()
@@ -189,6 +193,7 @@ extension Controller {
         table.id = IDAllocators.take(&ids.table)
         table.name = name
         table.state = .creating
+        table.isConvertedHash = level >= .sixth
         begin(table, on: [home.group], takesHash: true, waiter, into: &effects)
     }
 

@@ -45,7 +45,9 @@ struct SpanSource: Sendable {
         var found: [RecordChange] = []
         func add(_ key: Bytes, _ value: UnsafeRawBufferPointer?, _ held: OwnedShard) {
             let record = value.flatMap { StoredRecord($0) }
-            if let change = held.change(inSpan: changed.mark, of: key, record) {
+            if var change = held.change(inSpan: changed.mark, of: key, record) {
+                // Fields of a converted hash may have a sequencer from before their table, which a restore would skip.
+                if changed.grown.contains(held.shard.id) { change.sequencer = changed.mark }
                 found.append(change)
             }
         }

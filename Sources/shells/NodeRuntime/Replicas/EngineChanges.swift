@@ -70,7 +70,8 @@ final class EngineChanges {
     private(set) var noted: [NotedChange] = []
     /// Of shards without a leader, in order, where changes are noted.
     var notedFloors: [RecordChange] = []
-    /// What changes are noted with where records have other sequencers than the log: without a leader.
+    /// What changes are noted with where records have other sequencers than the log: without a leader, and when
+    /// a small hash is converted.
     var stepSequencer: Sequencer?
     /// What happened to ranges, where changes are noted.
     var events: [RangeEvent] = []

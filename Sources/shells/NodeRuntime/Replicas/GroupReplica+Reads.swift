@@ -92,6 +92,9 @@ extension GroupReplica {
             try read.operation.withRawBytes { (bytes) throws(DatabaseError) in
                 var reader = ByteReader(bytes)
                 let operation = try Operation(from: &reader)
+                guard operation.code != .lookMany else {
+                    return try serveMultiKeyRead(operation, read.waiter, sequencer)
+                }
                 try store.read(operation, sequencer) {
                     answer(operation, read.waiter, ReadAnswer(record: $0, excerpt: $1))
                 }
@@ -110,6 +113,15 @@ extension GroupReplica {
 
     func answer(_ operation: Operation, _ waiter: Waiter, _ found: ReadAnswer) {
         node.metrics.gets.increment()
+        if operation.flags.contains(.watches), found.isMissing {
+            return node.answer(waiter, flags: [], sequencer: absenceToken(for: operation))
+        }
         found.tell(operation) { node.answer(waiter, flags: $0, sequencer: $1, payload: $2) }
+    }
+
+    private func absenceToken(for look: Operation) -> Sequencer {
+        // If the shard has changed, no token is valid for the key.
+        let key = (try? store.locate(look)).map { _ in stableHash(store.key.bytes) } ?? 0
+        return store.absenceWatches.token(for: key, random: node.random.next())
     }
 }

@@ -52,11 +52,12 @@ extension GroupReplica {
         }
         do throws(DatabaseError) {
             if waiter.acks == .all { try checkVoters() }
-            // Lists and transactions run alone on their connection: all that came before them is applied.
+            // Routers send an operation on several keys only after the client's earlier writes to them are answered.
             let isTaken =
                 switch operation.code {
                 case .list: try serveList(operation, waiter: waiter)
                 case .transact: try takeTransaction(operation, waiter)
+                case .lookMany: try takeMultiKeyRead(operation, waiter)
                 default: try takeSingle(operation, waiter)
                 }
             guard isTaken else {
@@ -80,6 +81,9 @@ extension GroupReplica {
         _ operation: Operation, _ waiter: Waiter
     ) throws(DatabaseError) -> Bool {
         let owned = try store.locate(operation)
+        if operation.flags.contains(.watches) {
+            store.absenceWatches.track(stableHash(store.key.bytes), in: owned)
+        }
         var isTaken = try waitsForFormerOwner(operation, owned, waiter)
         if !isTaken { isTaken = try takePlace(operation, owned, waiter) }
         if isTaken { count(operation, owned) }
@@ -98,7 +102,7 @@ extension GroupReplica {
                 operation.bytes, keyHash: stableHash(store.key.bytes), waiter: waiter)
             return true
         case .update, .updateName: return try takeUpdate(operation, waiter)
-        case .get, .look, .list, .transact: return try takeRead(operation, owned, waiter)
+        case .get, .look, .list, .transact, .lookMany: return try takeRead(operation, owned, waiter)
         }
     }
 

@@ -3,6 +3,7 @@
 import KVBase
 import Metrics
 import NodeCore
+import ReplicationCore
 import ShardCore
 import StorageAPI
 import ValueCore
@@ -12,7 +13,7 @@ extension GroupReplica {
     /// Precondition: `store.key` holds its key.
     func takeUpdate(_ operation: Operation, _ waiter: Waiter) throws(DatabaseError) -> Bool {
         try checkLevel()
-        return try log(operation, [try subject(operation)], waiter)
+        return try log(operation.bytes, [try subject(operation)], waiter)
     }
 
     /// The same for a transaction. Every shard that it names must be here.
@@ -34,11 +35,36 @@ extension GroupReplica {
                 .tooLarge,
                 "\(updates) fields in one transaction, at most \(Limits.commandFieldsMax)")
         }
-        guard try log(operation, subjects, waiter, recordCount: transaction.recordCount) else {
-            return false
+        let isTaken = try resolvingAbsences(in: transaction, operation).withRawBytes {
+            (bytes) throws(DatabaseError) in
+            try log(bytes, subjects, waiter, recordCount: transaction.recordCount)
         }
+        guard isTaken else { return false }
         for one in transaction.operations { count(one, try store.locate(one)) }
         return true
+    }
+
+    /// The bytes of `operation`, with `.zero` in place of each valid token of `AbsenceWatches`.
+    private func resolvingAbsences(
+        in transaction: Transaction, _ operation: Operation
+    ) throws(DatabaseError) -> Bytes {
+        var watched = transaction.watched
+        for (place, one) in transaction.watched.enumerated()
+        where AbsenceWatches.isToken(one.sequencer) {
+            let owned = try store.locate(one.shard, one.epoch, one.key)
+            let key = stableHash(store.key.bytes)
+            let isValid = store.absenceWatches.isValid(one.sequencer, for: key, in: owned) {
+                // The entry of a write that was withdrawn may never come.
+                $0 > store.state.applied.index && requests.isWritten(key)
+            }
+            if isValid { watched[place].sequencer = .zero }
+        }
+        var writer = ByteWriter(reserving: operation.bytes.count)
+        writer.writeRaw(
+            UnsafeRawBufferPointer(rebasing: operation.bytes.dropLast(operation.value.count)))
+        writer.writeTransaction(watched: watched, operations: transaction.operations.count)
+        writer.writeRaw(UnsafeRawBufferPointer(rebasing: operation.bytes[writer.count...]))
+        return writer.take()
     }
 
     /// Log entries with such operations are unknown to the first release. Whoever sends one knows of the level already,
@@ -65,7 +91,7 @@ extension GroupReplica {
     }
 
     private func log(
-        _ operation: Operation, _ subjects: [RequestQueue.Subject], _ waiter: Waiter,
+        _ operation: UnsafeRawBufferPointer, _ subjects: [RequestQueue.Subject], _ waiter: Waiter,
         recordCount: Int = 1
     ) throws(DatabaseError) -> Bool {
         if let lack = disk.lackOfRoom, subjects.contains(where: \.demand.needsRoom) { throw lack }
@@ -73,10 +99,15 @@ extension GroupReplica {
             $0 + ($1.demand.answersValue ? $1.presentBytes : 0)
         }
         guard node.sessions[waiter]?.isBusy(for: answerBytes) != true else { return false }
-        switch requests.update(operation.bytes, subjects, waiter, recordCount: recordCount) {
+        switch requests.update(operation, subjects, waiter, recordCount: recordCount) {
         case .taken: markDirty()
         case .full: return false
         case .refused: throw queueIsFull()
+        }
+        guard !store.absenceWatches.isEmpty else { return true }
+        let entry = LogIndex(core.lastPosition.index.rawValue + UInt64(requests.unlogged.count))
+        for subject in subjects where subject.demand.needsRoom {
+            store.absenceWatches.didQueueWrite(subject.keyHash, at: entry)
         }
         return true
     }

@@ -47,6 +47,8 @@ struct ReadAnswer {
     /// The fields that are wanted of a small hash.
     var excerpt: HashExcerpt?
 
+    var isMissing: Bool { record?.isTombstone ?? true }
+
     /// Lends what the response to `operation` says.
     @inline(__always)
     func tell(

@@ -152,7 +152,10 @@ extension ReplicaStore {
     ) {
         switch decision.effect {
         case .put: changes.put(key.bytes, hash: hash, decision.sequencer, value, flags: flags)
-        case .putNew(let value): changes.put(key.bytes, hash: hash, decision.sequencer, value)
+        case .putNew(let value):
+            // Only names can be watched, and only updates create them.
+            absenceWatches.didCreate(hash)
+            changes.put(key.bytes, hash: hash, decision.sequencer, value)
         case .putTombstone:
             let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
             changes.put(

@@ -15,9 +15,13 @@ extension ReplicaStore {
     ) throws(DatabaseError) {
         let time = time(of: sequencer)
         // The batch cannot be written to while it lends a record.
-        guard let record = try withRecord(hash, at: time, { $0.map { NewValue($0.value) } }) else {
-            return
-        }
+        let found = try withRecord(hash, at: time) { $0.map { (NewValue($0.value), $0.sequencer) } }
+        guard let (record, hashSequencer) = found else { return }
+        // A condition that was read from the hash then still holds for the table.
+        let version = claim.flags.contains(.keepsSequencer) ? hashSequencer : sequencer
+        // Backups date the new records by the claim in either case.
+        changes.stepSequencer = sequencer
+        defer { changes.stepSequencer = nil }
         try record.withStored { (record) throws(DatabaseError) in
             let packed = try SmallHash(record)
             let heir: OwnedShard
@@ -31,7 +35,7 @@ extension ReplicaStore {
             var fields = packed.fields(at: time)
             while let field = try fields.next() {
                 try key.set(changes.contents.id, heir, field.name)
-                changes.put(key.bytes, hash: stableHash(key.bytes), sequencer, field.value)
+                changes.put(key.bytes, hash: stableHash(key.bytes), version, field.value)
             }
             try key.set(changes.contents.id, owned, claim.key)
             decision.error = nil

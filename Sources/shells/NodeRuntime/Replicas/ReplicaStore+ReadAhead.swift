@@ -14,7 +14,7 @@ extension ReplicaStore {
     func addKeysRead(taking operation: Operation, to wanted: inout WantedKeys) {
         switch operation.code {
         case .get, .look, .update, .updateName: addKey(of: operation, to: &wanted)
-        case .transact:
+        case .transact, .lookMany:
             for one in Self.small(operation)?.operations ?? [] { addKey(of: one, to: &wanted) }
         case .put, .delete, .list: break
         }

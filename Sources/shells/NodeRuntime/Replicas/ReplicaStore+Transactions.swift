@@ -10,6 +10,9 @@ extension ReplicaStore {
     static let transactionWorkMax = 16 << 20
     static let transactionIsTooLarge = DatabaseError(
         .tooLarge, "the transaction would read and write more than \(transactionWorkMax) bytes")
+    static let answersAreTooLarge = DatabaseError(
+        .tooLarge,
+        "the answers to the transaction would have more than \(Limits.atomicBytesMax) bytes")
 
     /// Everything that decides whether it takes effect is looked at by every replica, answered there or not.
     func applyTogether(
@@ -85,12 +88,7 @@ extension ReplicaStore {
                 return error
             }
             guard changes.workBytes <= end else { return Self.transactionIsTooLarge }
-            guard answers.count <= Limits.atomicBytesMax else {
-                return DatabaseError(
-                    .tooLarge,
-                    "the answers to the transaction would have more than \(Limits.atomicBytesMax) bytes"
-                )
-            }
+            guard answers.count <= Limits.atomicBytesMax else { return Self.answersAreTooLarge }
         }
         return nil
     }
@@ -135,6 +133,7 @@ extension ReplicaStore {
         let decision = try decide(
             operation, in: owned, sequencer, hash,
             asksPrevious: operation.flags.contains(.wantsPrevious))
+        if let error = decision.error, operation.flags.contains(.abortsOnError) { return error }
         if let error = decision.error, error.code == .isTable,
             case .fields = try RecordUpdate(operation.value).action
         {
@@ -157,7 +156,7 @@ extension ByteWriter {
         }
     }
 
-    fileprivate mutating func writeAnswer(
+    mutating func writeAnswer(
         to operation: Operation, _ record: StoredRecord?, _ excerpt: HashExcerpt?
     ) {
         func write(_ payload: UnsafeRawBufferPointer) {

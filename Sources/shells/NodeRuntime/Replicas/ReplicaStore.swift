@@ -39,6 +39,7 @@ final class ReplicaStore {
     private var countedAt: LogIndex?
     /// They hear of every batch. Each takes itself out before it ends.
     var readers: [Unmanaged<SnapshotReader>] = []
+    @exclusivity(unchecked) var absenceWatches = AbsenceWatches()
 
     /// A store as it is in the engine, or is to be made by `create`.
     init(
@@ -164,6 +165,8 @@ final class ReplicaStore {
 
     /// A snapshot that lies whole in its store takes the place of everything.
     func install(_ snapshot: StoreContents) throws(DatabaseError) {
+        // The snapshot skips writes.
+        absenceWatches = AbsenceWatches()
         begin()
         changes.contents = snapshot
         changes.contents.garbage = garbage + [StorageLayout.range(id)] + snapshot.garbage

@@ -1,0 +1,80 @@
+// WATCH of a missing key: a key that was created and deleted again leaves no record to compare.
+
+import KVBase
+import ShardCore
+
+/// Tokens that certify that a key has stayed missing. They exist only in the memory of the leader that issued them.
+///
+/// A transaction carries a token in place of the watched sequencer. The leader replaces a valid token with `.zero`
+/// before logging. Any other token matches no record, so all replicas abort the transaction, using only the log.
+///
+/// Keys are identified by the hash of their storage key. A collision can only invalidate a token.
+public struct AbsenceWatches: Sendable {
+    /// A key stays tracked until at least this many other keys have been watched.
+    public static let capacity = 65_536
+
+    private struct Watch {
+        /// Nil until a read finds the key missing, and again once the key is created.
+        var token: Sequencer?
+        /// While a shard is in another group, its writes are not seen here. It returns with a higher epoch.
+        let shard: ShardID
+        let epoch: Epoch
+        /// The last log entry that may create the key.
+        var lastWrite = LogIndex.none
+
+        func covers(_ owned: OwnedShard) -> Bool {
+            shard == owned.shard.id && epoch == owned.lowestEpoch
+        }
+    }
+
+    /// Two generations without a common key. The older one is dropped when the recent one is full.
+    private var recent: [UInt64: Watch] = [:]
+    private var older: [UInt64: Watch] = [:]
+
+    public init() {}
+
+    public var isEmpty: Bool { recent.isEmpty }
+
+    /// No record has a sequencer with this time.
+    public static func isToken(_ sequencer: Sequencer) -> Bool { sequencer.time == .max }
+
+    /// Call when the read of a WATCH is admitted, so that writes queued behind it are noticed.
+    public mutating func track(_ key: UInt64, in owned: OwnedShard) {
+        let known = recent.removeValue(forKey: key) ?? older.removeValue(forKey: key)
+        if recent.count >= Self.capacity { (older, recent) = (recent, [:]) }
+        recent[key] =
+            known.flatMap { $0.covers(owned) ? $0 : nil }
+            ?? Watch(shard: owned.shard.id, epoch: owned.lowestEpoch)
+    }
+
+    /// Call when that read finds the key missing. The token of an untracked key is never valid.
+    public mutating func token(for key: UInt64, random: UInt64) -> Sequencer {
+        if let token = (recent[key] ?? older[key])?.token { return token }
+        let token = Sequencer(
+            time: .max, counter: UInt32(random >> 32),
+            node: NodeID(UInt32(truncatingIfNeeded: random)))
+        recent[key]?.token = token
+        older[key]?.token = token
+        return token
+    }
+
+    /// A write that may create the key was queued for the log entry `index`.
+    public mutating func didQueueWrite(_ key: UInt64, at index: LogIndex) {
+        recent[key]?.lastWrite = index
+        older[key]?.lastWrite = index
+    }
+
+    public mutating func didCreate(_ key: UInt64) {
+        guard !isEmpty else { return }
+        recent[key]?.token = nil
+        older[key]?.token = nil
+    }
+
+    /// Whether the key has been missing since `token` was issued, and no pending write may create it.
+    public func isValid(
+        _ token: Sequencer, for key: UInt64, in owned: OwnedShard, isPending: (LogIndex) -> Bool
+    ) -> Bool {
+        guard let watch = recent[key] ?? older[key] else { return false }
+        return watch.token == token && watch.covers(owned) && !isPending(watch.lastWrite)
+    }
+}

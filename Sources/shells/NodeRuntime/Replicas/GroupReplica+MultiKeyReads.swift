@@ -1,0 +1,106 @@
+// `lookMany`: several keys read at one position of the log, without a log entry.
+
+import KVBase
+import Metrics
+import NodeCore
+import ShardCore
+import StorageAPI
+import WireProtocol
+
+extension GroupReplica {
+    /// The router repeats the read as a transaction, which can wait for a former owner, expire records and spread
+    /// slow lookups over several turns.
+    private static let needsLog = DatabaseError(.refused, "this read must go through the log")
+
+    /// Answers now, or behind the last pending write to any of the keys. False: the operation has to come again.
+    func takeMultiKeyRead(_ operation: Operation, _ waiter: Waiter) throws(DatabaseError) -> Bool {
+        let looks = try operation.looks()
+        let (time, end) = (readTime, node.now + NodeServer.engineShare)
+        var subjects: [RequestQueue.Subject] = []
+        var answers = ByteWriter()
+        answers.write(UInt32(looks.count))
+        for look in looks {
+            let before = answers.count
+            try read(look, at: time, into: &answers)
+            guard answers.count <= Limits.atomicBytesMax else {
+                throw ReplicaStore.answersAreTooLarge
+            }
+            guard node.sessions[waiter]?.isBusy(for: answers.count) != true else { return false }
+            guard node.now <= end else { throw Self.needsLog }
+            subjects.append(
+                RequestQueue.Subject(
+                    keyHash: stableHash(store.key.bytes), presentBytes: answers.count - before,
+                    demand: WriteDemand()))
+        }
+        switch requests.read(operation.bytes, of: subjects, waiter) {
+        case .now: respond(to: waiter, with: answers)
+        case .taken: break
+        case .full: return false
+        }
+        for (look, subject) in zip(looks, subjects) {
+            let owned = try store.locate(look)
+            count(look, owned)
+            node.tableLoads.add(to: owned.shard.table, sent: subject.presentBytes)
+            node.load.add(bytes: subject.presentBytes, to: owned, group: group)
+        }
+        node.metrics.gets.increment(by: UInt64(looks.count))
+        return true
+    }
+
+    /// Answers at the read's position in the batch under construction, whose current entry begins with `sequencer`.
+    func serveMultiKeyRead(
+        _ operation: Operation, _ waiter: Waiter, _ sequencer: Sequencer
+    ) throws(DatabaseError) {
+        let looks = try operation.looks()
+        var answers = ByteWriter()
+        answers.write(UInt32(looks.count))
+        for look in looks {
+            try store.read(look, sequencer) { answers.writeAnswer(to: look, $0, $1) }
+            guard answers.count <= Limits.atomicBytesMax else {
+                throw ReplicaStore.answersAreTooLarge
+            }
+        }
+        respond(to: waiter, with: answers)
+    }
+
+    /// Leaves the storage key in `store.key`.
+    private func read(
+        _ look: Operation, at time: ReadTime, into answers: inout ByteWriter
+    ) throws(DatabaseError) {
+        let owned = try store.locate(look)
+        if owned.isImporting,
+            !owned.isNewest(try store.version(of: store.key.bytes), store.key.routedKey)
+        {
+            throw Self.needsLog
+        }
+        let names = try look.fieldNames()
+        var (isExpiring, isDamaged) = (false, false)
+        try store.engine.get(store.key.bytes) { bytes in
+            switch ReadFinding(bytes, for: look, names, at: time) {
+            case .answer(let found, _):
+                answers.writeAnswer(to: look, found.isMissing ? nil : found.record, found.excerpt)
+            case .ending: isExpiring = true
+            case .damaged: isDamaged = true
+            }
+        }
+        if isDamaged { throw stopDamaged() }
+        if isExpiring { throw Self.needsLog }
+    }
+
+    private func respond(to waiter: Waiter, with answers: ByteWriter) {
+        answers.bytes.withUnsafeBytes {
+            node.answer(waiter, flags: [], sequencer: .zero, payload: $0)
+        }
+    }
+}
+
+extension Operation {
+    fileprivate func looks() throws(DatabaseError) -> [Operation] {
+        var reader = ByteReader(value)
+        let parts = try Transaction(from: &reader)
+        guard parts.watched.isEmpty, parts.operations.allSatisfy({ $0.code == .look }) else {
+            throw DatabaseError(.invalidRequest, "a multi-key read may contain only looks")
+        }
+        return parts.operations
+    }
+}
