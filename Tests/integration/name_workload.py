@@ -220,6 +220,7 @@ class Accounts(Subject):
         """As programs do that compute the new values themselves."""
         both = (source, target)
         if session.ask([("WATCH", *(self.names[one] for one in both))]) != [b"OK"]:
+            session.ask([("UNWATCH",)])
             return
         seen = session.take(self, [
             Step([self.command(one, "GET")], lambda state, one=one: (state, text(state[one])), self.names[one])

@@ -373,7 +373,7 @@ def test_names_of_keys_and_tables_are_found_alike(client, prefix):
     for name in hashes:
         client.hset(name, "k", "v")
     # One of them is a table.
-    client.execute_command("KV.GET", f"{prefix}:h0", "k")
+    client.execute_command("KV.PUT", f"{prefix}:h0", "k", "v")
     before = client.dbsize()
     assert before >= 35
     for count in (3, 100):
@@ -476,7 +476,8 @@ def test_fields_of_small_hashes_expire_one_by_one_and_with_their_hash(client, pr
 def test_names_that_no_table_may_have_are_those_of_small_hashes(client, name):
     assert client.hset(name, "k", "v") == 1 and client.hgetall(name) == {"k": "v"}
     with pytest.raises(redis.ResponseError, match="table name"):
-        client.execute_command("KV.GET", name, "k")
+        client.execute_command("KV.PUT", name, "k", "v")
+    assert client.execute_command("KV.GET", name, "k")[0] == "v"
     assert client.delete(name) == 1
 
 
@@ -600,6 +601,9 @@ KV.CREATE :t -> OK
 WATCH :a :t -> WRONGTYPE only plain keys are watched; a record of a table is changed under a condition with KV.PUT table \
 key value IF sequencer
 SET :a 8 -> OK
+MULTI -> OK
+INCR :a -> QUEUED
+EXEC -> nil
 MULTI -> OK
 INCR :a -> QUEUED
 EXEC -> [9]

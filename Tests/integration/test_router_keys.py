@@ -455,20 +455,34 @@ def test_a_hash_goes_on_when_no_table_is_made_of_it(fake, router, names):
     for number in range(200):
         assert client.hset("user:1", number, "v" * 1_000) == 1
     assert client.hlen("user:1") == 200 and asked == [4]
-    assert error_of(lambda: client.execute_command("KV.GET", "user:1", "1")) == (
+    assert error_of(lambda: client.execute_command("KV.DEL", "user:1", "1")) == (
         "there are enough tables")
 
 
-def test_own_commands_make_a_table_of_a_small_hash(fake, router, names):
+def test_only_own_writes_make_a_table_of_a_small_hash(fake, router, names):
     client = router.redis()
     for number, line in enumerate(("KV.GET a", "KV.PUT a 2", "KV.DEL a", "KV.LIST")):
         name = f"user:{number}"
         client.hset(name, mapping={"a": "1", "b": "2"})
         command, *words = line.split()
         assert client.execute_command(command, name, *words)
-        assert name in fake.tables and client.hget(name, "b") == b"2"
+        assert (name in fake.tables) == (command in ("KV.PUT", "KV.DEL")) and client.hget(name, "b") == b"2"
     client.hset("_user", "a", "1")
-    assert "table name" in error_of(lambda: client.execute_command("KV.GET", "_user", "a"))
+    assert "table name" in error_of(lambda: client.execute_command("KV.DEL", "_user", "a"))
+
+
+def test_conditional_writes_keep_a_hash_small_before_format_version_6(fake, router, names):
+    """There a conversion would change the sequencer that KV.GET has answered."""
+    client = router.redis()
+    execute = client.execute_command
+    client.hset("user:1", mapping={"a": "1", "b": "2"})
+    _, first = execute("KV.GET", "user:1", "a")
+    second = execute("KV.PUT", "user:1", "a", "3", "IF", first)
+    assert execute("KV.GET", "user:1", "a") == [b"3", second]
+    assert error_of(lambda: execute("KV.PUT", "user:1", "a", "4", "IF", first)).startswith("CONDITION ")
+    assert execute("KV.DEL", "user:1", "a", "IF", second) == 1
+    assert error_of(lambda: execute("KV.PUT", "user:1", "x", "4", "IF", execute("KV.GET", "user:1", "b")[1])).startswith("CONDITION ")
+    assert client.hgetall("user:1") == {b"b": b"2"} and "user:1" not in fake.tables
 
 
 def test_a_hash_that_is_deleted_before_it_becomes_a_table_is_gone(fake, router, names):
@@ -478,10 +492,10 @@ def test_a_hash_that_is_deleted_before_it_becomes_a_table_is_gone(fake, router, 
         fake._table = answer
         del fake.records[fake.tables[NAMES][2][0][0]][b"user:1"]
         answer(writer, reader)
-    for words, expected in ((["KV.GET", "user:1", "a"], None), (["KV.DEL", "user:1", "a"], 0)):
-        client.hset("user:1", "a", "1")
-        fake._table = delete_first
-        assert client.execute_command(*words) == expected and not client.exists("user:1")
+    client.hset("user:1", "a", "1")
+    fake._table = delete_first
+    assert client.execute_command("KV.DEL", "user:1", "a") == 0 and not client.exists("user:1")
+    assert client.execute_command("KV.GET", "user:1", "a") is None
     client.hset("user:1", "a", "1")
     fake._table = delete_first
     assert client.execute_command("KV.PUT", "user:1", "b", "2")
@@ -503,7 +517,7 @@ def test_a_hash_becomes_a_table_though_another_client_wanted_an_empty_one(fake, 
     client = router.redis()
     client.hset("user:1", "a", "1")
     refuse_once(fake, fake_cluster.TABLE_EXISTS, "there is a hash of that name")
-    assert client.execute_command("KV.GET", "user:1", "a")[0] == b"1" and "user:1" in fake.tables
+    assert client.execute_command("KV.DEL", "user:1", "a") == 1 and "user:1" in fake.tables
 
 
 def drop_unheard(fake, client):

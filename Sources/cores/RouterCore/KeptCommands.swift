@@ -30,10 +30,12 @@ public struct KeptCommands: Sendable {
     private var byteCount = 0
     /// Some may have to be executed again.
     public private(set) var hasRefused = false
+    /// Atomic multi-key commands, which also may be sent again and must not be overtaken.
+    public var multiKey = MultiKeyQueue()
 
     public init() {}
 
-    public var isEmpty: Bool { entries.isEmpty }
+    public var isEmpty: Bool { entries.isEmpty && multiKey.isEmpty }
 
     /// Keeps the command of the youngest slot of `ring`.
     public mutating func keep(

@@ -17,11 +17,11 @@ public struct Destination: Hashable, Sendable {
 }
 
 extension OperationCode {
-    /// Answers what one key has, as of its place between the writes of the same client.
-    var isRead: Bool { self == .get || self == .look }
-    /// Names several keys, with their shards, and runs alone on its connection. So it is bound to its group: when
+    /// Answers what its keys have, as of its place between the writes of the same client.
+    var isRead: Bool { self == .get || self == .look || self == .lookMany }
+    /// Names several keys, with their shards. So it is bound to its group: when
     /// shards moved on, its owner plans it anew.
-    var isPlanned: Bool { self == .list || self == .transact }
+    var isPlanned: Bool { self == .list || self == .transact || self == .lookMany }
 }
 
 /// One operation. Its place in the slab is its token on the wire.
@@ -91,8 +91,8 @@ struct PendingOperation {
 
     var isWrite: Bool { code.isWrite }
     var isStale: Bool { flags.contains(.stale) }
-    /// Has no place among its client's operations for a key.
-    var isApart: Bool { code.isPlanned || isStale }
+    /// Has no place among its client's operations for a key. All its `lookMany` count as reads of one key.
+    var isApart: Bool { code.isPlanned && code != .lookMany || isStale }
     /// The client has its answer, and the place waits for the node.
     var isLeft: Bool { state == .abandoned || state == .told }
     /// It may have taken effect, or may yet.

@@ -93,7 +93,9 @@ extension RequestRouter {
             value.bytes.withUnsafeBytes {
                 writer.writeOperationForm(
                     group: form.group, shard: form.shard, epoch: form.epoch, code: form.code,
-                    flags: form.flags, number: form.number, key: form.key, value: $0)
+                    flags: form.flags, number: form.number,
+                    expected: form.flags.contains(.conditional) ? form.expected : nil,
+                    key: form.key, value: $0)
             }
             return writer.take()
         }

@@ -224,6 +224,22 @@ extension RequestRouter {
 
     // MARK: Order
 
+    /// Whether a single-key operation of the client may be pending on a key with one of these hashes. To bound the
+    /// search, a client with more than 256 pending operations counts as having one.
+    public func mayHavePending(_ keys: Set<UInt64>, of client: UInt32) -> Bool {
+        var index = clients[Int(client)].last
+        for _ in 0...256 {
+            guard index != PendingOperation.none else { return false }
+            if !operations[Int(index)].code.isPlanned,
+                keys.contains(withKey(of: index) { stableHash($0) })
+            {
+                return true
+            }
+            index = operations[Int(index)].previousOfClient
+        }
+        return true
+    }
+
     func firstHeld(of client: UInt32) -> UInt32? {
         let first = clients[Int(client)].firstHeld
         return first == PendingOperation.none ? nil : first
@@ -308,6 +324,10 @@ extension RequestRouter {
     func twinHash(_ index: UInt32) -> UInt64 {
         let operation = operations[Int(index)]
         let owner = UInt64(operation.destination.client) << 32 | UInt64(operation.table.rawValue)
+        // Their key is empty, but they are no twins of operations on the empty key.
+        if operation.code.isPlanned {
+            return SeededRandom.mix(SeededRandom.mix(owner) ^ UInt64(operation.code.rawValue))
+        }
         return SeededRandom.mix(owner ^ withKey(of: index) { stableHash($0) })
     }
 

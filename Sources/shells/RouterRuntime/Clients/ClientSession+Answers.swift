@@ -16,6 +16,8 @@ struct PartCollection {
     private(set) var error: DatabaseError?
     /// GETRANGE: what is answered of the value.
     let range: ByteRange?
+    /// For the first part that names a key: the later ones that name it again, and get the same reply.
+    var repeats: [Int: [Int]] = [:]
 
     init(parts count: Int = 0, range: ByteRange? = nil) {
         replies = Array(repeating: [], count: count)
@@ -24,15 +26,13 @@ struct PartCollection {
 
     mutating func keep(_ reply: Bytes, at place: Int) {
         guard error == nil else { return }
-        guard byteCount + reply.count <= ClientSession.wholeTableBytesMax else {
-            return note(
-                DatabaseError(
-                    .tooLarge,
-                    "the values have more than \(ClientSession.wholeTableBytesMax >> 20) MiB "
-                        + "together: ask for fewer"))
+        let others = repeats[place] ?? []
+        byteCount += reply.count * (1 + others.count)
+        guard byteCount <= ClientSession.wholeTableBytesMax else {
+            return note(ClientSession.valuesAreTooLarge)
         }
-        byteCount += reply.count
         replies[place] = reply
+        for other in others { replies[other] = reply }
     }
 
     mutating func note(_ error: DatabaseError) {
@@ -47,12 +47,48 @@ struct PartCollection {
 }
 
 extension ClientSession {
+    static let valuesAreTooLarge = DatabaseError(
+        .tooLarge,
+        "the values have more than \(wholeTableBytesMax >> 20) MiB together: ask for fewer")
+
+    /// Calls `read` for the keys at `places`, the parts of `slot`. If the reply could exceed its limit, a repeated key is
+    /// read only once: otherwise a short command could make a node send gigabytes.
+    func forEachDistinct(
+        _ places: Range<Int>, of command: ParsedCommand, _ slot: UInt32,
+        _ read: (UnsafeRawBufferPointer, Destination) -> Void
+    ) {
+        // A transaction has a lower limit, which the node enforces.
+        let mayExceed =
+            places.count * Limits.valueBytesMax > Self.wholeTableBytesMax && collecting == nil
+            && collections[slot] != nil
+        var parts = Array(0..<places.count)
+        if mayExceed {
+            var firstParts = [Bytes: Int](minimumCapacity: parts.count)
+            parts = parts.filter { part in
+                let key = command.bytes(places.lowerBound + part)
+                guard let first = firstParts[key] else {
+                    firstParts[key] = part
+                    return true
+                }
+                collections[slot]!.repeats[first, default: []].append(part)
+                return false
+            }
+            ring[slot].remaining = UInt32(parts.count)
+        }
+        for part in parts where ring.isOpen(slot) {
+            read(command[places.lowerBound + part], Destination(client, slot, UInt32(part)))
+        }
+    }
+
     // MARK: Answers
 
     /// Takes the answer of one operation of this session.
     func answer(_ destination: Destination, _ answer: OperationAnswer) {
         // A list that failed leaves pages behind.
         guard isWaiting(for: destination) else { return }
+        if destination.part == Self.allKeysPart, !kept.multiKey.isEmpty {
+            return multiKeyDidAnswer(destination, answer)
+        }
         if !readsOfDropped.isEmpty, takesAsLook(destination, answer) { return }
         let slot = ring[destination.slot]
         let id = CommandID(rawValue: slot.kind)!
@@ -71,6 +107,11 @@ extension ClientSession {
         case .table: answerTable(destination, id, answer)
         // RENAME and MSETNX would wait for the record that they are told is not there.
         case .gone where exchange != nil: self.answer(destination, Self.nameIsNotFree)
+        // Releasing the claim counts as a change: until then the node cannot certify that the key is missing.
+        case .gone where id == .watch:
+            var unknown = OperationAnswer.nothing
+            unknown.sequencer = WatchedName.neverMatches
+            settle(destination, id, unknown)
         case .gone: settle(destination, id, .nothing)
         case .unknown where id == .nameLook: settle(destination, id, answer)
         case .unknown:
@@ -122,7 +163,7 @@ extension ClientSession {
         }
     }
 
-    private static let tableInTheWay = DatabaseError(
+    static let tableInTheWay = DatabaseError(
         .wrongKind,
         DatabaseError.wrongKind.message
             + ": it is a table, which DEL drops with all its records")
@@ -147,11 +188,11 @@ extension ClientSession {
         }
         let slot = ring[destination.slot]
         let error = error(of: id, answer)
-        if id == .watch, error == nil, answer.isFound {
+        if id == .watch, error == nil {
             watched[Int(destination.part)].sequencer = answer.sequencer
         }
+        defer { if id.readsManyKeys || id == .mset || id == .del { drainMultiKey() } }
         if slot.remaining == 1, collections.isEmpty {
-            if id == .watch, error != nil { watchDidFail(slot) }
             count(id.operationClass, error?.code, slot: destination.slot)
             finish(destination.slot) { writer in
                 if let error {
@@ -218,10 +259,13 @@ extension ClientSession {
         }
         collectedBytes += (collections[serial]?.byteCount ?? 0) - before
         ring[serial] = slot
-        guard slot.remaining == 0 else { return }
+        // A read that is too large need not wait for its other values: answers for a slot that has left the ring are ignored.
+        let isRefused =
+            id.operationClass == .get && ring.isHead(serial) && readsOfDropped.isEmpty
+            && collections[serial]?.error?.code == .tooLarge
+        guard slot.remaining == 0 || isRefused else { return }
         let collection = collections.removeValue(forKey: serial)
         collectedBytes -= collection?.byteCount ?? 0
-        if id == .watch, collection?.error != nil { watchDidFail(slot) }
         count(id.operationClass, collection?.error?.code, slot: serial)
         finish(serial) { writer in
             if let error = collection?.error {
@@ -254,7 +298,7 @@ extension ClientSession {
 
     /// Writes the reply of a command to its only operation, or the last one; of one that answers an array, the element
     /// for this operation. `range`: of GETRANGE.
-    private func write(
+    func write(
         _ id: CommandID, _ answer: OperationAnswer, tally: UInt32, _ range: ByteRange?,
         _ writer: inout RESPWriter
     ) {

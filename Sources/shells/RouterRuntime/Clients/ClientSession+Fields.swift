@@ -151,7 +151,9 @@ extension ClientSession {
                     command, id,
                     (start..<command.count).map { FieldUpdate(command[$0], update) })
             }
-            forEachField(of: command, from: start, id) { route, field, destination in
+            forEachField(
+                of: command, from: start, id, isIdempotent: id == .hgetex && !update.mayRemove
+            ) { route, field, destination in
                 submit(update, route, field, destination)
             }
         } catch {
@@ -212,14 +214,19 @@ extension ClientSession {
         return checkSizes(command)
     }
 
-    /// Precondition: the table is there.
+    /// `isIdempotent`: a repeated field gets the same answer. Precondition: the table is there.
     private func forEachField(
-        of command: ParsedCommand, from start: Int, _ id: CommandID,
+        of command: ParsedCommand, from start: Int, _ id: CommandID, isIdempotent: Bool = true,
         _ body: (ClusterMap.Route, UnsafeRawBufferPointer, Destination) -> Void
     ) {
         let count = command.count - start
         let slot = openSlot(id, parts: count)
         collections[slot] = PartCollection(parts: count)
+        if isIdempotent {
+            return forEachDistinct(start..<command.count, of: command, slot) {
+                body(route(command, key: $0)!, $0, $1)
+            }
+        }
         for part in 0..<count {
             let field = command[start + part]
             body(route(command, key: field)!, field, Destination(client, slot, UInt32(part)))

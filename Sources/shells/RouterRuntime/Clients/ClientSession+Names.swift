@@ -141,6 +141,7 @@ extension ClientSession {
             isMapConfirmed || map.route(ofName: command[1]) != nil
                 || places.allSatisfy({ map.clientTable(named: command[$0]) != nil })
         else { return confirmMap(command) }
+        if id.readsManyKeys, executeAtomically(command, id) { return }
         let slot = openSlot(id, parts: places.count)
         if id.answersEach || range != nil {
             collections[slot] = PartCollection(parts: places.count, range: range)
@@ -148,9 +149,7 @@ extension ClientSession {
         // The deadline of a small hash itself stands behind its fields, of which none is wanted.
         let fields: Bytes = id.deadlineQuestion == nil ? [] : Self.noFields
         if id == .keyMemory { ring[slot].tally = UInt32(command[places.lowerBound].count) }
-        for (part, place) in places.enumerated() {
-            look(at: command[place], flags, Destination(client, slot, UInt32(part)), fields)
-        }
+        forEachDistinct(places, of: command, slot) { look(at: $0, flags, $1, fields) }
     }
 
     /// An encoded list.
@@ -219,12 +218,12 @@ extension ClientSession {
 
     func submit(
         _ update: RecordUpdate, _ route: ClusterMap.Route, _ name: UnsafeRawBufferPointer,
-        _ destination: Destination
+        _ destination: Destination, flags: OperationFlags = [], expected: Sequencer? = nil
     ) {
         router.updates.removeAll()
         update.encode(into: &router.updates)
         router.updates.bytes.withUnsafeBytes {
-            submit(.updateName, [], nil, route, name, $0, destination)
+            submit(.updateName, flags, expected, route, name, $0, destination)
         }
     }
 
@@ -244,6 +243,14 @@ extension ClientSession {
         guard checkSizes(command) else { return }
         let isTable = command.names.map { self.isTable(command[$0]) }
         for (part, place) in command.names.enumerated() where isTable[part] {
+            // A user who could delete the hash can delete the table that it became.
+            if router.core.map.clientTable(named: command[place])?.table.isConvertedHash == true,
+                account?.rights.cover(.drop, on: command[place]) == false
+            {
+                // Tables are dropped by name, and an old map may not show that another table has it now.
+                guard isMapConfirmed || reopened != nil else { return confirmMap(command) }
+                continue
+            }
             guard checkRights(.drop, on: command[place]) else { return }
         }
         let hasKeys = router.core.map.route(ofName: command[1]) != nil
@@ -270,6 +277,8 @@ extension ClientSession {
             if mayBecomeTable { mode = .waitingForEarlier }
             return submit(
                 RecordUpdate(.value(ValueUpdate(.remove))), route, command[1], open(command, .del))
+        } else if executeAtomically(command, .del) {
+            return
         }
         let slot = openSlot(.del, parts: count)
         var tables: [(name: String, part: UInt32)] = []

@@ -94,7 +94,11 @@ extension ClientSession {
         }
         guard var route = route(command, key: command[2]) else {
             guard context == nil else {
-                return missing(command) { $0.error(Self.takesNoContext) }
+                return isMapConfirmed ? reply(Self.takesNoContext) : confirmMap(command)
+            }
+            // Before format version 6 a conversion changes the sequencer that the client has read.
+            if let expected, expected != .zero, isHashFound, router.level < .sixth {
+                return changeField(command, .kvPut, .set(command[3]), if: expected, acks: acks)
             }
             return createFirst(command)
         }
@@ -156,6 +160,16 @@ extension ClientSession {
         }
         guard checkSizes(key: command[2], value: Self.nothing) else { return }
         guard let route = route(command, key: command[2]) else {
+            if context != nil, isHashFound || collecting != nil && isMapConfirmed {
+                return reply(Self.takesNoContext)
+            }
+            // A transaction cannot look first whether the name is a small hash. For the level, see `kvPut`.
+            let isInPlace =
+                collecting != nil
+                ? isMapConfirmed : expected != nil && isHashFound && router.level < .sixth
+            if isInPlace, router.core.map.route(ofName: command[1]) != nil {
+                return changeField(command, .kvDel, .remove, if: expected)
+            }
             guard expected == nil || !isMapConfirmed else {
                 return reply(DatabaseError(.conditionFailed, "there is no such table"))
             }
@@ -197,13 +211,9 @@ extension ClientSession {
         }
         guard checkSizes(key: command[2], value: Self.nothing) else { return }
         guard let route = route(command, key: command[2]) else {
-            return missing(command) { writer in
-                if ageMax == nil {
-                    writer.null()
-                } else {
-                    writer.record(nil, age: .zero)
-                }
-            }
+            // The name of a very long field does not fit into the request.
+            let fields = command[2].count < Limits.valueBytesMax / 2 ? 2..<3 : nil
+            return readHash(command, .kvGet, fields: fields, isQuorum: isQuorum)
         }
         if isQuorum || ageMax != nil, !knowsAge(route) { return reply(Self.knowsNoAge) }
         let slot = openSlot(.kvGet)
@@ -244,16 +254,25 @@ extension ClientSession {
         for place in 0..<fields where !checkSizes(key: command[2 + place], value: Self.nothing) {
             return
         }
-        guard let first = route(command, key: command[2]) else {
+        guard route(command, key: command[2]) != nil else {
             return readHash(command, .hmget, fields: 2..<command.count)
         }
         let slot = openSlot(.hmget, parts: fields)
         collections[slot] = PartCollection(parts: fields)
-        for place in 0..<fields {
-            let key = command[2 + place]
-            let route = place == 0 ? first : route(command, key: key)!
-            submit(
-                .get, [], nil, route, key, Self.nothing, Destination(client, slot, UInt32(place)))
+        forEachDistinct(2..<command.count, of: command, slot) { key, destination in
+            submit(.get, [], nil, route(command, key: key)!, key, Self.nothing, destination)
+        }
+    }
+
+    func kvList(_ command: ParsedCommand) {
+        do throws(DatabaseError) {
+            let query = try ListWalk.Query(kvList: command)
+            guard isTable(command[1]) else {
+                return readHash(command, .kvList, isQuorum: query.isQuorum)
+            }
+            begin(.kvList, query)
+        } catch {
+            reply(error)
         }
     }
 

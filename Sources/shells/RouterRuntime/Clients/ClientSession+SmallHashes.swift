@@ -1,7 +1,7 @@
 // Commands on hashes that no table of the map is.
 //
 // Such a hash is packed into the record of its name, so each command is one operation there, however many fields it
-// names. It becomes a table when it outgrows the record, or when a command wants one: then what was under way is
+// names. It becomes a table when it outgrows the record, or when a write wants one: then what was under way is
 // executed again, into the same slot.
 
 import EventLoop
@@ -10,6 +10,7 @@ import RESP
 import RouterCore
 import ShardCore
 import ValueCore
+import WireProtocol
 
 extension ClientSession {
     /// Bytes of commands on small hashes that one client may have under way. Those of some clients and what
@@ -32,19 +33,25 @@ extension ClientSession {
     }
 
     /// Reads the fields that stand at `places`, or all.
-    func readHash(_ command: ParsedCommand, _ id: CommandID, fields places: Range<Int>? = nil) {
+    func readHash(
+        _ command: ParsedCommand, _ id: CommandID, fields places: Range<Int>? = nil,
+        isQuorum: Bool = false
+    ) {
         guard let route = router.core.map.route(ofName: command[1]) else {
             guard isMapConfirmed else { return confirmMap(command) }
-            return reply { write(id, command, [], &$0) }
+            return reply { write(id, command, [], .zero, &$0) }
         }
-        guard command.byteCount - command[1].count <= Limits.valueBytesMax else {
+        guard
+            id == .kvGet || id == .kvList
+                || command.byteCount - command[1].count <= Limits.valueBytesMax
+        else {
             return refuseLength()
         }
         let destination = open(command, id)
         var names = ByteWriter()
         if let places { names.write(list: places) { $0.write(command[$1]) } }
         names.bytes.withUnsafeBytes {
-            submit(.look, [], nil, route, command[1], $0, destination)
+            submit(.look, isQuorum ? .quorumRead : [], nil, route, command[1], $0, destination)
         }
     }
 
@@ -91,6 +98,26 @@ extension ClientSession {
             }
         }
         submit(RecordUpdate(.fields(fields, options)), route, name, open(command, id))
+    }
+
+    /// KV.PUT or KV.DEL on a hash that stays small. Its fields have the sequencer of the whole hash.
+    func changeField(
+        _ command: ParsedCommand, _ id: CommandID, _ change: ValueUpdate.Change,
+        if expected: Sequencer?, acks: WriteAcks? = nil
+    ) {
+        guard var route = router.core.map.route(ofName: command[1]) else {
+            return reply(Self.lacksTableOfNames)
+        }
+        guard command.byteCount - command[1].count <= Limits.valueBytesMax else {
+            return refuseLength()
+        }
+        let destination = open(command, id)
+        if acks == .all { route.acks = .all }
+        if acks != nil { ring[destination.slot].tally = Self.tellsLevel }
+        let presence: UpdateOptions = expected.map { $0 == .zero ? .ifAbsent : .ifPresent } ?? []
+        submit(
+            RecordUpdate(.fields([FieldUpdate(command[2], ValueUpdate(change, nil, presence))])),
+            route, command[1], destination, expected: expected == .zero ? nil : expected)
     }
 
     /// A slot for a command that is one operation, and may have to be executed again.
@@ -142,9 +169,24 @@ extension ClientSession {
             }
             if isRead {
                 let fields = try answer.hashFields()
-                end(slot, id) { writer in
-                    CommandReader.read(kept.command(of: slot)) { write(id, $0, fields, &writer) }
+                CommandReader.read(kept.command(of: slot)) { command in
+                    if let error = objection(toReplyOf: id, command, fields) {
+                        return end(slot, id, error) { $0.error(error) }
+                    }
+                    end(slot, id) { write(id, command, fields, answer.sequencer, &$0) }
                 }
+            } else if id == .kvPut || id == .kvDel {
+                let field = try answer.fieldAnswers().fields[0].answer
+                guard field.isMet else {
+                    throw DatabaseError(
+                        .conditionFailed,
+                        field.existed
+                            ? "the record has sequencer \(answer.sequencer)" : "there is no record")
+                }
+                var answer = answer
+                if !field.existed { answer.flags.remove(.found) }
+                let tally = ring[slot].tally
+                end(slot, id) { write(id, answer, tally: tally, nil, &$0) }
             } else {
                 let (hash, fields) = try answer.fieldAnswers()
                 if hash.isLarge {
@@ -157,6 +199,33 @@ extension ClientSession {
         } catch {
             end(slot, id, error) { $0.error(error) }
         }
+    }
+
+    /// HMGET and HRANDFIELD can repeat fields, so their replies are measured before they are built.
+    private func objection(
+        toReplyOf id: CommandID, _ command: ParsedCommand, _ fields: [SmallHash.Field]
+    ) -> DatabaseError? {
+        var (byteCount, elements) = (0, 0)
+        if id == .hmget {
+            elements = command.count - 2
+            for place in 2..<command.count {
+                byteCount += fields.value(of: command[place])?.content.count ?? 0
+            }
+        } else if id == .hrandfield, command.count > 2, !fields.isEmpty,
+            let count = Int64(canonical: command[2]), count < 0
+        {
+            // The expected size; `writeSample` checks the actual one.
+            elements = Int(-count)
+            let total = fields.reduce(0) {
+                $0 + $1.name.count + (command.count == 4 ? $1.value.content.count : 0)
+            }
+            byteCount = elements * total / fields.count
+        } else {
+            return nil
+        }
+        guard byteCount <= Self.wholeTableBytesMax else { return Self.valuesAreTooLarge }
+        // An element has at least 6 bytes of framing.
+        return admitsValue(of: byteCount + 6 * elements) ? nil : Self.leavesUnread
     }
 
     private func end(
@@ -172,10 +241,11 @@ extension ClientSession {
     // MARK: Executing again
 
     /// Whether the command is for a table that may have been a small hash when earlier ones were sent, which have to go
-    /// there before it; or one of them runs alone there now.
+    /// there before it; or one of them runs alone there now; or it must wait for a multi-key command.
     func overtakesKept(_ command: ParsedCommand) -> Bool {
         if let lastAlone, ring.isOpen(lastAlone) { return true }
         lastAlone = nil
+        if overtakesMultiKey(command) { return true }
         return command.count > 1 && kept.isBehind(router.core.map.revision, in: ring)
             && router.core.map.clientTable(named: command[1]) != nil
     }
@@ -278,9 +348,25 @@ extension ClientSession {
     /// Of a command that reads `fields`, which are there.
     private func write(
         _ id: CommandID, _ command: ParsedCommand, _ fields: [SmallHash.Field],
-        _ writer: inout RESPWriter
+        _ sequencer: Sequencer, _ writer: inout RESPWriter
     ) {
         switch id {
+        case .kvGet:
+            let value = fields.value(of: command[2])?.content
+            // With STALE. The leader has answered, so the age is zero.
+            if command.count == 5 {
+                return writer.record(value.map { ($0, sequencer) }, age: .zero)
+            }
+            guard let value else { return writer.null() }
+            writer.array(count: 2)
+            writer.bulk(value)
+            writer.bulk(sequencer)
+        case .kvList:
+            do throws(DatabaseError) {
+                try ListWalk.Query(kvList: command).writePage(of: fields, sequencer, &writer)
+            } catch {
+                writer.error(error)
+            }
         case .hget: write(fields.value(of: command[2]), &writer)
         case .hmget:
             writer.array(count: command.count - 2)
@@ -376,7 +462,7 @@ extension ListedRecord {
 
 extension CommandReader {
     /// Calls `body` with a command that `ParsedCommand.encode` wrote.
-    fileprivate static func read(_ encoded: Bytes, _ body: (ParsedCommand) -> Void) {
+    static func read(_ encoded: Bytes, _ body: (ParsedCommand) -> Void) {
         var reader = CommandReader()
         do throws(DatabaseError) {
             try encoded.withRawBytes { (bytes) throws(DatabaseError) in

@@ -199,12 +199,14 @@ extension ClientSession {
         guard pairs <= Limits.commandFieldsMax else { return refuseTooMany(pairs) }
         guard checkSizes(command) else { return }
         guard router.core.map.route(ofName: command[1]) != nil else { return createNames(command) }
-        let slot = openSlot(.mset, parts: pairs)
-        for part in 0..<pairs {
-            let name = command[1 + 2 * part]
-            submit(
-                RecordUpdate(.value(ValueUpdate(.set(command[2 + 2 * part])))), of: name,
-                Destination(client, slot, UInt32(part)))
+        if pairs > 1, command.keyPlaces(.mset).contains(where: { isTable(command[$0]) }) {
+            // The table may have been dropped, even by an earlier command of this connection.
+            guard ring.isEmpty || collecting != nil else {
+                return postpone(command, .waitingForEarlier)
+            }
+            return isMapConfirmed ? reply(Self.tableInTheWay) : confirmMap(command)
         }
+        if executeAtomically(command, .mset) { return }
+        updateEachKey(command, .mset, openSlot(.mset, parts: pairs))
     }
 }

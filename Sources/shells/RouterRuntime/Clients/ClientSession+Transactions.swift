@@ -40,7 +40,7 @@ extension CommandTable {
         .init(
             id: .watch, name: "watch", arity: -2, group: .transactions, access: .names(.read),
             keyPosition: 1,
-            lastKeyPosition: -1, isOfSecondLevel: true, isBarrier: true, form: "key [key ...]",
+            lastKeyPosition: -1, isBarrier: true, form: "key [key ...]",
             summary: "have EXEC do nothing if one of the keys changes before"
         ) { $0.watch($1) },
         .init(
@@ -80,9 +80,14 @@ struct QueuedTransaction {
 
 /// A key that WATCH named.
 struct WatchedName {
+    /// No record has this sequencer.
+    static let neverMatches = Sequencer(time: .max, counter: 0, node: .none)
+
     var name: Bytes
-    /// `.zero`: there was none.
-    var sequencer: Sequencer
+    /// What the node answered: for a missing key `.zero` or a token. Nil while the WATCH has not succeeded.
+    var sequencer: Sequencer?
+
+    var abortsTransaction: Bool { sequencer == nil || sequencer == Self.neverMatches }
 }
 
 extension ParsedCommand {
@@ -132,6 +137,9 @@ extension ClientSession {
                 + "send it before MULTI or after EXEC")
     }
 
+    static let lacksTableOfNames = DatabaseError(
+        .unavailable, "the map lacks the table of names; nothing was applied")
+
     static let keepsTables = DatabaseError(
         .refused,
         "no table is dropped within a transaction: send DEL before MULTI or after EXEC")
@@ -149,31 +157,39 @@ extension ClientSession {
 
     // MARK: Watching
 
+    /// A WATCH that fails makes the next EXEC answer nil, unless its keys are watched again before.
     fileprivate func watch(_ command: ParsedCommand) {
         let names = command.names
+        if watched.contains(where: { $0.sequencer == nil }) {
+            let again = Set(names.prefix(Limits.atomicOperationsMax).map(command.bytes))
+            watched.removeAll { $0.sequencer == nil && again.contains($0.name) }
+        }
         // More would be refused with EXEC, and is not to be kept until then.
         let byteCount = watched.reduce(command.byteCount) { $0 + $1.name.count }
         guard watched.count + names.count <= Limits.atomicOperationsMax,
             byteCount <= Limits.atomicBytesMax
-        else { return reply(Self.tooMuchAtOnce) }
+        else {
+            abortWatch()
+            return reply(Self.tooMuchAtOnce)
+        }
+        let start = watched.count
+        watched += names.map { WatchedName(name: command.bytes($0)) }
+        guard router.hasPlainKeys else { return refuseLevel(command) }
         guard checkSizes(command) else { return }
         guard router.core.map.route(ofName: command[1]) != nil else { return createNames(command) }
         mode = .working
         let slot = openSlot(.watch, parts: names.count)
-        let start = watched.count
-        ring[slot].tally = UInt32(start)
-        watched += names.map { WatchedName(name: command.bytes($0), sequencer: .zero) }
         for (part, place) in names.enumerated() {
             look(
-                at: command[place], .withoutValue,
+                at: command[place], [.withoutValue, .watches],
                 Destination(client, slot, UInt32(start + part)))
         }
     }
 
-    /// A WATCH has ended with an error, and watches nothing: what it named would keep the connection's next transaction
-    /// from being carried out, though a library that saw the error takes none for watched.
-    func watchDidFail(_ slot: ReplyRing.Slot) {
-        watched.removeSubrange(Int(slot.tally)...)
+    /// Makes the next EXEC answer nil, for a WATCH whose keys cannot be kept.
+    private func abortWatch() {
+        if watched.isEmpty { watched = [WatchedName(name: [])] }
+        watched[0].sequencer = WatchedName.neverMatches
     }
 
     // MARK: Carrying out
@@ -193,17 +209,20 @@ extension ClientSession {
             if mode != .waitingForTable { forgetTransaction() }
             return
         }
+        guard !watched.contains(where: \.abortsTransaction) else {
+            forgetTransaction()
+            router.statistics.count(.other, CommandResult(.conditionFailed))
+            return reply { $0.nullArray() }
+        }
         var plan = TransactionPlan()
         for watched in watched {
             let route = watched.name.withUnsafeBytes { router.core.map.route(ofName: $0) }
             guard let route else {
                 // The router has asked for the whole map anew.
                 forgetTransaction()
-                return reply(
-                    DatabaseError(
-                        .unavailable, "the map lacks the table of names; nothing was applied"))
+                return reply(Self.lacksTableOfNames)
             }
-            watched.name.withUnsafeBytes { plan.watch($0, at: route, watched.sequencer) }
+            watched.name.withUnsafeBytes { plan.watch($0, at: route, watched.sequencer!) }
         }
         postpone(command, .working)
         let slot = openSlot(.exec)

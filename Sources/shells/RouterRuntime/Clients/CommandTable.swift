@@ -203,7 +203,8 @@ enum CommandTable {
             isBarrier: true,
             form: "table [FROM key] [TO key] [LIMIT n] [CURSOR c] [QUORUM]",
             summary: "cursor (nil at the end), then key, value, sequencer of each record in "
-                + "order of key"),
+                + "order of key"
+        ) { $0.kvList($1) },
     ]
 
     /// By name in capitals.
@@ -277,10 +278,12 @@ extension CommandID {
     /// Answers something of all fields. Of a table it goes over its records, alone on its connection.
     var readsWholeHash: Bool {
         switch self {
-        case .hlen, .hkeys, .hvals, .hgetall, .hscan, .hrandfield: true
+        case .hlen, .hkeys, .hvals, .hgetall, .hscan, .hrandfield, .kvList: true
         default: false
         }
     }
+
+    var readsManyKeys: Bool { self == .mget || self == .exists || self == .touch }
 
     /// Where there is no hash it makes one.
     var makesHash: Bool {
