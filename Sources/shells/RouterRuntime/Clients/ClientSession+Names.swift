@@ -303,7 +303,7 @@ extension ClientSession {
         _ tables: ArraySlice<(name: String, part: UInt32)>, _ slot: UInt32, hasMetClaim: Bool
     ) {
         guard let table = tables.first else { return }
-        router.controllers.request(.drop(name: table.name)) { [weak self] error in
+        router.controllers.request(.drop(name: table.name), for: origin) { [weak self] error in
             guard let self else { return }
             let destination = Destination(client, slot, table.part)
             guard isWaiting(for: destination) else { return }

@@ -234,7 +234,7 @@ extension ClientSession {
         if let late = lateForControllers { return reply(late) }
         let slot = openSlot(id)
         mode = .working
-        router.controllers.request(request) { [weak self] error in
+        router.controllers.request(request, for: origin) { [weak self] error in
             guard let self, isWaiting(for: Destination(client, slot, 0)) else { return }
             let told = error.map {
                 id == .kvCreate ? self.failure(ofCreation: $0) : self.failure(ofRequest: $0)
