@@ -1,0 +1,38 @@
+// The keys of WATCH commands that have not succeeded.
+
+import KVBase
+import RESP
+
+/// EXEC aborts if the connection has used such a key since. Other transactions are spared, because libraries return a
+/// connection to their pool without UNWATCH after an error.
+///
+/// Every WATCH counts as failed until `confirm`, so no path that refuses it can leave its keys unguarded.
+struct FailedWatches {
+    /// By the hash of a key: whether a later command has named it.
+    private var isUsed: [UInt64: Bool] = [:]
+    /// There were too many keys to remember.
+    private var hasOverflowed = false
+
+    var abortsTransaction: Bool { hasOverflowed || isUsed.values.contains(true) }
+
+    /// Call for each command before any check. `isQueued`: it follows MULTI.
+    mutating func observe(_ command: ParsedCommand, isQueued: Bool) {
+        if command.argument(0, is: "WATCH") {
+            for place in command.names where !isQueued && !hasOverflowed {
+                let key = stableHash(command[place])
+                isUsed[key] = isUsed[key] ?? false
+                hasOverflowed = isUsed.count > 2 * Limits.atomicOperationsMax
+            }
+        } else if !isUsed.isEmpty, let spec = CommandTable.find(command),
+            spec.accepts(command.count)
+        {
+            for place in spec.keyPositions(in: command.count) ?? [] {
+                isUsed[stableHash(command[place])]? = true
+            }
+        }
+    }
+
+    mutating func confirm(_ key: Bytes) {
+        isUsed[key.withUnsafeBytes { stableHash($0) }] = nil
+    }
+}
