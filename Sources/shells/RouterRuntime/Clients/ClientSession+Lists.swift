@@ -85,17 +85,12 @@ extension ClientSession {
 
     func list(_ command: ParsedCommand, _ id: CommandID) {
         if id == .hscan, !checkPattern(ScanOptions(command, from: 3, isOfNames: false)) { return }
-        let isThere = router.core.map.clientTable(named: command[1]) != nil
-        if !isThere, id != .kvList { return readWholeHash(command, id) }
-        guard isThere || isMapConfirmed else { return lookUpTable(command) }
-        // A table without name is none, and a list of it empty.
-        var query = ListWalk.Query(table: isThere ? command.bytes(1) : [])
+        guard isTable(command[1]) else { return readWholeHash(command, id) }
+        var query = ListWalk.Query(table: command.bytes(1))
         switch id {
         case .hscan:
             guard let scan = readScan(command, from: 2, of: query.table) else { return }
             return begin(id, scan)
-        case .kvList:
-            guard readList(command, &query) else { return }
         case .hlen: query = Self.count(of: query.table)
         default:
             query.limit = Self.wholeTableRecordsMax
@@ -171,50 +166,8 @@ extension ClientSession {
     }
 
     /// One that was remembered is unknown to other routers, and to this one after a restart.
-    func refuseCursor() { _ = refuse("invalid cursor: start again from 0") }
-
-    private func readList(_ command: ParsedCommand, _ query: inout ListWalk.Query) -> Bool {
-        var place = 2
-        while place < command.count {
-            if command.argument(place, is: "QUORUM") {
-                query.isQuorum = true
-                place += 1
-                continue
-            }
-            guard place + 1 < command.count else { return refuse("syntax error") }
-            if command.argument(place, is: "FROM") {
-                // A cursor says more exactly where to begin.
-                if !query.isFromExclusive { query.from = command.bytes(place + 1) }
-            } else if command.argument(place, is: "TO") {
-                query.to = command.bytes(place + 1)
-            } else if command.argument(place, is: "LIMIT") {
-                guard let limit = command.integer(place + 1),
-                    (1...Int64(Limits.listPageMax)).contains(limit)
-                else { return refuse("LIMIT is a number from 1 to \(Limits.listPageMax)") }
-                query.limit = Int(limit)
-            } else if command.argument(place, is: "CURSOR") {
-                if command[place + 1].count > 0 {
-                    guard let key = KeyCursor.key(of: command[place + 1]) else {
-                        return refuse("a cursor is what the page before answered")
-                    }
-                    query.from = key
-                    query.isFromExclusive = true
-                }
-            } else {
-                return refuse("KV.LIST table [FROM key] [TO key] [LIMIT n] [CURSOR c] [QUORUM]")
-            }
-            place += 2
-        }
-        if query.from.count > Limits.keyBytesMax || (query.to?.count ?? 0) > Limits.keyBytesMax {
-            reply(DatabaseError(.tooLarge, "a key has at most \(Limits.keyBytesMax) bytes"))
-            return false
-        }
-        return true
-    }
-
-    private func refuse(_ message: String) -> Bool {
-        reply(DatabaseError(.invalidRequest, message))
-        return false
+    func refuseCursor() {
+        reply(DatabaseError(.invalidRequest, "invalid cursor: start again from 0"))
     }
 
     // MARK: Pages
