@@ -80,6 +80,7 @@ final class ClientSession {
     /// For whom the answers to EXEC's operations are.
     var gathered: [Destination] = []
     var watched: [WatchedName] = []
+    @exclusivity(unchecked) var failedWatches = FailedWatches()
     /// RENAME and its like.
     var exchange: RunningExchange?
     /// On small hashes, which may become tables.
@@ -233,6 +234,7 @@ final class ClientSession {
         case .command(let command):
             commandBytes = command.byteCount
             commandCount += 1
+            failedWatches.observe(command, isQueued: transaction != nil)
             if refusesUnread(command) { break }
             if !kept.isEmpty || lastAlone != nil, overtakesKept(command) {
                 postpone(command, .waitingForEarlier)
