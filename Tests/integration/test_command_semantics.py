@@ -97,11 +97,13 @@ def test_watch_notices_changes_under_another_leader_or_group(cluster, say):
     cluster.wait_until_equal()
 
 
-def test_a_failed_watch_aborts_the_next_transaction(say):
-    say(f"KV.CREATE :t -> OK; WATCH :k :t -> WRONGTYPE; {INCREMENT}nil; {INCREMENT}[1]")
-    say(f"WATCH{' :k' * 4_097} -> TOOLARGE; {INCREMENT}nil")
-    say(f"WATCH :t -> WRONGTYPE; UNWATCH -> OK; {INCREMENT}[2]")
-    say(f"WATCH :t -> WRONGTYPE; DEL :t -> 1; SET :t 1 -> OK; WATCH :t -> OK; {INCREMENT}[3]")
+def test_a_failed_watch_aborts_a_transaction_that_depends_on_its_keys(say):
+    say(f"KV.CREATE :t -> OK; WATCH :n :t -> WRONGTYPE; {INCREMENT}nil; {INCREMENT}[1]")
+    say(f"WATCH{' :n' * 4_097} -> TOOLARGE; {INCREMENT}nil")
+    say(f"WATCH :k :t -> WRONGTYPE; GET :k -> nil; {INCREMENT}nil")
+    say(f"WATCH :k :t -> WRONGTYPE; {INCREMENT}[2]")
+    say(f"WATCH :n :t -> WRONGTYPE; UNWATCH -> OK; {INCREMENT}[3]")
+    say(f"WATCH :n :t -> WRONGTYPE; WATCH :n -> OK; {INCREMENT}[4]")
 
 
 # Small hashes
@@ -109,7 +111,7 @@ def test_a_failed_watch_aborts_the_next_transaction(say):
 
 def test_kv_commands_in_a_transaction_see_a_small_hash(client, prefix):
     name = f"{prefix}:h"
-    client.hset(name, mapping={"a": 1, "b": 2, "c": 3})
+    client.hset(name, mapping={"a": 1, "b": 2, "c": 3, "d": 4})
 
     def execute(*commands):
         pipeline = client.pipeline()
@@ -121,7 +123,18 @@ def test_kv_commands_in_a_transaction_see_a_small_hash(client, prefix):
     first, deleted, missing, last = execute(("KV.GET", "a"), ("KV.DEL", "b"), ("KV.DEL", "x"), ("KV.GET", "a"))
     assert (deleted, missing) == (1, 0) and first[0] == last[0] == b"1"
     assert execute(("KV.DEL", "a", "IF", first[1]), ("KV.DEL", "x", "IF", last[1]), ("KV.DEL", "a", "IF", last[1]),
-                   ("HKEYS",)) == ["CONDITION", "CONDITION", 1, [b"c"]]
+                   ("KV.DEL", "d", "IF", last[1])) == ["CONDITION", "CONDITION", 1, 1]
+    assert client.hkeys(name) == [b"c"]
+
+
+def test_a_transaction_tells_missing_names_from_small_hashes(client, prefix):
+    name, missing = f"{prefix}:h", f"{prefix}:missing"
+    client.hset(name, "a", 1)
+    _, version = client.execute_command("KV.GET", name, "a")
+    pipeline = client.pipeline().execute_command("KV.DEL", missing, "k").execute_command("KV.PUT", name, "b", 2)
+    deleted, _, error = pipeline.execute_command("KV.DEL", missing, "k", "IF", version).execute(raise_on_error=False)
+    assert deleted == 0 and str(error).startswith("CONDITION")
+    assert client.hgetall(name) == {b"a": b"1", b"b": b"2"} and not client.exists(missing)
 
 
 def test_reads_leave_a_small_hash_as_it_is(cluster, client, prefix):
@@ -161,6 +174,7 @@ def test_the_owner_of_a_converted_hash_can_delete_it(cluster, client, say, prefi
     wait_for(lambda: "app" in client.acl_users())
     say(f"KV.CREATE :t -> OK; AUTH app {password} -> OK; HSET :h a 1 b 2 -> 2; KV.DEL :h a -> 1")
     say('OBJECT ENCODING :h -> "hashtable"; KV.DROP :h -> NOPERM; DEL :h -> 1; EXISTS :h -> 0; DEL :t -> NOPERM')
+    say(f"WATCH :n forbidden -> NOPERM; {INCREMENT}nil")
 
 
 # Multi-key commands
@@ -171,7 +185,8 @@ def test_mset_that_names_a_table_writes_nothing(client, say, prefix):
     pipeline = client.pipeline().mset({f"{prefix}:a": 1, f"{prefix}:t": 1}).get(f"{prefix}:a")
     error, value = pipeline.execute(raise_on_error=False)
     assert str(error).startswith("WRONGTYPE") and value is None
-    say('DEL :t -> 1; MSET :a 1 :t 2 -> OK; MGET :a :t -> ["1" "2"]')
+    say("MULTI -> OK; INCR :n -> QUEUED; MSET :t 1 -> QUEUED; EXEC -> [1 WRONGTYPE")
+    say('KV.CREATE :a -> OK; DEL :a :t -> 2; MSET :a 1 :t 2 -> OK; MGET :a :t -> ["1" "2"]')
 
 
 def run_during(action, *steps):

@@ -107,6 +107,8 @@ struct ClientState {
     var heldCount: UInt32 = 0
     var firstHeld = PendingOperation.none
     var isListedAsHeld = false
+    /// The highest serial of a `lookMany` that has ended.
+    var lastLookMany: UInt64 = 0
     /// The router's route version when the client last had nothing unanswered.
     var routeVersion: UInt64 = 0
     /// The route version for which `RequestRouter.earlierTwins` has what the client had sent.

@@ -112,7 +112,7 @@ extension RequestRouter {
             if operations[Int(index)].state == .held {
                 if !isWorldChanged, operations[Int(index)].retryAt > now { return }
                 if sent == nil { sent = sentTwins(of: client) }
-                if operations[Int(index)].wantsNewPlan {
+                if operations[Int(index)].wantsNewPlan || isOvertakenLookMany(index) {
                     fail(
                         index, DatabaseError(.staleEpoch, "the shards changed"), into: &effects)
                 } else if !operations[Int(index)].isApart,
@@ -131,6 +131,13 @@ extension RequestRouter {
             }
             index = next
         }
+    }
+
+    /// Sent again, it could see newer data than a later one that is answered already. Its owner has to repeat both.
+    private func isOvertakenLookMany(_ index: UInt32) -> Bool {
+        let operation = operations[Int(index)]
+        return operation.code == .lookMany
+            && operation.serial < clients[Int(operation.destination.client)].lastLookMany
     }
 
     private func sentTwins(of client: UInt32) -> Set<UInt64> {

@@ -51,6 +51,11 @@ extension RequestRouter {
     private mutating func unlink(_ index: UInt32) {
         if !trails.isEmpty { trails[operations[Int(index)].serial] = nil }
         if operations[Int(index)].state == .held { unlinkHeld(index) }
+        if operations[Int(index)].code == .lookMany {
+            let client = Int(operations[Int(index)].destination.client)
+            clients[client].lastLookMany = max(
+                clients[client].lastLookMany, operations[Int(index)].serial)
+        }
         unlinkOldest(index)
         unlinkClient(index)
     }

@@ -296,6 +296,17 @@ import Testing
         #expect(fixture.flush().map { fixture.answer($0).slot } == reads)
     }
 
+    @Test func aMultiKeyReadIsNotResentBehindALaterOneThatWasAnswered() {
+        var fixture = RouterFixture()
+        let reads = [fixture.submit(.lookMany, ""), fixture.submit(.lookMany, "")]
+        let seen = fixture.flush()
+        #expect(fixture.answer(seen[1]).slot == reads[1])
+        fixture.answer(seen[0], .unavailable)
+        fixture.wait(.seconds(1))
+        #expect(fixture.flush().isEmpty)
+        #expect(fixture.effects.failures.map(\.error.code) == [.staleEpoch])
+    }
+
     /// The timer finds the first write's twin still out; then the twin is refused too.
     @Test func aRefusedTwinWakesWhoWaitsForIt() {
         var fixture = RouterFixture()

@@ -40,6 +40,8 @@ extension Controller {
         guard wanted.moments.isEmpty || wanted.moments.count == ranges.count else {
             throw DatabaseError(.invalidRequest, "not every shard has a moment")
         }
+        // Users who may write to the new name never owned the hash.
+        if table.name != wanted.name { table.isConvertedHash = false }
         table.name = wanted.name
         let nextTable = ids.table
         if wanted.keepsID {

@@ -193,6 +193,7 @@ extension ClientSession {
         }
         defer { if id.readsManyKeys || id == .mset || id == .del { drainMultiKey() } }
         if slot.remaining == 1, collections.isEmpty {
+            if id == .watch { watchDidEnd(slot, error) }
             count(id.operationClass, error?.code, slot: destination.slot)
             finish(destination.slot) { writer in
                 if let error {
@@ -266,6 +267,7 @@ extension ClientSession {
         guard slot.remaining == 0 || isRefused else { return }
         let collection = collections.removeValue(forKey: serial)
         collectedBytes -= collection?.byteCount ?? 0
+        if id == .watch { watchDidEnd(slot, collection?.error) }
         count(id.operationClass, collection?.error?.code, slot: serial)
         finish(serial) { writer in
             if let error = collection?.error {

@@ -1,6 +1,7 @@
 // MGET, MSET, DEL and EXISTS of several keys as one atomic operation, where one group holds all the keys and they fit
 // into a transaction. Unlike EXEC, they wait only for commands that name the same keys (`MultiKeyQueue`).
 
+import EventLoop
 import KVBase
 import RESP
 import RouterCore
@@ -109,7 +110,7 @@ extension ClientSession {
     func updateEachKey(_ command: ParsedCommand, _ id: CommandID, _ slot: UInt32) {
         // Within EXEC, a table that the map lacks makes the transaction start again.
         let flags: OperationFlags =
-            collecting != nil && router.level >= .sixth ? .abortsOnError : []
+            collecting != nil && command.count > 3 && router.level >= .sixth ? .abortsOnError : []
         for (part, place) in command.keyPlaces(id).enumerated() {
             submit(
                 RecordUpdate(command.action(id, at: place)),
@@ -183,14 +184,24 @@ extension ClientSession {
             guard hasTime else {
                 return fail(queued, DatabaseError(.unavailable, "the read was not answered"))
             }
-        case .isTable where queued.droppedTable == .none:
+        case .isTable where hasTime:
             guard let table = error.table, router.core.claimant(table) == .gone else {
                 return fail(queued, error)
             }
+            // An update can ignore one claim only. The controller is about to release the others.
+            guard queued.droppedTable == .none else { return retryLater(queued) }
             queued.droppedTable = table
         default: return fail(queued, error)
         }
         retry(queued, id)
+    }
+
+    private func retryLater(_ queued: MultiKeyQueue.Command) {
+        let destination = Destination(client, queued.slot, Self.allKeysPart)
+        router.loop.schedule(after: .milliseconds(20)) { [weak self] in
+            self?.router.tick()
+            self?.answer(destination, DatabaseError(.staleEpoch, Self.nameIsNotFree.message))
+        }
     }
 
     private func deliver(_ payload: UnsafeRawBufferPointer, to queued: MultiKeyQueue.Command) {

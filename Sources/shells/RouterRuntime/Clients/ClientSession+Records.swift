@@ -97,7 +97,7 @@ extension ClientSession {
                 return isMapConfirmed ? reply(Self.takesNoContext) : confirmMap(command)
             }
             // Before format version 6 a conversion changes the sequencer that the client has read.
-            if let expected, expected != .zero, isHashFound, router.level < .sixth {
+            if let expected, expected != .zero, isKnownHash(command), router.level < .sixth {
                 return changeField(command, .kvPut, .set(command[3]), if: expected, acks: acks)
             }
             return createFirst(command)
@@ -160,8 +160,15 @@ extension ClientSession {
         }
         guard checkSizes(key: command[2], value: Self.nothing) else { return }
         guard let route = route(command, key: command[2]) else {
-            if context != nil, isHashFound || collecting != nil && isMapConfirmed {
+            if context != nil, isKnownHash(command) || collecting != nil && isMapConfirmed {
                 return reply(Self.takesNoContext)
+            }
+            // In a table, an earlier command of the transaction on another field leaves this condition intact.
+            if collecting != nil, let expected, expected != .zero, router.level >= .sixth,
+                Limits.isValidTableName(command[1]),
+                transaction!.tables.tryConversion(of: command.bytes(1))
+            {
+                return awaitGrowth(command)
             }
             // A transaction cannot look first whether the name is a small hash. For the level, see `kvPut`.
             let isInPlace =
@@ -321,12 +328,12 @@ extension ClientSession {
     /// keeps it from being created, and a small hash becomes the table.
     func createFirst(_ command: ParsedCommand) {
         guard checkTableName(command[1]) else { return }
-        if isHashFound { return awaitTable(command, command.bytes(1), isHash: true) }
+        if isKnownHash(command) { return awaitOwnTable(command) }
         if !isMapConfirmed, collecting == nil, router.core.map.route(ofName: command[1]) != nil {
             return lookUpName(command)
         }
         router.statistics.unknownTables += 1
-        awaitTable(command, command.bytes(1))
+        awaitOwnTable(command)
     }
 }
 

@@ -87,7 +87,7 @@ extension ClientSession {
         let before = canBeTable ? collecting?.updateBytes(of: name) ?? 0 : 0
         guard before + byteCount <= Limits.valueBytesMax else {
             guard canBeTable else { return refuseLength() }
-            return awaitTable(command, command.bytes(1), isHash: isHashFound)
+            return awaitOwnTable(command)
         }
         if id.makesHash {
             if collecting == nil, kept.exceeds(Self.burstBytesMax, in: ring) {

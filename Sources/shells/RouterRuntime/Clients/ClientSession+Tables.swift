@@ -45,9 +45,9 @@ extension ClientSession {
 
     /// Executes a command again that needs a table: of a small hash one is made.
     func lookUpTable(_ command: ParsedCommand) {
-        guard isHashFound else { return lookUpName(command) }
+        guard isKnownHash(command) else { return lookUpName(command) }
         guard checkTableName(command[1]) else { return }
-        awaitTable(command, command.bytes(1), isHash: true)
+        awaitOwnTable(command)
     }
 
     /// Executes the command again when it is known what its first name is, which no table of the map has. The group

@@ -40,7 +40,7 @@ extension CommandTable {
         .init(
             id: .watch, name: "watch", arity: -2, group: .transactions, access: .names(.read),
             keyPosition: 1,
-            lastKeyPosition: -1, isBarrier: true, form: "key [key ...]",
+            lastKeyPosition: -1, isOfSecondLevel: true, isBarrier: true, form: "key [key ...]",
             summary: "have EXEC do nothing if one of the keys changes before"
         ) { $0.watch($1) },
         .init(
@@ -48,7 +48,7 @@ extension CommandTable {
             summary: "forget what WATCH named"
         ) { session, _ in
             // Within a transaction EXEC does it.
-            if session.transaction == nil { session.watched = [] }
+            if session.transaction == nil { session.forgetTransaction() }
             session.reply { $0.ok() }
         },
     ]
@@ -61,6 +61,7 @@ struct QueuedTransaction {
     private(set) var count = 0
     /// One was refused, so EXEC is too.
     private(set) var isRefused = false
+    var tables = TableRequests()
 
     /// False when there is no room.
     mutating func append(_ command: ParsedCommand) -> Bool {
@@ -78,16 +79,46 @@ struct QueuedTransaction {
     }
 }
 
+/// What EXEC has asked controllers about its names. It plans all commands again after each answer, so an answer must
+/// apply to its own name only, and outlast the next request.
+struct TableRequests {
+    private static let attemptsMax = 4
+
+    private var attempts: [Bytes: Int] = [:]
+    private var hashes: Set<Bytes> = []
+    private var conversions: Set<Bytes> = []
+    private var pending: Bytes?
+
+    func isHash(_ name: Bytes) -> Bool { hashes.contains(name) }
+
+    /// False after too many requests for that name.
+    mutating func beginRequest(for name: Bytes) -> Bool {
+        pending = name
+        attempts[name, default: 0] += 1
+        return attempts[name]! <= Self.attemptsMax
+    }
+
+    mutating func cancelRequest() {
+        if let name = pending.take() { attempts[name]! -= 1 }
+    }
+
+    mutating func endRequest(foundHash: Bool) {
+        guard let name = pending.take() else { return }
+        if foundHash { hashes.insert(name) } else { hashes.remove(name) }
+    }
+
+    /// True once per name, for a conversion that is allowed to fail.
+    mutating func tryConversion(of name: Bytes) -> Bool { conversions.insert(name).inserted }
+}
+
 /// A key that WATCH named.
 struct WatchedName {
     /// No record has this sequencer.
     static let neverMatches = Sequencer(time: .max, counter: 0, node: .none)
 
     var name: Bytes
-    /// What the node answered: for a missing key `.zero` or a token. Nil while the WATCH has not succeeded.
-    var sequencer: Sequencer?
-
-    var abortsTransaction: Bool { sequencer == nil || sequencer == Self.neverMatches }
+    /// What the node answered: for a missing key `.zero` or a token.
+    var sequencer = Sequencer.zero
 }
 
 extension ParsedCommand {
@@ -153,32 +184,25 @@ extension ClientSession {
     func forgetTransaction() {
         transaction = nil
         watched = []
+        failedWatches = FailedWatches()
     }
 
     // MARK: Watching
 
-    /// A WATCH that fails makes the next EXEC answer nil, unless its keys are watched again before.
     fileprivate func watch(_ command: ParsedCommand) {
         let names = command.names
-        if watched.contains(where: { $0.sequencer == nil }) {
-            let again = Set(names.prefix(Limits.atomicOperationsMax).map(command.bytes))
-            watched.removeAll { $0.sequencer == nil && again.contains($0.name) }
-        }
         // More would be refused with EXEC, and is not to be kept until then.
         let byteCount = watched.reduce(command.byteCount) { $0 + $1.name.count }
         guard watched.count + names.count <= Limits.atomicOperationsMax,
             byteCount <= Limits.atomicBytesMax
-        else {
-            abortWatch()
-            return reply(Self.tooMuchAtOnce)
-        }
-        let start = watched.count
-        watched += names.map { WatchedName(name: command.bytes($0)) }
-        guard router.hasPlainKeys else { return refuseLevel(command) }
+        else { return reply(Self.tooMuchAtOnce) }
         guard checkSizes(command) else { return }
         guard router.core.map.route(ofName: command[1]) != nil else { return createNames(command) }
         mode = .working
         let slot = openSlot(.watch, parts: names.count)
+        let start = watched.count
+        ring[slot].tally = UInt32(start)
+        watched += names.map { WatchedName(name: command.bytes($0)) }
         for (part, place) in names.enumerated() {
             look(
                 at: command[place], [.withoutValue, .watches],
@@ -186,10 +210,29 @@ extension ClientSession {
         }
     }
 
-    /// Makes the next EXEC answer nil, for a WATCH whose keys cannot be kept.
-    private func abortWatch() {
-        if watched.isEmpty { watched = [WatchedName(name: [])] }
-        watched[0].sequencer = WatchedName.neverMatches
+    /// After an error, all keys of the WATCH are left to `failedWatches`.
+    func watchDidEnd(_ slot: ReplyRing.Slot, _ error: DatabaseError?) {
+        guard error == nil else { return watched.removeSubrange(Int(slot.tally)...) }
+        for key in watched[Int(slot.tally)...] { failedWatches.confirm(key.name) }
+    }
+
+    // MARK: Waiting for tables
+
+    /// Whether the command's name, which is no table, is known to be a small hash.
+    func isKnownHash(_ command: ParsedCommand) -> Bool {
+        collecting == nil ? isHashFound : transaction!.tables.isHash(command.bytes(1))
+    }
+
+    /// Waits until the command's name is a table, which is created or converted from a small hash.
+    func awaitOwnTable(_ command: ParsedCommand) {
+        let name = command.bytes(1)
+        guard collecting == nil || transaction!.tables.beginRequest(for: name) else {
+            return endTransaction(
+                DatabaseError(.unavailable, "a table could not be created; nothing was applied"))
+        }
+        awaitTable(command, name, isHash: isKnownHash(command))
+        // It was refused at once, and planning goes on.
+        if collecting != nil { transaction!.tables.cancelRequest() }
     }
 
     // MARK: Carrying out
@@ -209,11 +252,12 @@ extension ClientSession {
             if mode != .waitingForTable { forgetTransaction() }
             return
         }
-        guard !watched.contains(where: \.abortsTransaction) else {
+        guard !failedWatches.abortsTransaction else {
             forgetTransaction()
             router.statistics.count(.other, CommandResult(.conditionFailed))
             return reply { $0.nullArray() }
         }
+        transaction!.tables.endRequest(foundHash: isHashFound)
         var plan = TransactionPlan()
         for watched in watched {
             let route = watched.name.withUnsafeBytes { router.core.map.route(ofName: $0) }
@@ -222,7 +266,7 @@ extension ClientSession {
                 forgetTransaction()
                 return reply(Self.lacksTableOfNames)
             }
-            watched.name.withUnsafeBytes { plan.watch($0, at: route, watched.sequencer!) }
+            watched.name.withUnsafeBytes { plan.watch($0, at: route, watched.sequencer) }
         }
         postpone(command, .working)
         let slot = openSlot(.exec)
