@@ -168,7 +168,7 @@ package.targets += libraries(
     [
         "EventLoop": ["KVBase", "Threads", "Cryptography", "CUV"],
         "Metrics": ["KVBase"],
-        "AdminHTTP": ["KVBase", "EventLoop", "CMicroHTTPD"],
+        "AdminHTTP": ["KVBase", "SecurityCore", "EventLoop", "CMicroHTTPD"],
         "SystemdSupport": ["KVBase", "CSystemd"],
         "Configuration": ["KVBase"],
         "Daemon": [

@@ -1,8 +1,10 @@
 """A router beside scripted daemons: limits on logins, input and patterns, and names that must stay hidden."""
 
+import select
 import socket
 import ssl
 import time
+from contextlib import suppress
 
 import pytest
 import test_client_security
@@ -58,7 +60,10 @@ def test_a_large_pipeline_may_follow_auth(start):
 def test_silent_connections_give_way(start):
     router = start("--auth-password=secret", "--clients-max=5")
     first = Line(router, "default", "secret")
-    silent = [router.raw() for _ in range(20)]
+    silent = [router.raw() for _ in range(4)]
+    # They are protected at first. This refusal of a silent client takes as long as that lasts.
+    assert b"max number of clients" in until_closed(router.raw())
+    time.sleep(0.2)
     others = [Line(router, "default", "secret") for _ in range(4)]
     assert all(until_closed(one) == b"" for one in silent)
     assert b"max number of clients" in until_closed(router.raw())
@@ -91,6 +96,100 @@ def test_unfinished_commands_share_a_budget(start):
         assert b"clients.input-max" in until_closed(largest.socket)
         other.socket.sendall(command[-10:])
         assert len(read_reply(other.stream)) == 500_000 and other.say("GET", "k") is None
+
+
+def test_argument_lists_and_watched_keys_count_as_input(start):
+    router = start("--clients-input-max=1MiB")
+    with router.raw() as connection:
+        connection.sendall(b"*60001\r\n" + b"$0\r\n\r\n" * 60_000)
+        assert b"clients.input-max" in until_closed(connection)
+    watcher, other = Line(router), router.raw()
+    for number in range(40):
+        assert watcher.say("WATCH", f"{number:020000}") == b"OK"
+    other.sendall(encode("ECHO", "v" * 500_000)[:-10])
+    assert b"clients.input-max" in until_closed(watcher.socket)
+
+
+def test_an_executed_command_is_freed_although_another_has_begun(start):
+    router = start("--clients-input-max=1MiB")
+    lines = [Line(router) for _ in range(6)]
+    for line in lines:
+        line.socket.sendall(encode("ECHO", "v" * 500_000) + b"P")
+        assert len(read_reply(line.stream)) == 500_000
+    for line in lines:
+        line.socket.sendall(b"ING\r\n")
+        assert read_reply(line.stream) == b"PONG"
+
+
+def proxied(router, host):
+    line = Line(router)
+    line.socket.sendall(f"PROXY TCP4 {host} 127.0.0.1 1000 6379\r\n".encode())
+    return line
+
+
+def test_a_flood_behind_a_proxy_displaces_its_own_connections(start):
+    router = start("--auth-password=secret", "--clients-max=4", "--proxy-from=127.0.0.1")
+    lines = [proxied(router, host) for host in ["192.0.2.1"] + ["192.0.2.66"] * 3]
+    assert all("NOAUTH" in str(line.say("PING")) for line in lines)
+    assert proxied(router, "192.0.2.2").say("AUTH", "secret") == lines[0].say("AUTH", "secret") == b"OK"
+    assert until_closed(lines[1].socket) == b""
+
+
+def test_a_full_router_refuses_over_tls(authority, start):
+    router = start("--clients-max=1", "--proxy-from=127.0.0.1")
+    first = Line(router)
+    assert first.say("PING") == b"PONG"
+    context = ssl.create_default_context(cafile=authority.certificate)
+    # More than the router keeps at once. The first sends no command.
+    for number in range(20):
+        plain = proxied(router, "192.0.2.1").socket if number % 2 else router.raw()
+        with context.wrap_socket(plain, server_hostname="localhost") as connection:
+            if number:
+                connection.sendall(b"PING\r\n")
+            assert until_closed(connection) == b"-ERR max number of clients reached\r\n"
+    silent = [router.raw() for _ in range(40)]
+    assert all(b"max number of clients" in until_closed(one) for one in silent)
+
+
+def test_overload_does_not_reveal_the_right_password(start):
+    router = start("--auth-password=secret")
+    application = Line(router, "default", "secret")
+    connections = [router.raw() for _ in range(700)]
+    assert "NOAUTH" in str(Line(router).say("PING"))
+    began = time.monotonic()
+    for number, connection in enumerate(connections):
+        connection.sendall(encode("AUTH", "secret" if number == 690 else f"guess {number}"))
+    # A slot becomes free now and then, so single attempts may be queued instead.
+    answered = select.poll()
+    for connection in connections[680:]:
+        answered.register(connection, select.POLLIN)
+    descriptor, _ = answered.poll(10_000)[0]
+    assert time.monotonic() - began >= 0.9
+    assert until_closed(next(one for one in connections if one.fileno() == descriptor)).startswith(b"-TRYAGAIN")
+    assert application.say("PING") == b"PONG"
+
+
+def test_slow_requests_do_not_fill_an_admin_port(start):
+    router = start()
+
+    def begin(source):
+        connection = socket.create_connection(("127.0.0.1", router.admin), 10, (source, 0))
+        connection.sendall(b"GET /livez HTTP/1.0\r\nX-Slow: x")
+        return connection
+
+    elsewhere = begin("127.0.0.2")
+    slow = [begin("127.0.0.1") for _ in range(600)]
+    slow[-1].sendall(b"\r\n\r\n")
+    answered = select.poll()
+    answered.register(slow[-1], select.POLLIN)
+    deadline = time.monotonic() + 10
+    while not answered.poll(200):
+        assert time.monotonic() < deadline
+        for connection in [elsewhere, *slow[:-1]]:
+            with suppress(OSError):
+                connection.sendall(b"x")
+    elsewhere.sendall(b"\r\n\r\n")
+    assert b"200 OK" in until_closed(slow[-1]) and b"200 OK" in until_closed(elsewhere)
 
 
 def test_a_certificate_expires_in_the_middle_of_a_pipeline(authority, start, tmp_path):

@@ -178,6 +178,14 @@ def test_kvctl_sends_credentials_to_a_tls_port_only_after_verifying_it(default, 
     assert "certificate" in result.stderr if flaw else result.returncode == 0
 
 
+def test_plain_http_can_be_forbidden(default):
+    variable = "RANGEKEEPER_REQUIRE_ADMIN_TLS"
+    refused = page(default, default.anna, "n1", env={variable: "1"})
+    assert refused.returncode != 0 and variable in refused.stderr
+    assert page(default, default.anna, "r1", env={variable: "1"}).returncode == 0
+    assert page(default, default.anna, "n1", env={variable: "0"}).returncode == 0
+
+
 def test_proxy_variables_are_ignored(default):
     with socket.create_server(("127.0.0.1", 0)) as proxy:
         env = dict.fromkeys(("http_proxy", "https_proxy", "ALL_PROXY"), f"http://127.0.0.1:{proxy.getsockname()[1]}")

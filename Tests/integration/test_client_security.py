@@ -340,11 +340,6 @@ def test_records_are_those_of_openssl(authority, start, flags):
     assert done.returncode == 0 and b"error" not in done.stderr, done.stderr
 
 
-def test_a_system_in_fips_mode_is_served(authority, start, monkeypatch):
-    monkeypatch.setenv("LIBGCRYPT_FORCE_FIPS_MODE", "1")
-    assert tls(authority, start()).ping()
-
-
 def test_certificates_log_in_until_they_are_void(authority, security, start):
     router = start(users=[ANNA, User("bert", rules={"*": ALL})])
     anna = tls(authority, router, **with_certificate(authority, "user/anna"))

@@ -6,7 +6,7 @@
 
 // A daemon on its own thread that takes over the listening socket `descriptor`, which `MHD_quiesce_daemon` gives
 // back. With `key` and `certificates` (PEM, terminated) it speaks TLS 1.3, else plain text. `completed` is called once
-// for each request, however it ended; `notified` when a connection of TLS begins and ends.
+// for each request, however it ended; `notified` when a connection begins and ends.
 static inline struct MHD_Daemon *rangekeeper_mhd_start(
     int descriptor, unsigned int connections_max, unsigned int timeout_seconds,
     size_t connection_memory_bytes, MHD_AccessHandlerCallback handler, void *argument,
@@ -16,7 +16,6 @@ static inline struct MHD_Daemon *rangekeeper_mhd_start(
         {MHD_OPTION_HTTPS_MEM_KEY, 0, (void *)key},
         {MHD_OPTION_HTTPS_MEM_CERT, 0, (void *)certificates},
         {MHD_OPTION_HTTPS_PRIORITIES, 0, (void *)"NORMAL:-VERS-ALL:+VERS-TLS1.3"},
-        {MHD_OPTION_NOTIFY_CONNECTION, (intptr_t)notified, NULL},
         {MHD_OPTION_END, 0, NULL},
     };
     return MHD_start_daemon(
@@ -24,8 +23,8 @@ static inline struct MHD_Daemon *rangekeeper_mhd_start(
         handler, argument, MHD_OPTION_LISTEN_SOCKET, descriptor, MHD_OPTION_CONNECTION_LIMIT,
         connections_max, MHD_OPTION_CONNECTION_TIMEOUT, timeout_seconds,
         MHD_OPTION_CONNECTION_MEMORY_LIMIT, connection_memory_bytes,
-        MHD_OPTION_NOTIFY_COMPLETED, completed, NULL, MHD_OPTION_ARRAY, key ? tls : tls + 4,
-        MHD_OPTION_END);
+        MHD_OPTION_NOTIFY_COMPLETED, completed, NULL, MHD_OPTION_NOTIFY_CONNECTION, notified, argument,
+        MHD_OPTION_ARRAY, key ? tls : tls + 3, MHD_OPTION_END);
 }
 
 // The daemon that serves the connection.

@@ -1,26 +1,47 @@
 // Chooses which unauthenticated connection gives way when a listener is full.
 
+import KVBase
+
 /// The connections of one listener that have yet to authenticate.
 public struct PendingLogins<Connection: AnyObject> {
     /// How many of the oldest connections are considered for an eviction.
     private static var candidatesMax: Int { 64 }
 
+    private struct Entry {
+        let connection: Connection
+        var network: String
+        let protectedUntil: Instant
+    }
+
     /// In order of arrival.
     private var ids: [ObjectIdentifier] = []
     /// Both for look-up only.
-    private var entries: [ObjectIdentifier: (connection: Connection, network: String)] = [:]
+    private var entries: [ObjectIdentifier: Entry] = [:]
     private var countByNetwork: [String: Int] = [:]
 
     public init() {}
 
     public var count: Int { ids.count }
 
-    public mutating func insert(_ connection: Connection, host: String) {
+    public mutating func insert(
+        _ connection: Connection, host: String, protectedUntil: Instant = .origin
+    ) {
         let id = ObjectIdentifier(connection)
         guard entries[id] == nil else { return }
         let network = GuessBrake.network(of: host)
         ids.append(id)
-        entries[id] = (connection, network)
+        entries[id] = Entry(
+            connection: connection, network: network, protectedUntil: protectedUntil)
+        countByNetwork[network, default: 0] += 1
+    }
+
+    /// Counts the connection under the address that a proxy reported. It keeps its age.
+    public mutating func move(_ connection: Connection, to host: String) {
+        let id = ObjectIdentifier(connection)
+        guard let entry = entries[id] else { return }
+        let network = GuessBrake.network(of: host)
+        decrement(entry.network)
+        entries[id]!.network = network
         countByNetwork[network, default: 0] += 1
     }
 
@@ -29,16 +50,35 @@ public struct PendingLogins<Connection: AnyObject> {
     }
 
     private mutating func remove(id: ObjectIdentifier) -> Connection? {
-        guard let (connection, network) = entries.removeValue(forKey: id) else { return nil }
+        guard let entry = entries.removeValue(forKey: id) else { return nil }
         ids.remove(at: ids.firstIndex(of: id)!)
+        decrement(entry.network)
+        return entry.connection
+    }
+
+    private mutating func decrement(_ network: String) {
         countByNetwork[network] = countByNetwork[network].flatMap { $0 > 1 ? $0 - 1 : nil }
-        return connection
     }
 
     /// Removes the oldest connection of the address that has most, so that a flood displaces its own connections.
     public mutating func evict() -> Connection? {
-        let counts = ids.prefix(Self.candidatesMax).map { countByNetwork[entries[$0]!.network]! }
+        evict(among: Array(ids.prefix(Self.candidatesMax)))
+    }
+
+    /// The same for a newcomer that can be refused instead. A protected connection gives way only if its address has
+    /// more than the newcomer's would have: otherwise a crowd could displace every login before it completes.
+    public mutating func evict(for host: String, now: Instant) -> Connection? {
+        let share = countByNetwork[GuessBrake.network(of: host), default: 0] + 1
+        let candidates = ids.prefix(Self.candidatesMax).filter { id in
+            let entry = entries[id]!
+            return entry.protectedUntil <= now || countByNetwork[entry.network]! > share
+        }
+        return evict(among: Array(candidates))
+    }
+
+    private mutating func evict(among candidates: [ObjectIdentifier]) -> Connection? {
+        let counts = candidates.map { countByNetwork[entries[$0]!.network]! }
         guard let most = counts.max() else { return nil }
-        return remove(id: ids[counts.firstIndex(of: most)!])
+        return remove(id: candidates[counts.firstIndex(of: most)!])
     }
 }

@@ -99,6 +99,9 @@ struct CommandParser {
         }
     }
 
+    /// Exceeds the size of the command itself if its arguments are short.
+    var argumentListBytes: Int { arguments.count * MemoryLayout<ParsedCommand.Argument>.stride }
+
     var isWithinCommand: Bool { if case .start = phase { false } else { true } }
 
     /// The least size of the unfinished command, by the headers seen so far.
@@ -112,9 +115,9 @@ struct CommandParser {
 
     /// Forgets the command that was just reported.
     mutating func startNext() {
-        arguments.removeAll(keepingCapacity: true)
+        arguments.removeAll(keepingCapacity: argumentListBytes <= InputBuffer.keptBytesMax)
         if isInline {
-            inlineBytes.removeAll(keepingCapacity: true)
+            inlineBytes.removeAll(keepingCapacity: inlineBytes.count <= InputBuffer.keptBytesMax)
             isInline = false
         }
     }
@@ -141,7 +144,7 @@ struct CommandParser {
         let oversized = oversized
         let consumed = reset()
         guard let oversized else { return .command(consumed: consumed) }
-        arguments.removeAll(keepingCapacity: true)
+        startNext()
         return .oversized(oversized, consumed: consumed)
     }
 

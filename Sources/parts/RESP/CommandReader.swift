@@ -15,8 +15,10 @@ public struct CommandReader {
     /// Bytes that wait for the rest of their command, or for `resume`.
     public var bufferedBytes: Int { input.count }
 
-    /// Bytes that wait for the rest of their command.
-    public var unfinishedBytes: Int { parser.isWithinCommand ? input.count : 0 }
+    /// The memory held for an incomplete command.
+    public var unfinishedBytes: Int {
+        parser.isWithinCommand ? input.residentBytes + parser.argumentListBytes : 0
+    }
 
     /// The least size of the unfinished command, by the headers seen so far.
     public var announcedBytes: Int { parser.announcedBytes }

@@ -3,13 +3,15 @@
 import KVBase
 
 /// A growing window over a stream: appended at the end, consumed at the front. Gives memory back
-/// once it is empty, so that thousands of quiet connections hold none.
+/// once most of it is consumed, so that thousands of quiet connections hold none.
 public struct InputBuffer: Sendable {
-    /// Above this an empty buffer's memory is given back.
-    private static let keptBytesMax = 16 << 10
+    /// Above this, unused memory is given back.
+    static let keptBytesMax = 16 << 10
 
     private var storage: [UInt8] = []
     private var start = 0
+    /// The part of the allocation that has been written to, and so occupies memory.
+    private(set) var residentBytes = 0
 
     public init() {}
 
@@ -23,17 +25,18 @@ public struct InputBuffer: Sendable {
             start = 0
         }
         storage.append(contentsOf: bytes)
+        residentBytes = max(residentBytes, storage.count)
     }
 
     /// Drops `count` bytes at the front. Precondition: they are there.
     public mutating func consume(_ count: Int) {
         precondition(count >= 0 && count <= self.count)
         start += count
-        guard start == storage.count else { return }
-        start = 0
-        if storage.capacity > Self.keptBytesMax {
-            storage = []
-        } else {
+        if residentBytes > Self.keptBytesMax, self.count < residentBytes / 2 {
+            storage = storage[start...].withUnsafeBufferPointer { Array($0) }
+            (start, residentBytes) = (0, storage.count)
+        } else if isEmpty {
+            start = 0
             storage.removeAll(keepingCapacity: true)
         }
     }

@@ -95,9 +95,8 @@ public final class AdminServer: @unchecked Sendable {
     /// Has to see to it that an answer comes.
     public typealias PatientHandler = @Sendable (AdminRequest, AdminReply) -> Void
 
-    /// Connections that send nothing must not keep a scraper or a prober waiting: many fit, and none
-    /// stays for long. Whoever waits for a place waits less than a scraper's patience.
-    private static let connectionsMax: UInt32 = 512
+    /// The library stops accepting here. The margin is for evicted connections that it has yet to close.
+    private static let connectionsMax = UInt32(ConnectionSlots.capacity + 32)
     private static let connectionTimeoutSeconds: UInt32 = 3
     private static let connectionMemoryBytes: Int = 32 << 10
     /// Of an action.
@@ -133,11 +132,14 @@ public final class AdminServer: @unchecked Sendable {
         let actions: [String: Handler]
         let patientActions: [String: PatientHandler]
         let resting = RestingRequests()
+        let slots = ConnectionSlots()
+        let form: Form
 
         init(
-            pages: [String: Handler], actions: [String: Handler],
+            form: Form, pages: [String: Handler], actions: [String: Handler],
             patientActions: [String: PatientHandler]
         ) {
+            self.form = form
             self.pages = pages
             self.actions = actions
             self.patientActions = patientActions
@@ -152,7 +154,8 @@ public final class AdminServer: @unchecked Sendable {
         let (descriptor, bound) = try BoundSocket.open(address)
         self.address = bound
         self.form = form
-        router = Router(pages: handlers, actions: actions, patientActions: patientActions)
+        router = Router(
+            form: form, pages: handlers, actions: actions, patientActions: patientActions)
         servers = Mutex(Servers(socket: descriptor))
         guard listen(descriptor, SOMAXCONN) == 0 else {
             let reason = String(cString: strerror(errno))
@@ -228,11 +231,18 @@ public final class AdminServer: @unchecked Sendable {
         }
     }
 
+    private static let notified: MHD_NotifyConnectionCallback = { argument, connection, _, event in
+        let router = Unmanaged<Router>.fromOpaque(argument!).takeUnretainedValue()
+        let socket = rangekeeper_mhd_socket(connection)
+        guard event == .CONNECTION_NOTIFY_STARTED else { return router.slots.remove(socket) }
+        let client = rangekeeper_mhd_client(connection).flatMap { SocketAddress($0) }
+        router.slots.insert(socket, host: client?.host ?? "")
+        if router.form == .secure { refusePlainHTTP(on: socket) }
+    }
+
     /// Answers plain HTTP at a server of TLS, which the library would close without a word. No record of TLS begins with
     /// a letter.
-    private static let notified: MHD_NotifyConnectionCallback = { _, connection, _, event in
-        guard event == .CONNECTION_NOTIFY_STARTED else { return }
-        let socket = rangekeeper_mhd_socket(connection)
+    private static func refusePlainHTTP(on socket: Int32) {
         var first: UInt8 = 0
         guard recv(socket, &first, 1, Int32(MSG_PEEK | MSG_DONTWAIT)) == 1,
             (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains(first)

@@ -1,6 +1,7 @@
 // Reading a page of a daemon's admin server: `/readyz`, `/livez`, `/metrics`.
 
 import Cryptography
+import Glibc
 import HTTPClient
 import KVBase
 
@@ -11,6 +12,10 @@ public struct AdminPage: Sendable {
 
     /// Bound of an answer that is read whole.
     private static let bytesMax = 16 << 20
+    /// Set in the environment, it keeps credentials off plain HTTP. Unknown values count as true.
+    private static let tlsVariable = "RANGEKEEPER_REQUIRE_ADMIN_TLS"
+    private static let requiresTLS =
+        getenv(tlsVariable).map { !["", "0", "false"].contains(String(cString: $0)) } ?? false
 
     /// Fetches `path` from the admin server at `address` (`host:port`). `identity`: who asks, for pages that are not for
     /// everybody; also for those that are served by TLS, whose certificate is then checked.
@@ -23,7 +28,13 @@ public struct AdminPage: Sendable {
         let server = (host.contains(":") ? "[\(host)]" : host) + ":" + port
         let target = server + HTTPClient.escape(path, keeping: "/?&=%+,:;@")
         guard let identity else { return try fetch("http://" + target, deadline) }
-        let scheme = try servesPlainHTTP(server, deadline) ? "http://" : "https://"
+        let isPlain = try servesPlainHTTP(server, deadline)
+        if isPlain, requiresTLS {
+            throw ClientError(
+                .answered(.refused),
+                "\(server) serves plain HTTP, which \(tlsVariable) forbids; set admin.tls there")
+        }
+        let scheme = isPlain ? "http://" : "https://"
         let signature = identity.proof(of: "GET", String(path.prefix { $0 != "?" }))
         return try fetch(
             scheme + target, deadline, headers: [HTTPHeader("Authorization", signature)],

@@ -74,6 +74,7 @@ final class RouterLoop: LoopService {
     var access: AccessBook
     var pendingLogins = PendingLogins<ClientSession>()
     var inputBudget = InputBudget()
+    private let refused: RefusedClients
     private(set) var passwords: PasswordChecks!
     private(set) var nodes: [NodeID: NodeClient] = [:]
     private var cluster: UInt64 = 0
@@ -126,6 +127,7 @@ final class RouterLoop: LoopService {
         self.options = options
         self.status = status
         self.log = log
+        refused = RefusedClients(loop: loop)
         core = RequestRouter(tuning: options.tuning)
         core.setSlowBound(options.slowRequest)
         core.setZone(options.zone)
@@ -220,7 +222,9 @@ final class RouterLoop: LoopService {
 
     private func accept(_ connection: TCPConnection) {
         let descriptors = descriptorsMax - Self.descriptorsKept - 2 * nodes.count
-        guard sessionCount < min(options.clientsMax, max(1, descriptors)) || evictPendingLogin()
+        guard
+            sessionCount < min(options.clientsMax, max(1, descriptors))
+                || evictPendingLogin(for: connection)
         else {
             refuse(connection)
             return
@@ -240,8 +244,7 @@ final class RouterLoop: LoopService {
 
     private func refuse(_ connection: TCPConnection) {
         statistics.refusedClients += 1
-        connection.write(Bytes("-ERR max number of clients reached\r\n".utf8))
-        connection.closeAfterWrites()
+        refused.add(connection, security: keyring.clients, isProxy: isProxy(connection))
         let isByChoice = sessionCount >= options.clientsMax
         log.warning(
             "client refused: "

@@ -7,6 +7,22 @@ import Testing
 @testable import ControllerRuntime
 
 @Suite struct PasswordDeskTests {
+    @Test func limitsCountNetworksAndKeepAReserve() throws {
+        let desk = PasswordDesk(try EventLoop())
+        defer { desk.jobs.close() }
+        func admitted(_ host: (Int) -> String) -> Int {
+            (1...1_000).count {
+                (try? desk.enter("anna", from: SocketAddress(host: host($0), port: 1), now: .origin))
+                    != nil
+            }
+        }
+        #expect(admitted { "2001:db8::\($0)" } == PasswordDesk.waitingThereMax)
+        #expect(
+            admitted { "10.0.0.\($0 % 50)" } == PasswordDesk.waitingMax
+                - PasswordDesk.waitingThereMax)
+        #expect(admitted { "2001:db8:\($0)::1" } == PasswordDesk.waitingReserve)
+    }
+
     @Test func whoGuessesHoldsUpNobodyElsewhere() throws {
         let desk = PasswordDesk(try EventLoop())
         let guesser = SocketAddress(host: "10.0.0.1", port: 1)

@@ -111,6 +111,51 @@ import Testing
         #expect(answers.given == [true])
     }
 
+    private func verdict(_ password: String, from host: String, user: String = "anna")
+        -> PasswordChecks.Verdict
+    {
+        checks.check(
+            Bytes(password.utf8), user == "anna" ? .texts([Bytes("right".utf8)]) : .none,
+            from: .init(user: user, host: host), .init(isWaiting: { false }) { _ in })
+    }
+
+    @Test func unverifiedGuessesSuspendTheShortcut() {
+        let (host, accepted) = (
+            "10.0.0.7", PasswordChecks.Verdict.accepted(match: Bytes("right".utf8))
+        )
+        #expect(verdict("right", from: host) == accepted)
+        for number in 0..<PasswordChecks.waitingPerAddressMax {
+            _ = verdict("\(number)", from: host, user: "bert")
+        }
+        for number in 0..<KnownPasswords.guessesMax {
+            #expect(verdict("right", from: host) == accepted)
+            #expect(verdict("\(number)", from: host) == .overloaded)
+        }
+        #expect(verdict("right", from: host) == .overloaded)
+        #expect(!ask("right", from: "10.0.0.8"))
+        run()
+    }
+
+    @Test func loginsNeitherEndNorProlongASuspension() {
+        var known = KnownPasswords()
+        for _ in 0..<KnownPasswords.guessesMax { known.countAttempt([2], now: .origin) }
+        _ = known.insert([1])
+        let soon = Instant.origin + .seconds(1)
+        known.countAttempt([1], now: soon)
+        #expect(!known.skipsDelay([1], now: soon))
+        #expect(known.skipsDelay([1], now: Instant.origin + KnownPasswords.quietPeriod))
+    }
+
+    @Test func aFewAddressesCannotBlockAllLogins() {
+        for number in 0..<PasswordChecks.waitingMax {
+            _ = verdict("\(number)", from: "10.0.1.\(number % 16)", user: "bert")
+        }
+        #expect(verdict("more", from: "10.0.1.1") == .overloaded)
+        for _ in 0..<2 { #expect(!ask("right")) }
+        run()
+        #expect(answers.given == [true, true])
+    }
+
     @Test func whoLeftCostsNoLook() {
         #expect(!ask("wrong", isWaiting: false))
         answers.wanted = 1

@@ -22,6 +22,21 @@ import Testing
         }
     }
 
+    @Test func aYoungLoginGivesWayOnlyToASmallerShare() {
+        var pending = PendingLogins<Connection>()
+        let later = Instant.origin + .seconds(1)
+        let young = [Connection(), Connection()]
+        for one in young { pending.insert(one, host: "10.0.0.1", protectedUntil: later) }
+        let steps: [(String, Instant, Connection?)] = [
+            ("10.0.0.1", .origin, nil), ("10.0.0.2", .origin, young[0]),
+            ("10.0.0.2", .origin, nil), ("10.0.0.1", later, young[1]),
+        ]
+        for (host, now, expected) in steps {
+            let evicted = pending.evict(for: host, now: now)
+            #expect(evicted === expected)
+        }
+    }
+
     @Test func oversizedUserNamesShareOneRecord() {
         var brake = GuessBrake()
         let long = String(repeating: "n", count: 1_000)

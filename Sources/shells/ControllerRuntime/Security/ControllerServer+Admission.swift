@@ -26,8 +26,10 @@ struct CertificateAsker {
 
 /// Passwords that are looked at, which takes a while for each.
 final class PasswordDesk {
-    /// That wait: beyond it nobody is heard, since each costs 50 ms.
+    /// That wait: each costs 50 ms.
     static let waitingMax = 200
+    /// Extra room for addresses with nothing waiting, so that a few addresses cannot block all logins.
+    static let waitingReserve = 200
     /// Of those from one address: who guesses holds up nobody elsewhere.
     static let waitingThereMax = 10
     /// Somebody who knows the password may come from there too.
@@ -43,17 +45,20 @@ final class PasswordDesk {
     func enter(
         _ user: String, from address: SocketAddress, now: Instant
     ) throws(DatabaseError) -> Nanoseconds {
-        let there = waiting[address.host] ?? 0
-        guard there < Self.waitingThereMax, waiting.values.reduce(0, +) < Self.waitingMax else {
+        let network = GuessBrake.network(of: address.host)
+        let there = waiting[network] ?? 0
+        let totalMax = Self.waitingMax + (there == 0 ? Self.waitingReserve : 0)
+        guard there < Self.waitingThereMax, waiting.values.reduce(0, +) < totalMax else {
             throw DatabaseError(.overloaded, "too many log in at once; repeat in a moment")
         }
-        waiting[address.host] = there + 1
+        waiting[network] = there + 1
         return min(brake.wait(for: user, from: address, now: now), Self.delayMax)
     }
 
     /// `isRight`: nil when nobody looked.
     func leave(_ user: String, from address: SocketAddress, isRight: Bool?, now: Instant) {
-        waiting[address.host] = waiting[address.host].flatMap { $0 > 1 ? $0 - 1 : nil }
+        let network = GuessBrake.network(of: address.host)
+        waiting[network] = waiting[network].flatMap { $0 > 1 ? $0 - 1 : nil }
         switch isRight {
         case true?: brake.passed(user, from: address)
         case false?: brake.failed(user, from: address, now: now)

@@ -4,7 +4,7 @@
 struct InputBudget {
     /// The bytes that one client holds.
     struct Share: Equatable {
-        /// An incomplete command, and the commands queued by MULTI.
+        /// An incomplete or deferred command, the commands queued by MULTI, and watched keys.
         var unfinished = 0
         /// Everything sent before authentication, such as a pipeline behind an AUTH that is being verified.
         var unauthenticated = 0

@@ -5,6 +5,8 @@ import KVBase
 struct LoginAllowance {
     static let bytesMax = 16 << 10
     static let commandsMax = 128
+    /// Time to log in before a full router may give the slot to another client.
+    static let gracePeriod = Nanoseconds.seconds(1)
     /// A read of this size holds a health check and little else.
     private static let healthCheckBytesMax = 64
 

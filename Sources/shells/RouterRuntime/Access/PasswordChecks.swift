@@ -54,6 +54,7 @@ final class PasswordChecks {
         case accepted(match: Bytes)
         /// The asker is answered later.
         case pending
+        /// The caller refuses the client after `overloadDelay`, and closes its connection.
         case overloaded
     }
 
@@ -87,8 +88,11 @@ final class PasswordChecks {
     private static let repeatedDelay = Nanoseconds.seconds(1)
     private static let memoryMax = 10_000
     /// Limits on distinct waiting attempts, which outlive their connections: in total, and from one address.
-    private static let waitingMax = 4_096
+    static let waitingMax = 4_096
     static let waitingPerAddressMax = 512
+    /// Extra room for addresses with nothing waiting, so that a few addresses cannot block all logins.
+    private static let waitingReserve = 4_096
+    static let overloadDelay = Nanoseconds.seconds(1)
 
     private let loop: EventLoop
     /// Of this process: what it remembers says nothing to anybody else.
@@ -97,7 +101,8 @@ final class PasswordChecks {
     private var right: [Bytes: Bytes] = [:]
     private var wrong: Set<Bytes> = []
     /// Attempts that succeeded before. Only these skip the delay.
-    private var trusted: Set<Attempt> = []
+    private var trusted: [Source: KnownPasswords] = [:]
+    private var trustedCount = 0
     private var brake = GuessBrake()
     /// Whoever says the same meanwhile waits for the same answer.
     private var askers: [Attempt: [Asker]] = [:]
@@ -132,21 +137,24 @@ final class PasswordChecks {
     {
         let code = code(of: password, secret, source.user)
         let question = Question(code: code, source: source, password: password, secret: secret)
-        if let match = right[code], trusted.contains(question.attempt) {
+        if let match = right[code], trusted[source]?.skipsDelay(code, now: loop.now) == true {
             return .accepted(match: match)
         }
         if wrong.contains(code) {
             refuse(asker, after: Self.repeatedDelay)
             return .pending
         }
+        let waiting = waitingByAddress[source.address] ?? 0
+        let totalMax = Self.waitingMax + (waiting == 0 ? Self.waitingReserve : 0)
+        let isFull = waiting >= Self.waitingPerAddressMax || askers.count >= totalMax
         guard askers[question.attempt] == nil else {
+            // Otherwise the one guess that is not refused would be the application's password.
+            if isFull, trusted[source]?.isSuspended(now: loop.now) == true { return .overloaded }
             askers[question.attempt]!.append(asker)
             return .pending
         }
-        let waiting = waitingByAddress[source.address] ?? 0
-        guard waiting < Self.waitingPerAddressMax, askers.count < Self.waitingMax else {
-            return .overloaded
-        }
+        trusted[source]?.countAttempt(code, now: loop.now)
+        guard !isFull else { return .overloaded }
         let delay = min(
             brake.wait(for: source.user, from: source.address, now: loop.now), Self.delayMax)
         if delay == .zero, case .texts(let texts) = secret {
@@ -267,9 +275,11 @@ final class PasswordChecks {
     private func note(_ question: Question, match: Bytes?) {
         let source = question.source
         if let match {
-            if trusted.count >= Self.memoryMax { (right, trusted) = ([:], []) }
+            if trustedCount >= Self.memoryMax { (right, trusted, trustedCount) = ([:], [:], 0) }
             right[question.code] = match
-            trusted.insert(question.attempt)
+            if trusted[source, default: KnownPasswords()].insert(question.code) {
+                trustedCount += 1
+            }
             brake.passed(source.user, from: source.address)
         } else {
             if wrong.count >= Self.memoryMax { wrong = [] }

@@ -49,9 +49,9 @@ extension RouterLoop {
         for case let session? in sessions { survey(session) }
     }
 
-    /// Frees a client slot by closing an unauthenticated connection. False if there is none.
-    func evictPendingLogin() -> Bool {
-        while let session = pendingLogins.evict() {
+    /// Frees a client slot by closing an unauthenticated connection. False if none has to give way.
+    func evictPendingLogin(for newcomer: TCPConnection) -> Bool {
+        while let session = pendingLogins.evict(for: newcomer.remoteAddress.host, now: loop.now) {
             session.classifySilentClient()
             guard session.allowance != nil else { continue }
             session.noteRefusal(.login, "not authenticated, and a new client needs its slot")

@@ -98,7 +98,9 @@ extension ClientSession {
             router.pendingLogins.remove(self)
         } else if !isClosed {
             allowance = LoginAllowance()
-            router.pendingLogins.insert(self, host: address.host)
+            router.pendingLogins.insert(
+                self, host: address.host,
+                protectedUntil: router.loop.now + LoginAllowance.gracePeriod)
         }
     }
 
@@ -195,7 +197,12 @@ extension ClientSession {
         case .overloaded:
             let error = DatabaseError(.overloaded, "too many passwords are waiting to be verified")
             noteRefusal(.password, error.message, user: name)
-            finish(slot) { $0.error(error) }
+            mode = .working
+            router.loop.schedule(after: PasswordChecks.overloadDelay) { [weak self] in
+                guard let self, isWaiting(for: destination) else { return }
+                mode = .closing
+                finish(slot) { $0.error(error) }
+            }
         }
     }
 

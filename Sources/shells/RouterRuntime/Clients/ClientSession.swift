@@ -218,6 +218,7 @@ final class ClientSession {
         case .missing: return 0
         case .header(let header):
             proxied = header.client
+            router.pendingLogins.move(self, to: address.host)
             return header.byteCount
         }
     }
@@ -532,7 +533,11 @@ final class ClientSession {
         if let allowance {
             share.unauthenticated = allowance.receivedBytes
         } else {
-            share.unfinished = reader.unfinishedBytes + (transaction?.commands.count ?? 0)
+            share.unfinished =
+                reader.unfinishedBytes + deferred.count + (transaction?.commands.count ?? 0)
+            for key in watched {
+                share.unfinished += key.name.count + MemoryLayout<WatchedName>.stride
+            }
         }
         if share != inputShare {
             setInputShare(share)

@@ -1,0 +1,43 @@
+// Keeps room for new connections on an admin port, however slowly the open ones send or read.
+
+import Glibc
+import SecurityCore
+import Synchronization
+
+/// Evicts rather than limiting each address, because behind a proxy all clients have the same one.
+final class ConnectionSlots: Sendable {
+    static let capacity = 512
+
+    private final class Slot: Sendable {
+        let socket: Int32
+
+        init(socket: Int32) { self.socket = socket }
+    }
+
+    private struct State {
+        var bySocket: [Int32: Slot] = [:]
+        /// HTTP authenticates requests, so connections stay pending until they close.
+        var pending = PendingLogins<Slot>()
+    }
+
+    private let state = Mutex(State())
+
+    func insert(_ socket: Int32, host: String) {
+        state.withLock { state in
+            if state.pending.count >= Self.capacity, let evicted = state.pending.evict() {
+                // The library owns the descriptor, and closes it when it sees the end of the stream.
+                shutdown(evicted.socket, Int32(SHUT_RDWR))
+            }
+            let slot = Slot(socket: socket)
+            state.bySocket[socket] = slot
+            state.pending.insert(slot, host: host)
+        }
+    }
+
+    /// Must be called before the descriptor is closed, since its number is then reused.
+    func remove(_ socket: Int32) {
+        state.withLock { state in
+            if let slot = state.bySocket.removeValue(forKey: socket) { state.pending.remove(slot) }
+        }
+    }
+}

@@ -1,0 +1,57 @@
+// Tells clients that the router is full, over TLS if they use it.
+
+import Cryptography
+import EventLoop
+import KVBase
+
+/// Keeps a few refused connections until their first bytes show the protocol. The others get plain text at once.
+final class RefusedClients: TCPConnectionDelegate {
+    /// These use descriptors from the router's reserve.
+    private static let connectionsMax = 16
+    /// A client that is silent for this long is taken to use plain text.
+    private static let silenceMax = Nanoseconds.seconds(1)
+    private static let lifetimeMax = Nanoseconds.seconds(3)
+    private static let linger = Nanoseconds.milliseconds(200)
+    private static let reply = Bytes("-ERR max number of clients reached\r\n".utf8)
+
+    private let loop: EventLoop
+    private var count = 0
+
+    init(loop: EventLoop) { self.loop = loop }
+
+    func add(_ connection: TCPConnection, security: TLSContext?, isProxy: Bool) {
+        guard let security, count < Self.connectionsMax else {
+            connection.write(Self.reply)
+            return connection.closeAfterWrites()
+        }
+        count += 1
+        connection.delegate = self
+        if isProxy {
+            connection.preamble = { (bytes) throws(DatabaseError) in
+                switch try ProxyHeader.read(bytes) {
+                case .incomplete: return nil
+                case .missing: return 0
+                case .header(let header): return header.byteCount
+                }
+            }
+        }
+        connection.accept(security, plain: true)
+        answer(connection, after: Self.silenceMax)
+        loop.schedule(after: Self.lifetimeMax) { [weak connection] in connection?.close() }
+    }
+
+    private func answer(_ connection: TCPConnection, after delay: Nanoseconds) {
+        loop.schedule(after: delay) { [weak connection] in
+            connection?.closeAfterWrites(Self.reply, linger: Self.linger)
+        }
+    }
+
+    func connection(_ connection: TCPConnection, didReceive bytes: UnsafeRawBufferPointer) {
+        connection.pauseReading()
+        answer(connection, after: .zero)
+    }
+
+    func connectionDidConnect(_ connection: TCPConnection) {}
+    func connectionDidDrain(_ connection: TCPConnection) {}
+    func connectionDidClose(_ connection: TCPConnection, reason: DatabaseError?) { count -= 1 }
+}
