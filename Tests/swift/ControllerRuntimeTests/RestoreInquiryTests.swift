@@ -66,6 +66,17 @@ import Testing
         #expect(all.requests.first?.keepsID == true)
     }
 
+    @Test func aLargeKeyspaceIsCutOnlyBetweenItsFormerGroups() throws {
+        var archive = Self.archive
+        for index in archive.pages.indices { archive.pages[index].bytes = 1 << 30 }
+        var keyspace = Self.inquiry(Self.at(40))
+        keyspace.name = Table.ofNames
+        #expect(try keyspace.plan(in: archive).cuts.count == 1)
+        archive.pages[1].header.group = GroupID(1)
+        #expect(try keyspace.plan(in: archive).cuts.isEmpty)
+        #expect(try Self.inquiry(Self.at(40)).plan(in: archive).cuts.count == 1)
+    }
+
     /// Shards outside of them have no record, so the bounds are cuts.
     @Test func someKeysOnly() throws {
         let keys = KeyRange(start: Bytes("c".utf8), end: Bytes("f".utf8))

@@ -108,7 +108,11 @@ struct RestoreInquiry: Sendable {
             (lowest, highest) = (min(lowest, piece.moment), max(highest, piece.moment))
             let isOther =
                 spread == 0 ? lowest != highest : highest.time - lowest.time > spread
-            if gathered >= target || isOther, keys.contains(piece.range.start),
+            // Transactions on `_keys` must work as before, so it is cut only between its former groups.
+            let mayCut =
+                name != Table.ofNames
+                || piece.page.map { $0.header.group != last?.page?.header.group } == true
+            if gathered >= target && mayCut || isOther, keys.contains(piece.range.start),
                 cuts.last != piece.range.start
             {
                 cuts.append(piece.range.start)
