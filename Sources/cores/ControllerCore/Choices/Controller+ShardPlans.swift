@@ -320,7 +320,7 @@ extension Controller {
                 throw DatabaseError(
                     .tableNotFound,
                     "there is no table named \(name); if it is a small hash, one is made of it by: "
-                        + "redis-cli KV.LIST \(Shell.quote(name)) LIMIT 1")
+                        + "redis-cli KV.PUT \(Shell.quote(name)) FIELD VALUE")
             }
             let known = tables.elements.filter { $0.state == .active }.prefix(20).map(\.name)
             throw DatabaseError(
