@@ -48,6 +48,16 @@ import Testing
             shard: shard)
     }
 
+    @Test(arguments: ["orders", "-t", "it's"], ["m", "a b", #"it's \xC3"#, "--at", "a --to none"])
+    func aQuotedKeyIsTheSameBoundary(table: String, key: String) {
+        let undo = Shell.kvctl("split", table, flags: ["--at", key, "--to", "none"])
+        let merged = told(
+            101, "operation 7 is done: shard 1 has taken in shard 2; to undo: \(undo)", group: 1,
+            shard: 1)
+        #expect(net(merged) == [.cut(ShardID(2)): "there>"])
+        #expect(net(merged, cut(102, key, upper: 3)).isEmpty)
+    }
+
     @Test func aFastClockDatesNothingBehindWhatFollowsIt() {
         let log = [
             told(700, "split.rate is 700 now, was 500: set by the operator"),
