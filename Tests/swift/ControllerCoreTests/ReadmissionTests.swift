@@ -99,11 +99,11 @@ import Testing
                 identity: identity, key: [key], issuedAt: UInt64(key), end: 99, authority: 1)
         }
         var security = Security()
-        for key: UInt8 in [1, 2, 1] { security.note(shown(key)) }
+        for key: UInt8 in [1, 2, 1] { security.note(shown(key), isAdmittedNode: true) }
         #expect(security.certificate(of: identity)?.key == [1])
         security.revoke(identity, at: 0)
         #expect(security.state.isRevoked(identity, issuedAt: 2))
-        for key: UInt8 in [3, 1] { security.note(shown(key)) }
+        for key: UInt8 in [3, 1] { security.note(shown(key), isAdmittedNode: true) }
         #expect(security.certificate(of: identity)?.key == [3])
     }
 }

@@ -196,7 +196,11 @@ extension Controller {
             decide(
                 "the cluster goes by what its daemons know: connections are \(state.mode.name)",
                 now: now, into: &effects)
-        case .shown(let holders): for holder in holders { next.note(holder) }
+        case .shown(let holders):
+            for holder in holders {
+                next.note(
+                    holder, isAdmittedNode: nodes.named(holder.identity.name)?.connection != nil)
+            }
         case .tidy: next.tidy(at: clock)
         }
         return nil

@@ -125,9 +125,11 @@ public struct Security: Sendable {
 
     /// Takes note of a certificate that an authority of the cluster has signed elsewhere. A node that
     /// returned to its earlier data directories shows an older one, whose key must be able to renew again.
-    mutating func note(_ shown: CertificateHolder) {
+    mutating func note(_ shown: CertificateHolder, isAdmittedNode: Bool) {
         let known = certificate(of: shown.identity)
-        guard isNews(shown.identity, key: shown.key, issuedAt: shown.issuedAt) else { return }
+        guard isNews(shown.identity, key: shown.key, issuedAt: shown.issuedAt),
+            isAdmittedNode || shown.issuedAt > known?.issuedAt ?? 0
+        else { return }
         var holder = shown
         // A revocation must cover the newer certificate too.
         holder.issuedAt = max(shown.issuedAt, known?.issuedAt ?? 0)

@@ -112,7 +112,7 @@ public struct SecurityMember: Hashable, Sendable {
     public var hasSeal: Bool
     /// It came without proof.
     public var isPlain: Bool
-    /// What it proved itself with, where that is newer than what is known here: whoever can read the seal signs for
+    /// What it proved itself with, where that differs from what is known here: whoever can read the seal signs for
     /// itself.
     public var shown: CertificateHolder?
 
