@@ -66,6 +66,8 @@ public struct SettledWrites: Sendable {
     private static let countMax = 32_768
     /// How many are remembered however old they are.
     private static let countKept = 1_024
+    /// Each start of a router counts as a new one.
+    private static let routersMax = 4_096
     /// Most bytes of answers, and of records before writes.
     public static let outcomeBytesMax = 32 << 20
     /// Twice as long as a router waits for an answer, unless it is told otherwise.
@@ -74,7 +76,10 @@ public struct SettledWrites: Sendable {
     /// In the order of the log, without a gap from the first one on; `older` comes before `recent`.
     private var older: [Name] = []
     private var recent: [Name] = []
-    /// Nothing took effect before the first one.
+    /// By router: the serial of its last write that was dropped from the lists. All its later writes are in them, so
+    /// a busy router does not cost a quiet one its history. For look-up only.
+    private var lastForgotten: [UInt64: UInt32] = [:]
+    /// The lists have every write of the routers that `lastForgotten` lacks.
     private var isWhole: Bool
     private var outcomes: [Name: Outcome] = [:]
     private var outcomeBytes = 0
@@ -117,16 +122,24 @@ public struct SettledWrites: Sendable {
         if recent.count >= Self.countKept {
             forgetOlder()
         } else {
+            forget(older.dropLast(Self.countKept))
             older = Array(older.suffix(Self.countKept))
-            isWhole = false
         }
     }
 
     private mutating func forgetOlder() {
-        if !older.isEmpty { isWhole = false }
+        forget(older[...])
         older = recent
         recent = []
-        forgetOutcomes()
+    }
+
+    private mutating func forget(_ names: ArraySlice<Name>) {
+        if lastForgotten.count > Self.routersMax { (lastForgotten, isWhole) = ([:], false) }
+        // A router's writes come in runs, of which only the last one matters.
+        for place in names.indices
+        where place + 1 == names.endIndex || names[place + 1].router != names[place].router {
+            lastForgotten[names[place].router] = names[place].serial
+        }
     }
 
     private mutating func forgetOutcomes() { (outcomes, outcomeBytes) = ([:], 0) }
@@ -135,13 +148,14 @@ public struct SettledWrites: Sendable {
     /// and has applied an entry of it.
     public func fates(of inquiry: WriteInquiry) -> [Fate] {
         let known = Set((older + recent).lazy.filter { $0.router == inquiry.router }.map(\.serial))
+        let forgotten = lastForgotten[inquiry.router]
         return inquiry.writes.map { write in
             let name = Name(router: inquiry.router, serial: write.serial)
             if let outcome = outcomes[name] { return .ended(outcome) }
-            guard !known.contains(write.serial), isWhole || known.contains(write.after) else {
-                return .unknown
-            }
-            return .never
+            let isCovered =
+                forgotten == nil && isWhole
+                || write.after != 0 && (forgotten == write.after || known.contains(write.after))
+            return isCovered && !known.contains(write.serial) ? .never : .unknown
         }
     }
 }

@@ -70,6 +70,26 @@ import Testing
         #expect(outcome.answer == [1, 2])
     }
 
+    @Test(arguments: [false, true])
+    func aBusyRouterDoesNotCostAQuietOneItsHistory(isWhole: Bool) {
+        var settled = SettledWrites(isWhole: isWhole)
+        func flood() {
+            for serial in 1...70_000 as ClosedRange<UInt32> {
+                settled.note(number(serial, router: 8))
+            }
+        }
+        flood()
+        #expect(fates(settled, [(1, 0)]) == [isWhole ? "never" : "unknown"])
+        settled.note(number(1))
+        settled.note(number(2))
+        flood()
+        #expect(fates(settled, [(3, 2), (2, 1), (1, 0)]) == ["never", "unknown", "unknown"])
+        for router in 100...100_000 as ClosedRange<UInt64> {
+            settled.note(number(1, router: router))
+        }
+        #expect(fates(settled, [(3, 2), (1, 0)]) == ["unknown", "unknown"], "too many routers")
+    }
+
     /// Old writes are forgotten, and then nobody claims to know what was before them.
     @Test func memoryIsBounded() {
         var settled = SettledWrites(isWhole: true)
