@@ -14,8 +14,14 @@ public struct PostponedRequests: Sendable {
     private static let slackMax = 1_024
     /// How many wait for each key, by its hash.
     private var keys: [UInt64: Int] = [:]
+    private var operationBytes = 0
+    /// What a request takes in `requests`, in `keys` and from the allocator, beside its own bytes.
+    private static let overheadBytes = 160
 
     public init() {}
+
+    /// An estimate.
+    public var memoryBytes: Int { operationBytes + count * Self.overheadBytes }
 
     public var isEmpty: Bool { head == requests.count }
     public var count: Int { requests.count - head }
@@ -47,6 +53,7 @@ public struct PostponedRequests: Sendable {
     private mutating func admit(_ operation: Operation, _ waiter: Waiter) -> Request {
         let key = stableHash(operation.key)
         keys[key, default: 0] += 1
+        operationBytes += operation.bytes.count
         var bytes = Bytes(operation.bytes)
         // When it is taken the leader may have changed, and the imported record may never have been logged.
         bytes[Operation.flagsOffset] &= ~OperationFlags.previousImported.lowByte
@@ -60,6 +67,7 @@ public struct PostponedRequests: Sendable {
     public mutating func removeFirst() {
         let key = requests[head].key
         if keys[key] == 1 { keys[key] = nil } else { keys[key]! -= 1 }
+        operationBytes -= requests[head].operation.count
         requests[head].operation = []
         head += 1
         guard isEmpty || head > Self.slackMax else { return }

@@ -56,6 +56,7 @@ extension NodeServer {
         _ reader: inout ByteReader, _ frame: UnreadFrames.Label, _ session: RouterSession,
         _ allowance: inout Allowance
     ) throws(DatabaseError) {
+        guard !session.isBacklogged else { return }
         if frame.isLed { return try readOperations(&reader, frame.received, session, &allowance) }
         let asker = Waiter(
             slot: session.slot, generation: session.generation, token: 0, received: frame.received)
@@ -84,7 +85,9 @@ extension NodeServer {
                 received: received, kind: RequestKind(operation.code), acks: operation.acks)
             carryOut(operation, waiter, session)
             // These look into nothing yet, and are not worth a look at the clock.
-            if operation.code != .put, operation.code != .delete { now = self.now }
+            if operation.code == .put || operation.code == .delete { continue }
+            if session.isBacklogged { return }
+            now = self.now
         }
     }
 
@@ -95,6 +98,11 @@ extension NodeServer {
             readsLater = false
             readOn()
         }
+    }
+
+    /// Takes a session out of the rounds for a moment, or they would spin on it.
+    private func suspend(_ session: RouterSession) {
+        loop.schedule(after: .milliseconds(2)) { [unowned self] in unreadSessions.append(session) }
     }
 
     /// Reads frames that wait. Has a share of its own: else other work of each turn could use it up before.
@@ -108,7 +116,10 @@ extension NodeServer {
     private func readRound(until end: Instant) {
         let chosen = unreadSessions.prefix(readAheadMin)
         unreadSessions.removeFirst(chosen.count)
-        var open = chosen.filter(sessions.isOpen)
+        var open: [RouterSession] = []
+        for session in chosen where sessions.isOpen(session) {
+            if session.isBacklogged { suspend(session) } else { open.append(session) }
+        }
         if lanePace.isWanted(unread: open.reduce(0) { $0 + $1.unread.byteCount }, at: now) {
             open = answerInLanes(open, until: end)
         }

@@ -68,7 +68,7 @@ extension NodeServer {
 
     private func resume(_ session: RouterSession, until end: Instant) {
         while let (bytes, waiter) = session.postponed.first {
-            guard now <= end else { return resumeSoon() }
+            guard now <= end, !session.isCongested else { return resumeSoon() }
             guard take(bytes, waiter) else { return resumeSoon() }
             session.postponed.removeFirst()
         }

@@ -11,6 +11,8 @@ final class RouterSession {
     /// An answer of more bytes than `largeAnswerBytes` waits while so many are on their way.
     static let unsentBytesMax = 2 << 20
     static let largeAnswerBytes = 16 << 10
+    /// Of unsent answers, and of postponed requests: beyond either no further request is executed.
+    private static let backlogBytesMax = 16 << 20
 
     let connection: RPCConnection
     let slot: Int32
@@ -38,6 +40,12 @@ final class RouterSession {
         bytes > Self.largeAnswerBytes
             && output.count + connection.pendingBytes >= Self.unsentBytesMax
     }
+
+    /// The peer does not read its answers.
+    var isCongested: Bool { output.count + connection.pendingBytes >= Self.backlogBytesMax }
+
+    /// New requests stay in `unread`, which closes the connection when it is full.
+    var isBacklogged: Bool { isCongested || postponed.memoryBytes >= Self.backlogBytesMax }
 
     func respond(as kind: FrameKind = .responses, _ body: (inout ByteWriter) -> Void) {
         if kind != frameKind {
