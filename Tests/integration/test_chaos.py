@@ -26,6 +26,7 @@ from conftest import Clock, Cluster, StallableCluster, fill_up, is_alive, preloa
 from failover import Prober
 from harness.skips import is_privileged
 from ledger import Bookkeeper, Comparer, Ledger
+from mixed_levels import EVENTUAL, LED, STRICT, MixedLevels, shard_operation
 from name_workload import Names
 from redis import Redis
 from redis.backoff import NoBackoff
@@ -311,7 +312,8 @@ class Everything(Operator):
         self.ledgers = ledgers
 
     def choices(self):
-        return *super().choices(), self.drain, self.transfer, self.transfer, self.restore, self.scrub, *[self.move_tallies] * 2
+        return (*super().choices(), self.drain, self.transfer, self.transfer, self.restore, self.scrub,
+                *[self.move_tallies] * 2, *[self.reshape_mixed] * 6)
 
     def note(self, words, result):
         if result.returncode < 0:
@@ -330,6 +332,10 @@ class Everything(Operator):
     def move_tallies(self):
         [shard] = self.cluster.json("shards", "tallies")["shards"]
         return ["move", shard["id"], "--to", self.other(shard["group"])]
+
+    def reshape_mixed(self):
+        table, verb = self.generator.choice(list(LED)), self.generator.choice(("split", "move", "merge"))
+        return shard_operation(self.cluster, self.generator, table, verb)
 
     def drain(self):
         return ["drain", self.replace()[1]]
@@ -419,10 +425,16 @@ class Round:
         cluster.create_unled("unled")
         self.unled_ledger, self.registers = unled_ledger, []
         self.writers = [self.names, *(Comparer(cluster, ledger, seed, pause=0.02) for ledger in ledgers)]
-        # Tables without a leader have no guard against that. What they had before must stay.
+        kinds = LED
+        # Only a controller that has heard of their last writes guards tables without a leader against that. What they had
+        # before must stay.
         if "disk put back" not in self.drawn:
             self.registers = [Workload(cluster, "unled", threads=2, keys=12, seed=seed, pause=0.01)]
             self.writers += [*self.registers, Bookkeeper(cluster, unled_ledger, seed)]
+            # One lost disk may have the only copy of a write to an eventually consistent table.
+            kinds = LED | STRICT | ({} if set(LOSSES) & set(self.drawn) else EVENTUAL)
+        self.mixed, self.failovers = MixedLevels(cluster, kinds, seed, threads=3, pause=0.02), []
+        self.writers.append(self.mixed)
         self.clients = (self.traffic.workload, self.traffic.inserts, *self.writers)
         # Too slow to be waited for with the others.
         self.tallies = Tallies(cluster, "tallies", seed, pause=0.2)
@@ -460,6 +472,8 @@ class Round:
                           strict=True))
         waiting = [kind for kind in PROBED if is_majority_met(groups[kind], victims)]
         spans = self.harm.meet(pair, victims)
+        # A leader loses at most its last 250 ms, and an election may follow the end of a fault.
+        self.failovers += [(start - 1, end + 3) for name, start, end in spans if not name.startswith(("router", "controller"))]
         whole = (NO_MAJORITY, min(start for _, start, _ in spans), max(end for *_, end in spans))
         return [(kind, *span) for kind in PROBED for span in ([whole] if kind in waiting else spans)]
 
@@ -478,6 +492,8 @@ class Round:
         check_every_replica(cluster, "table", "tallies", *(ledger.table for ledger in self.ledgers))
         self.traffic.check()
         self.tallies.check()
+        self.mixed.check(self.failovers)
+        self.mixed.drop()
         self.names.check()
         self.names.clear()
         for one in self.registers:

@@ -25,7 +25,9 @@ extension GroupReplica {
                     .refused, "the table of shard \(operation.shard) has no leader"))
             return true
         }
-        if operation.flags.contains(.stale) { return takeStale(operation, waiter) }
+        if operation.flags.contains(.stale), !needsDualRead(operation) {
+            return takeStale(operation, waiter)
+        }
         let isRead = !operation.code.isWrite
         // One moment for both looks at the lease; writes are spared the clock.
         let now = isRead ? node.now : .origin

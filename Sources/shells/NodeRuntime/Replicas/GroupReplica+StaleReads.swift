@@ -9,6 +9,14 @@ import StorageAPI
 import WireProtocol
 
 extension GroupReplica {
+    /// The key has not been copied here yet. Only the leader can ask the former group, as for an ordinary read.
+    func needsDualRead(_ operation: Operation) -> Bool {
+        guard isLeader, operation.code == .get, !store.imports.isEmpty,
+            let owned = try? store.locate(operation)
+        else { return false }
+        return !owned.isFinal(store.key.routedKey)
+    }
+
     /// Answers with what is applied here, and how old that may be. Such a read has no place among the writes of its
     /// key. Whoever cannot answer says so as one that does not lead, and the router asks another replica. False: it has
     /// to come again.
@@ -33,7 +41,7 @@ extension GroupReplica {
     ) throws(DatabaseError) -> Bool {
         let owned = try store.locate(operation)
         guard owned.isFinal(store.key.routedKey) else {
-            // The group that had the shard before knows more of it.
+            // The group that had the shard before knows more of it. The router tries the leader next.
             answerNotLeader(waiter)
             return true
         }

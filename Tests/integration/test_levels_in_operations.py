@@ -1,0 +1,65 @@
+"""Without a fault, no operation costs a write or a read, at any consistency level and on any kind of table."""
+
+import os
+
+import pytest
+from conftest import _running, wait_for
+from mixed_levels import EVENTUAL, LED, STRICT, Kind, MixedLevels
+from test_node_commands import do
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    for cluster in _running(tmp_path / "cluster", environment={"KVNODE_COPY_RATE": "1MiB"}):
+        cluster.wait_until_risen()
+        do(cluster, "config", "set", "release.after", "1s")
+        yield cluster
+
+
+def first_shard(cluster, table):
+    return cluster.json("shards", table)["shards"][0]["id"]
+
+
+@pytest.mark.real_syncs
+def test_every_level_and_table_kind_through_every_operation(cluster):
+    with MixedLevels(cluster, LED | STRICT | EVENTUAL, seed=1, threads=8, pause=0.01) as clients:
+        wait_for(lambda: clients.succeeded() > 200, what="writes")
+        for table, kind in LED.items():
+            place = ["--at", "500"]
+            if "HASH" in kind.options:
+                # It starts with one shard per virtual range.
+                do(cluster, "merge", first_shard(cluster, table), "--wait")
+                place = ["--shard", first_shard(cluster, table)]
+            for _ in range(3):
+                do(cluster, "split", table, *place, "--to", "none", "--wait")
+                do(cluster, "merge", first_shard(cluster, table), "--wait")
+            do(cluster, "move", first_shard(cluster, table), "--wait")
+        group = cluster.group_of("mixed-lsm")
+        follower = next(one["node"] for one in group["replicas"] if one["node"] != group["leader"])
+        do(cluster, "transfer", group["id"], follower, "--wait")
+        do(cluster, "replace", "node-1", "--wait")
+    assert not clients.errors
+    clients.check()
+
+
+@pytest.mark.real_syncs
+def test_splits_and_merges_lose_no_write_that_the_leader_acknowledged_alone(cluster):
+    kinds = {"events": Kind("", writes=("ACKS LEADER",), reads=("STALE 1h",))}
+    with MixedLevels(cluster, kinds, seed=1, threads=12, pause=0.001) as clients:
+        shard = first_shard(cluster, "events")
+        for _ in range(25):
+            do(cluster, "split", "events", "--at", "500", "--to", "none", "--wait")
+            do(cluster, "merge", shard, "--wait")
+    assert not clients.errors and any(write.by_leader_alone for write in clients.writes)
+    clients.check()
+
+
+def test_the_leader_answers_stale_reads_of_keys_that_are_not_copied_yet(cluster):
+    client = cluster.redis()
+    client.hset("big", mapping={number: os.urandom(100_000) for number in range(200)} | {"z": "last"})
+    operation = cluster.json("move", first_shard(cluster, "big"), "--no-wait")["id"]
+    wait_for(lambda: cluster.json("ops", "list")["operations"][-1]["step"] == "copying", what="the copy")
+    do(cluster, "ops", "pause", operation)
+    for _ in range(3):
+        assert client.execute_command("KV.GET", "big", "z", "STALE", "1h")[::2] == [b"last", 0]
+        assert client.execute_command("KV.GET", "big", "y", "STALE", "1h") == [None, None, 0]
