@@ -3,6 +3,7 @@
 import Checksum
 import Glibc
 import KVBase
+import StorageAPI
 
 /// Owned by one thread. Owns the files of the segments until `close`. After an error the state of the newest
 /// is unknown and nothing more may be written.
@@ -110,6 +111,21 @@ final class BatchAppender {
 
     /// An empty batch where the next one will be written, made durable.
     func writeProbe() throws(DatabaseError) {
+        prepareProbe()
+        try writeParts(bytes: LogFormat.alignment)
+        try synchronize()
+    }
+
+    /// A probe without the sync. It tells recovery that the batch before it was synced, and so cannot be torn. It never
+    /// waits for room: that batch is durable with or without it.
+    func markSynced() throws(DatabaseError) {
+        prepareProbe()
+        let written = directory.operations.write(file, parts, Int32(parts.count), Int64(offset))
+        guard written < 0, !StorageFault(errno: Int32(-written)).isPassing else { return }
+        throw storageError("write", directory.path(of: segment), errno: Int32(-written))
+    }
+
+    private func prepareProbe() {
         beginParts()
         let rest = LogFormat.alignment - headerBytes.count
         parts.append(iovec(iov_base: padding.baseAddress, iov_len: rest))
@@ -117,8 +133,6 @@ final class BatchAppender {
             flags: BatchHeader.isProbe, number: nextBatch, logID: logID, segment: segment,
             bodyBytes: 0, bodyChecksum: 0, records: 0
         ).encode(into: headerBytes)
-        try writeParts(bytes: LogFormat.alignment)
-        try synchronize()
     }
 
     func synchronize() throws(DatabaseError) {

@@ -77,8 +77,8 @@ struct SegmentHeader: Hashable {
 struct BatchHeader: Hashable {
     /// The body begins with the state table of all groups.
     static let hasStateTable: UInt32 = 1
-    /// Written only to see how long the disk takes. The next batch takes its place and its number;
-    /// recovery passes over one that was left at the end.
+    /// Measures the disk, and shows that the batch before it was synced. The next batch takes its place and
+    /// its number; recovery passes over one that was left at the end.
     static let isProbe: UInt32 = 2
 
     var flags: UInt32
@@ -129,6 +129,19 @@ struct BatchHeader: Hashable {
                 != LogFormat.batchMagic
             && bytes.loadUnaligned(fromByteOffset: offset + 16, as: UInt64.self).littleEndian
                 == logID
+    }
+
+    /// Whether the header of that batch is at `offset`, with at most one of its identifying fields damaged.
+    static func resembles(
+        _ bytes: UnsafeRawBufferPointer, at offset: Int, number: UInt64, logID: UInt64,
+        segment: UInt64
+    ) -> Bool {
+        guard offset + LogFormat.batchHeaderBytes <= bytes.count else { return false }
+        let matches = [(8, number), (16, logID), (24, segment)].count { place, value in
+            bytes.loadUnaligned(fromByteOffset: offset + place, as: UInt64.self).littleEndian
+                == value
+        }
+        return matches >= 2
     }
 
     private static func isSealed(_ bytes: UnsafeRawBufferPointer, at offset: Int) -> Bool {

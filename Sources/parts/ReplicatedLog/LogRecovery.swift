@@ -2,7 +2,8 @@
 //
 // One batch at a time is being written, and the next is not begun before the one before it is
 // durable. So only the last batch can be torn, and nothing valid lies behind a torn batch. An
-// invalid batch with a valid one of a higher number behind it was durable once: that is damage.
+// invalid batch with a valid one of a higher number behind it was durable once: that is damage. A probe
+// follows each sync, so that this also holds for the last batch.
 
 import Checksum
 import Glibc
@@ -18,6 +19,8 @@ public struct RecoverySummary: Hashable, Sendable {
     public var bytes: UInt64 = 0
     /// Where an unfinished batch was cut off, or what the file held as a former segment; nil when there were only zeros.
     public var tornTail: String?
+    /// What was cut off began as the next batch, so it was not just stale bytes.
+    public var discardedBatch = false
 }
 
 /// Reads segments in order and gathers what their records add up to.
@@ -181,9 +184,12 @@ struct LogRecovery {
                 later.segment == segment,
                 later.number > nextBatch || (later.number == nextBatch && offset != end)
             {
+                let evidence =
+                    later.flags & BatchHeader.isProbe != 0
+                    ? "the marker at offset \(offset) shows that it was synced"
+                    : "batch \(later.number) behind it (offset \(offset)) is whole"
                 throw damage(
-                    "\(path): offset \(end): batch \(nextBatch) is damaged, and batch "
-                        + "\(later.number) behind it (offset \(offset)) is whole")
+                    "\(path): offset \(end): batch \(nextBatch) is damaged, and \(evidence)")
             }
             offset += LogFormat.alignment
         }
@@ -195,6 +201,10 @@ struct LogRecovery {
             return
         }
         summary.tornTail = "\(path): offset \(end): no whole batch \(nextBatch); cut off"
+        if tail == end, let logID {
+            summary.discardedBatch = BatchHeader.resembles(
+                bytes, at: end, number: nextBatch, logID: logID, segment: segment)
+        }
         try check(directory.operations.truncate(file, Int64(end)), "truncate", path)
         // Somebody else may have taken the room just now. The segment then grows as it is written.
         let code = directory.operations.allocate(file, Int64(bytes.count))

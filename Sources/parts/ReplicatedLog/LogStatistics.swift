@@ -31,9 +31,15 @@ public struct LogPace: Hashable, Sendable {
     public var startedAt: Instant?
     /// What it waits for, if that is neither the disk nor its turn.
     public var obstacle: DatabaseError?
+    /// The marker after the last batch is durable.
+    var endsWithProbe = false
 
-    public func isIdle(for time: Nanoseconds, at now: Instant) -> Bool {
-        startedAt == nil && now >= endedAt + time
+    /// Long enough that a client which writes in a loop causes no probes.
+    private static let markerSyncDelay = Nanoseconds.milliseconds(100)
+
+    /// An idle log is probed once per `interval`, and sooner after a batch.
+    public func wantsProbe(every interval: Nanoseconds, at now: Instant) -> Bool {
+        startedAt == nil && now >= endedAt + (endsWithProbe ? interval : Self.markerSyncDelay)
     }
 
     /// What a write costs now, as far as can be told at `now`: a stalled disk shows while it stalls.

@@ -241,7 +241,10 @@ final class LogWriter: @unchecked Sendable {
     private func writeTaken() throws(DatabaseError) {
         guard let first = taken.first, let last = taken.last else {
             try appender.writeProbe()
-            return monitor.locked { end() }
+            return monitor.locked {
+                pace.endsWithProbe = true
+                end()
+            }
         }
         if first.startsSegment {
             try appender.roll()
@@ -253,6 +256,7 @@ final class LogWriter: @unchecked Sendable {
         try appender.synchronize()
         let took = Instant.monotonic - began
         appender.advance(past: written)
+        try appender.markSynced()
         let (report, tell) = finish(written: written, syncTook: took)
         report?(.success(last.number))
         tell?(waited, took)
@@ -287,6 +291,7 @@ final class LogWriter: @unchecked Sendable {
         monitor.locked {
             durableSegment = appender.segment
             durableOffset = appender.offset
+            pace.endsWithProbe = false
             statistics.batches += 1
             statistics.submissions += UInt64(taken.count)
             statistics.bytes += UInt64(written)

@@ -59,6 +59,7 @@ public final class ReplicatedLog {
     private var pendingObsolete: ClosedRange<UInt64>?
     private var lastNumber: UInt64 = 0
     private var isClosed = false
+    private var recoveryWarning: String?
 
     /// Called on the writer thread with the highest durable submission number after each sync, or
     /// once with the error that ended the log. Set it before the first `submit`.
@@ -113,6 +114,11 @@ public final class ReplicatedLog {
         self.directory = directory.path
         self.options = options
         self.recovery = recovery.summary
+        if recovery.summary.discardedBatch, let place = recovery.summary.tornTail {
+            recoveryWarning =
+                "discarded an incomplete batch at the end of the log. This is expected after a power "
+                + "failure; otherwise check the disk, which may have lost acknowledged writes: \(place)"
+        }
         segments = recovery.segments.map {
             Segment(number: $0.number, bytes: $0.endOffset, highest: $0.highest)
         }
@@ -226,6 +232,13 @@ public final class ReplicatedLog {
         return true
     }
 
+    /// Starts a new segment early if that frees a substantial amount of space. Takes effect with the next `submit`.
+    public func trim() {
+        let freed = segments.prefix { isFree($0) }.reduce(0) { $0 + $1.bytes }
+        guard pending.isEmpty, !groups.isEmpty, freed >= options.segmentBytes / 16 else { return }
+        startSegment()
+    }
+
     /// Writes what was submitted, stops the writer thread and closes the files.
     public func close() {
         guard !isClosed else { return }
@@ -242,8 +255,8 @@ public final class ReplicatedLog {
     public var statistics: LogStatistics { writer.currentStatistics }
     public var pace: LogPace { writer.currentPace }
 
-    /// For operators, once: somebody has deleted files of this log.
-    public func takeWarning() -> String? { writer.takeWarning() }
+    /// For operators, once: recovery has discarded a batch, or somebody has deleted files of this log.
+    public func takeWarning() -> String? { recoveryWarning.take() ?? writer.takeWarning() }
 
     /// Has an idle log write and sync something that leaves no trace, so that `pace` is fresh and a
     /// disk that fails is noticed. An error is as final as that of any other write.
@@ -283,6 +296,11 @@ public final class ReplicatedLog {
         }
         guard pending.isEmpty, segments[segments.count - 1].bytes >= options.segmentBytes
         else { return }
+        startSegment()
+    }
+
+    /// Precondition: nothing is staged.
+    private func startSegment() {
         // The table and the list of free segments are taken at the same moment: what the table says
         // is all that a recovery without those segments needs.
         pendingStartsSegment = true

@@ -10,7 +10,7 @@ import Testing
 @testable import ReplicatedLog
 
 @Suite struct LogAheadTests {
-    /// The writes of a log, as ranges of its file.
+    /// The writes of a log without its sync markers, as ranges of its file.
     private final class Writes: Sendable {
         private let ranges = Mutex<[Range<Int>]>([])
         var all: [Range<Int>] { ranges.withLock { $0 } }
@@ -21,7 +21,11 @@ import Testing
             let system = options.operations.write
             options.operations.write = { [self] file, parts, count, offset in
                 let written = system(file, parts, count, offset)
-                ranges.withLock { $0.append(Int(offset)..<Int(offset) + written) }
+                let first = UnsafeRawBufferPointer(
+                    start: parts[0].iov_base, count: parts[0].iov_len)
+                if BatchHeader(first, at: 0)?.flags != BatchHeader.isProbe {
+                    ranges.withLock { $0.append(Int(offset)..<Int(offset) + written) }
+                }
                 return written
             }
             return options

@@ -93,6 +93,34 @@ import Testing
         #expect(try LogHarness(directory).group(1)?.entries.count == 6)
     }
 
+    @Test func everyFlippedByteOfASyncedLastBatchIsDamage() throws {
+        let (directory, _, offsets) = try threeBatches()
+        let name = directory.segments[0]
+        let original = directory.read(name)
+        for offset in offsets[2]..<offsets[2] + LogFormat.batchHeaderBytes + 2 * (32 + 250) {
+            var bytes = original
+            bytes[offset] ^= 1
+            directory.write(name, bytes)
+            let error = #expect(throws: DatabaseError.self, "offset \(offset)") {
+                try LogHarness(directory)
+            }
+            #expect(error?.fault == .damaged)
+            #expect(directory.read(name) == bytes)
+        }
+    }
+
+    @Test(arguments: [0, 8, 16, 24, 44, 300])
+    func aDamagedBatchWithoutItsSyncMarkerIsReported(place: Int) throws {
+        let (directory, path, offsets) = try threeBatches()
+        directory.removeSyncMarker()
+        var bytes = directory.read(directory.segments[0])
+        bytes[offsets[2] + place] ^= 1
+        directory.write(directory.segments[0], bytes)
+        let harness = try LogHarness(directory)
+        #expect(harness.log.takeWarning()?.contains("\(path): offset \(offsets[2])") == true)
+        #expect(harness.log.takeWarning() == nil)
+    }
+
     @Test func everyFlippedByteOfASegmentHeaderIsRefused() throws {
         let (directory, path, _) = try threeBatches()
         let original = try Data(contentsOf: URL(filePath: path))
@@ -137,7 +165,8 @@ import Testing
         let directory = try severalSegments()
         let path = directory.path + "/" + directory.segments[1]
         var bytes = try Data(contentsOf: URL(filePath: path))
-        let last = try #require(bytes.lastIndex { $0 != 0 })
+        let marker = try #require(bytes.lastIndex { $0 != 0 }) & ~(LogFormat.alignment - 1)
+        let last = try #require(bytes[..<marker].lastIndex { $0 != 0 })
         bytes[last] ^= 1
         try bytes.write(to: URL(filePath: path))
         let error = #expect(throws: DatabaseError.self) { try LogHarness(directory) }

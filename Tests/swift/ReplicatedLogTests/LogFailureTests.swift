@@ -121,6 +121,8 @@ private final class Injector: Sendable {
             failAt += 1
         }
         #expect(failAt > 60)
+        // The sync markers of the 20 batches are left out when the disk is full.
+        if code == ENOSPC { survived -= 20 }
         // With EIO, a removal that nobody waits for.
         #expect(waitsForRoom && code == ENOSPC ? survived > 20 : survived < 20, "\(survived)")
     }

@@ -10,6 +10,17 @@ import Testing
 
 extension TemporaryDirectory {
     var segments: [String] { files.filter { $0.hasSuffix(".log") } }
+
+    /// As if the power had failed before the sync of the last batch returned.
+    func removeSyncMarker() {
+        guard let name = segments.last else { return }
+        var bytes = read(name)
+        for offset in stride(from: 0, to: bytes.count, by: LogFormat.alignment)
+        where bytes.withUnsafeBytes({ BatchHeader($0, at: offset) })?.flags == BatchHeader.isProbe {
+            for place in offset..<offset + LogFormat.batchHeaderBytes { bytes[place] = 0 }
+        }
+        write(name, bytes)
+    }
 }
 
 /// Collects what the writer thread reports, for a test thread that waits.

@@ -34,6 +34,21 @@ import Testing
         #expect(try LogHarness(directory).group(1)?.entries.count == 4)
     }
 
+    @Test func theMarkerAfterABatchIsSyncedSoon() throws {
+        let directory = TemporaryDirectory()
+        let harness = try LogHarness(directory)
+        defer { harness.log.close() }
+        func wantsProbe() -> Bool {
+            let pace = harness.log.pace
+            return pace.wantsProbe(every: .seconds(5), at: pace.endedAt + .milliseconds(100))
+        }
+        probe(harness.log)
+        #expect(!wantsProbe())
+        harness.create(1)
+        try harness.sync()
+        #expect(wantsProbe())
+    }
+
     @Test func batchesAndNewSegmentsTakeTheProbesPlace() throws {
         let directory = TemporaryDirectory()
         let first = try LogHarness(directory)

@@ -60,6 +60,23 @@ import Testing
         #expect(try LogHarness(directory).group(1)?.entries.count == 3)
     }
 
+    @Test func trimmingFreesReleasedEntriesOnly() throws {
+        let directory = TemporaryDirectory()
+        let harness = try LogHarness(directory)
+        harness.create(1)
+        harness.append(1, 1...4, bytes: 1_000)
+        try harness.sync()
+        for (released, segment) in [(3, 1), (4, 2)] as [(UInt64, UInt64)] {
+            harness.log.release(group: GroupID(1), upTo: position(1, released))
+            harness.log.trim()
+            try harness.sync()
+            #expect(directory.segments.last == LogFormat.segmentName(segment))
+        }
+        harness.log.close()
+        #expect(directory.segments.count == 1)
+        #expect(try LogHarness(directory).group(1)?.last == position(1, 4))
+    }
+
     /// The disk has kept what a place held before: a whole batch of a former segment.
     private func loseWrite(ofBatch place: Int, in directory: TemporaryDirectory) throws {
         let name = directory.segments[0]
@@ -75,7 +92,11 @@ import Testing
         let directory = TemporaryDirectory()
         let indexes = try reused(directory)
         try loseWrite(ofBatch: 1, in: directory)
+        let error = #expect(throws: DatabaseError.self) { try LogHarness(directory) }
+        #expect(error?.fault == .damaged, "the disk lost a write that it had synced")
+        directory.removeSyncMarker()
         let again = try LogHarness(directory)
+        #expect(again.log.takeWarning() == nil)
         #expect(again.group(1)?.entries == [entry(1, indexes.lowerBound, bytes: 700)])
     }
 

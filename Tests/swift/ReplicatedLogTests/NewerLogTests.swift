@@ -85,6 +85,7 @@ import Testing
     /// It would count as torn, and what was acknowledged in it would be cut off.
     @Test func aBatchOfALaterFormIsNoTornOne() throws {
         let directory = try log()
+        directory.removeSyncMarker()
         let segment = directory.segments[1]
         let bytes = directory.read(segment)
         var last = LogFormat.alignment

@@ -378,7 +378,7 @@ final class QuorumNode {
         if let warning = replicated?.takeWarning() { log.warning(warning) }
         let pace = replicated?.pace
         // A log looks for its files when it writes.
-        if pace?.isIdle(for: .seconds(5), at: EventLoop.runningNow()) == true {
+        if pace?.wantsProbe(every: .seconds(5), at: EventLoop.runningNow()) == true {
             replicated?.probe()
         }
         let obstacle = pace?.obstacle

@@ -54,7 +54,7 @@ final class DiskProbes {
         let pace = log.pace
         logDelay = pace.delay(at: now)
         obstacle = pace.obstacle
-        if pace.isIdle(for: Self.interval, at: now) { log.probe() }
+        if pace.wantsProbe(every: Self.interval, at: now) { log.probe() }
         engineDelay = read.delay(at: now)
         guard !read.isUnderWay, now >= readAt + Self.interval else { return }
         readAt = now
