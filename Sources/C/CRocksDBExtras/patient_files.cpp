@@ -12,6 +12,7 @@
 #include <chrono>
 #include <cstring>
 #include <memory>
+#include <mutex>
 #include <string>
 
 #include "files_opened.h"
@@ -38,6 +39,10 @@ IOStatus error(const std::string &what, const std::string &path, int code) {
                           : IOStatus::IOError(text, strerror(code));
 }
 
+bool is_table(const std::string &path) {
+    return path.size() > 4 && path.compare(path.size() - 4, 4, ".sst") == 0;
+}
+
 class Patience {
   public:
     /// True once it is worth to try again. Only threads that nobody waits for do: others have callers who do.
@@ -54,8 +59,7 @@ class Patience {
 
     /// What is being written is the output of a compaction.
     static bool compacts(const std::string &path) {
-        const bool is_table = path.size() > 4 && path.compare(path.size() - 4, 4, ".sst") == 0;
-        return is_table && (runs_on("rocksdb:low") || runs_on("rocksdb:bottom"));
+        return is_table(path) && (runs_on("rocksdb:low") || runs_on("rocksdb:bottom"));
     }
 
     void compaction_failed() {
@@ -66,8 +70,16 @@ class Patience {
     unsigned failed_compactions() const { return failed_compactions_; }
 
     void await_compaction() const {
-        while (!ended_ && Clock::now() < compacts_again_at_.load()) usleep(kPauseMicroseconds);
+        while (!ended_ && !is_urgent_ && Clock::now() < compacts_again_at_.load()) {
+            usleep(kPauseMicroseconds);
+        }
     }
+
+    bool compactions_rest() const { return Clock::now() < compacts_again_at_.load(); }
+    void set_urgent(bool is_urgent) { is_urgent_ = is_urgent; }
+
+    /// Whoever holds it keeps other threads from beginning a table file.
+    std::recursive_mutex new_tables;
 
     void end() { ended_ = true; }
     int lack() const { return lack_; }
@@ -83,6 +95,7 @@ class Patience {
     static bool runs_on(const char *prefix) { return thread().rfind(prefix, 0) == 0; }
 
     std::atomic<bool> ended_{false};
+    std::atomic<bool> is_urgent_{false};
     std::atomic<int> lack_{0};
     std::atomic<unsigned> failed_compactions_{0};
     std::atomic<Clock::time_point> compacts_again_at_{Clock::time_point()};
@@ -228,6 +241,9 @@ class PatientFileSystem final : public rocksdb::FileSystemWrapper {
     IOStatus create(const std::string &path, int flags,
                     std::unique_ptr<rocksdb::FSWritableFile> *result) {
         if (patience_ != nullptr && Patience::compacts(path)) patience_->await_compaction();
+        if (patience_ != nullptr && is_table(path)) {
+            const std::lock_guard<std::recursive_mutex> passed(patience_->new_tables);
+        }
         int file;
         do {
             file = open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | flags, 0644);
@@ -292,6 +308,22 @@ int rangekeeper_patience_lack(const rangekeeper_patience *patience) {
 
 unsigned rangekeeper_patience_failed_compactions(const rangekeeper_patience *patience) {
     return patience->patience.failed_compactions();
+}
+
+int rangekeeper_patience_compactions_rest(const rangekeeper_patience *patience) {
+    return patience->patience.compactions_rest();
+}
+
+void rangekeeper_patience_set_urgent(rangekeeper_patience *patience, int is_urgent) {
+    patience->patience.set_urgent(is_urgent != 0);
+}
+
+void rangekeeper_patience_lock_tables(rangekeeper_patience *patience) {
+    patience->patience.new_tables.lock();
+}
+
+void rangekeeper_patience_unlock_tables(rangekeeper_patience *patience) {
+    patience->patience.new_tables.unlock();
 }
 
 void rangekeeper_patience_end(rangekeeper_patience *patience) { patience->patience.end(); }

@@ -108,15 +108,22 @@ final class TreeStore: BaseStore, @unchecked Sendable {
     func didCheckpoint(bytes: Int) {}
     func endWaiting() {}
 
-    /// The pages of deleted keys are free for others once the deletion is written; the file itself never shrinks.
-    func reclaim(_ ranges: [KeyRange]) {}
+    /// The pages of deleted keys are free for others once the deletion is written. Holes fragment the file, so the file
+    /// system gets the pages back only when it needs them.
+    func reclaim(_ ranges: [KeyRange]) throws(DatabaseError) {
+        guard let size = FileSystemSize(at: path),
+            size.freeBytes < size.totalBytes / 100 * options.releaseBelowFreePercent
+        else { return }
+        try FreePages(of: tree).release()
+    }
+
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {}
 
     var statistics: EngineStatistics {
         var statistics = EngineStatistics()
         statistics.memoryBytes = UInt64(tree.keptBytes.load(ordering: .relaxed))
         statistics.liveBytes = tree.usedBytes
-        statistics.diskBytes = tree.fileBytes
+        statistics.diskBytes = tree.allocatedBytes
         statistics.scrubBytes = tree.fileBytes + tree.usedBytes
         return statistics
     }

@@ -15,6 +15,8 @@ public struct BTreeOptions: Sendable {
     public var transactionBytesMax = 64 << 20
     /// Snapshots open at once.
     public var snapshotsMax = 500
+    /// With less of the file system free, the pages of deleted ranges are returned to it.
+    public var releaseBelowFreePercent: UInt64 = 15
 
     public init() {}
 }

@@ -106,6 +106,15 @@ final class Tree: @unchecked Sendable {
         return UInt64(info.me_last_pgno + 1) * UInt64(status.ms_psize)
     }
 
+    /// Of the file, without its holes.
+    var allocatedBytes: UInt64 {
+        var (status, file) = (stat(), Int32(-1))
+        guard mdb_env_get_fd(environment, &file) == 0, fstat(file, &status) == 0 else {
+            return fileBytes
+        }
+        return max(usedBytes, min(fileBytes, UInt64(status.st_blocks) * 512))
+    }
+
     /// Throws unless `code` is 0.
     func check(_ code: Int32, _ what: String) throws(DatabaseError) {
         if code != 0 { throw error(code, what) }

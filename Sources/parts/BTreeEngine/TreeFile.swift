@@ -30,8 +30,7 @@ struct TreeFile {
             return 0
         }
         defer { mdb_txn_abort(transaction) }
-        // Database 0: by the number of a transaction, how many pages it freed and their numbers.
-        guard mdb_cursor_open(transaction, 0, &cursor) == 0 else { return 0 }
+        guard mdb_cursor_open(transaction, FreePages.database, &cursor) == 0 else { return 0 }
         defer { mdb_cursor_close(cursor) }
         var (key, value) = (MDB_val(), MDB_val())
         func number(at end: MDB_cursor_op) -> Int? {
@@ -49,12 +48,7 @@ struct TreeFile {
                 return mdb_cursor_renew(transaction, cursor) == 0
                     && mdb_cursor_get(cursor, &key, &value, MDB_SET) == 0
             }
-            guard isFound, value.mv_size >= 8 else { continue }
-            let list = value.bytes
-            let length = min(list.loadUnaligned(as: Int.self), list.count / 8 - 1)
-            count += stride(from: 1, through: length, by: 1).count {
-                list.loadUnaligned(fromByteOffset: 8 * $0, as: Int.self) >= first
-            }
+            if isFound { count += FreePages.pages(in: value).count { $0 >= first } }
         }
         return count
     }

@@ -4,6 +4,7 @@ import CRocksDB
 import CRocksDBExtras
 import Glibc
 import KVBase
+import StorageOverlay
 import Synchronization
 
 extension LSMStore {
@@ -18,8 +19,33 @@ extension LSMStore {
     ) throws(DatabaseError) {
         try patiently { () throws(DatabaseError) in
             try Self.checked("drop files of", path) {
-                rocksdb_delete_file_in_range(
-                    database, from.characters, from.count, to.characters, to.count, &$0)
+                rangekeeper_delete_files_in_range(
+                    UnsafeMutableRawPointer(database), from.characters, from.count, to.characters,
+                    to.count, &$0)
+            }
+        }
+    }
+
+    /// Has `ingest` add the file with `writes`, then drops the files that its range deletions cover completely. Unlike a
+    /// compaction that needs no room, and no time in proportion to the data.
+    ///
+    /// All other files are older than the new one as long as no compaction rewrites it, hence the lock.
+    func discardFiles(
+        deletedBy writes: FrozenWrites, after ingest: () throws(DatabaseError) -> Void
+    ) throws(DatabaseError) {
+        rangekeeper_patience_lock_tables(patience)
+        defer { rangekeeper_patience_unlock_tables(patience) }
+        try ingest()
+        let deletion = rocksdb_get_latest_sequence_number(database)
+        lastRangeDeletion.store(deletion, ordering: .relaxed)
+        // Snapshots do not keep dropped files.
+        guard !hasSnapshot(before: deletion) else { return }
+        // The new file itself must reach beyond the range, or it would be dropped too.
+        for range in writes.deleted.ranges where writes.hasValue(outside: range) {
+            try range.start.withRawBytes { (from) throws(DatabaseError) in
+                try range.end!.withRawBytes { (to) throws(DatabaseError) in
+                    try discard(from: from, to: to)
+                }
             }
         }
     }
@@ -29,7 +55,9 @@ extension LSMStore {
         let deletion = lastRangeDeletion.load(ordering: .relaxed)
         wait(.seconds(5)) { !hasSnapshot(before: deletion) }
         let failed = rangekeeper_patience_failed_compactions(patience)
+        rangekeeper_patience_set_urgent(patience, 1)
         patiently { compact(ranges) }
+        rangekeeper_patience_set_urgent(patience, 0)
         try removeReplacedFiles()
         guard rangekeeper_patience_failed_compactions(patience) == failed else {
             throw DatabaseError(StorageFault.full, "compact \(path): no room")
@@ -99,6 +127,22 @@ extension LSMStore {
                     database, 1, &start, &startCount, &end, &endCount, &bytes, &$0)
             }
             return bytes
+        }
+    }
+}
+
+extension FrozenWrites {
+    /// Precondition: the range has an end.
+    fileprivate func hasValue(outside range: KeyRange) -> Bool {
+        [[], range.end!].contains { start in
+            start.withUnsafeBytes { start in
+                let records = RecentCursor([self], from: start)
+                while records.isValid, !range.contains(records.key) {
+                    if records.value != nil { return true }
+                    records.next()
+                }
+                return false
+            }
         }
     }
 }

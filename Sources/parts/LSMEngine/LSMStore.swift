@@ -121,11 +121,11 @@ final class LSMStore: BaseStore, @unchecked Sendable {
             unlink(file)
             throw error
         }
-        try patiently { () throws(DatabaseError) in try take(file) }
-        if !writes.deleted.isEmpty {
-            lastRangeDeletion.store(
-                rocksdb_get_latest_sequence_number(database), ordering: .relaxed)
+        func ingest() throws(DatabaseError) {
+            try patiently { () throws(DatabaseError) in try take(file) }
         }
+        guard !writes.deleted.isEmpty else { return try ingest() }
+        try discardFiles(deletedBy: writes, after: ingest)
     }
 
     private func take(_ file: String) throws(DatabaseError) {
@@ -192,10 +192,14 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         try body()
     }
 
-    /// Where compactions are behind, each further file makes reads slower: they get time first.
+    /// Where compactions are behind, each further file makes reads slower: they get time first. Not if they lack
+    /// room: this file may have the deletion that frees it.
     private func awaitCompaction(before bytes: Int) {
         var left = bytes / Self.bytesPerPause
-        while !isEnding.load(ordering: .relaxed), isStopped || (isSlowed && left > 0) {
+        while !isEnding.load(ordering: .relaxed),
+            rangekeeper_patience_compactions_rest(patience) == 0,
+            isStopped || (isSlowed && left > 0)
+        {
             usleep(Self.pauseMicroseconds)
             left -= 1
         }

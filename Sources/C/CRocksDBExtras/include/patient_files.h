@@ -29,6 +29,16 @@ int rangekeeper_patience_lack(const rangekeeper_patience *patience);
 /// How many compactions have found no room. RocksDB makes only its own again, and its C interface does not tell.
 unsigned rangekeeper_patience_failed_compactions(const rangekeeper_patience *patience);
 
+/// Whether compactions pause because the last one found no room.
+int rangekeeper_patience_compactions_rest(const rangekeeper_patience *patience);
+
+/// While urgent, compactions do not pause.
+void rangekeeper_patience_set_urgent(rangekeeper_patience *patience, int is_urgent);
+
+/// Between these two calls no other thread begins a table file.
+void rangekeeper_patience_lock_tables(rangekeeper_patience *patience);
+void rangekeeper_patience_unlock_tables(rangekeeper_patience *patience);
+
 /// Nobody waits any more: what was not written fails. To be called before the database is closed.
 void rangekeeper_patience_end(rangekeeper_patience *patience);
 

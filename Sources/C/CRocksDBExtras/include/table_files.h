@@ -2,6 +2,8 @@
 #ifndef RANGEKEEPER_TABLE_FILES_H
 #define RANGEKEEPER_TABLE_FILES_H
 
+#include <stddef.h>
+
 #ifdef __cplusplus
 extern "C" {
 #endif
@@ -13,6 +15,10 @@ void rangekeeper_write_with(void *files, const void *options);
 /// A file that is added with `ingestion`, a `rocksdb_ingestexternalfileoptions_t`, stays as it was synced: its place in
 /// the order of changes is in the manifest alone.
 void rangekeeper_ingest_unchanged(void *ingestion);
+
+/// As `rocksdb_delete_file_in_range`, but `to` is not part of the range. `database` is a `rocksdb_t`.
+void rangekeeper_delete_files_in_range(void *database, const char *from, size_t from_count,
+                                       const char *to, size_t to_count, char **error);
 
 #ifdef __cplusplus
 }

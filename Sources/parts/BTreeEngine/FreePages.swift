@@ -1,0 +1,82 @@
+// Returns the free pages of a tree to the file system. LMDB never shrinks its file, so they become holes in it.
+
+import CLMDB
+import Glibc
+import KVBase
+
+struct FreePages {
+    /// Shorter runs are not worth a system call and an extent.
+    private static let runPagesMin = 8
+    private let tree: Tree
+
+    init(of tree: Tree) { self.tree = tree }
+
+    /// Waits up to 5 s for readers that still see the pages; what they see after that stays.
+    func release() throws(DatabaseError) {
+        var info = MDB_envinfo()
+        try tree.check(mdb_env_info(tree.environment, &info), "inspect")
+        for _ in 0..<500 {
+            if oldestReader >= info.me_last_txnid { break }
+            usleep(10_000)
+        }
+        // Holds LMDB's write lock: no page is reused meanwhile, and new readers see the last commit, which is durable.
+        var writer: OpaquePointer?
+        try tree.check(mdb_txn_begin(tree.environment, nil, 0, &writer), "lock")
+        defer { mdb_txn_abort(writer) }
+        punch(try runs(freedThrough: oldestReader))
+    }
+
+    /// The transaction that the oldest reader sees; 0 if that cannot be told.
+    private var oldestReader: Int { Int(clamping: rangekeeper_oldest_reader(tree.environment)) }
+
+    /// A page that a transaction has freed is part of neither its state nor a later one.
+    private func runs(freedThrough last: Int) throws(DatabaseError) -> [Range<Int>] {
+        let reader = try tree.beginRead()
+        defer { mdb_txn_abort(reader) }
+        var cursor: OpaquePointer?
+        try tree.check(mdb_cursor_open(reader, Self.database, &cursor), "read")
+        defer { mdb_cursor_close(cursor) }
+        var (key, value) = (MDB_val(), MDB_val())
+        var runs: [Range<Int>] = []
+        while mdb_cursor_get(cursor, &key, &value, MDB_NEXT) == 0, key.mv_size == 8,
+            key.bytes.loadUnaligned(as: Int.self) <= last
+        {
+            for page in Self.pages(in: value).sorted() { Self.append(page..<page + 1, to: &runs) }
+        }
+        return runs.sorted { $0.lowerBound < $1.lowerBound }.reduce(into: []) {
+            Self.append($1, to: &$0)
+        }
+    }
+
+    private static func append(_ run: Range<Int>, to runs: inout [Range<Int>]) {
+        guard let last = runs.last, last.upperBound == run.lowerBound else {
+            return runs.append(run)
+        }
+        runs[runs.count - 1] = last.lowerBound..<run.upperBound
+    }
+
+    /// On a file system without holes the pages stay, for LMDB to reuse.
+    private func punch(_ runs: [Range<Int>]) {
+        var (status, file) = (MDB_stat(), Int32(-1))
+        guard mdb_env_stat(tree.environment, &status) == 0,
+            mdb_env_get_fd(tree.environment, &file) == 0
+        else { return }
+        let pageBytes = Int(status.ms_psize)
+        for run in runs where run.count >= Self.runPagesMin {
+            let (offset, length) = (run.lowerBound * pageBytes, run.count * pageBytes)
+            guard rangekeeper_punch_hole(file, offset, length) == 0 else { return }
+        }
+    }
+
+    /// LMDB's list of free pages: by the number of a transaction, how many pages it freed and their numbers.
+    static let database: MDB_dbi = 0
+
+    static func pages(in record: MDB_val) -> [Int] {
+        let list = record.bytes
+        guard list.count >= 8 else { return [] }
+        let length = min(list.loadUnaligned(as: Int.self), list.count / 8 - 1)
+        return stride(from: 1, through: length, by: 1).map {
+            list.loadUnaligned(fromByteOffset: 8 * $0, as: Int.self)
+        }
+    }
+}
