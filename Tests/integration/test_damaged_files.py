@@ -74,7 +74,7 @@ def disks_of(cluster, tables):
 def copy(source, target):
     """Table files never change, so a second name will do."""
     def copy_file(one, other):
-        if not one.endswith("/reserve"):
+        if not one.endswith(("/reserve", "/reserve-for-drops")):
             (os.link if one.endswith(".sst") else shutil.copy2)(one, other)
     shutil.rmtree(target, ignore_errors=True)
     shutil.copytree(source, target, copy_function=copy_file)
@@ -85,7 +85,7 @@ def copy(source, target):
 def draw_file(node, generator, but=None):
     """Any byte's, or less often any file. Space that is only reserved does not count."""
     files = sorted(path for path in node.glob("data*/**/*")
-                   if path.is_file() and path.stat().st_size and path.name not in ("reserve", but))
+                   if path.is_file() and path.stat().st_size and path.name not in ("reserve", "reserve-for-drops", but))
     lengths = [len(path.read_bytes().rstrip(b"\0")) or 1 if path.suffix == ".log" else path.stat().st_size for path in files]
     [(path, length)] = generator.choices(list(zip(files, lengths, strict=True)), generator.choice((None, lengths, lengths)))
     # The copy keeps what it had.

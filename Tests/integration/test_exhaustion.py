@@ -53,7 +53,8 @@ def test_a_node_that_starts_on_a_full_disk_goes_on_by_itself(patient_cluster, sm
     cluster.kill(victim)
     small_disk(directory, "200m")
     # What is kept back for such a start, others have taken too.
-    Path(directory, "reserve").unlink(missing_ok=True)
+    for reserve in directory.glob("reserve*"):
+        reserve.unlink()
     fill_up(directory)
     late = cluster.kvctl("playground", "start", victim, "--timeout", "5s")
     assert late.returncode != 0 and f"{victim} runs, and is not ready" in late.stderr, late

@@ -14,6 +14,9 @@ public struct Reminders: Sendable {
         }
     }
 
+    /// The controller has seen the replica hold the entries up to this one.
+    public func index(of replica: ReplicaID) -> LogIndex { held[replica]?.index ?? .none }
+
     /// Also for one of which the controller knows nothing: it need not wait any longer.
     public func event(for replica: ReplicaID) -> Event {
         .reminded(of: held[replica] ?? LogPosition())

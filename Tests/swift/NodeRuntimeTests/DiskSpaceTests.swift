@@ -7,6 +7,19 @@ import Testing
 @Suite struct DiskSpaceTests {
     private let total: UInt64 = 100 << 30
 
+    @Test func unflushedWritesCountAsUsedAndFitInTheReserve() {
+        var space = DiskSpace()
+        _ = space.look(total: total, free: total / 2)
+        #expect(space.checkpointBytesMax == .max)
+        let small: UInt64 = 420 << 20
+        _ = space.look(total: small, free: 60 << 20)
+        #expect(!space.isFull && space.checkpointBytesMax < DiskSpace.reserveBytes(of: small))
+        space.didLog(bytes: 5 << 20)
+        #expect(space.isLookDue)
+        _ = space.look(total: small, free: 60 << 20, unflushed: 48 << 20)
+        #expect(space.isFull && !space.isLookDue)
+    }
+
     @Test func whatOthersAddEndsBeforeTheDiskDoes() {
         var space = DiskSpace()
         #expect(space.look(total: total, free: total / 2) == .makeReserve)

@@ -28,11 +28,14 @@ extension Controller {
                 kind: .daemon, nodes: [node], groups: [report.group], now: now, into: &effects)
         }
         let leads = report.role == .leader && report.state == .active
+        // Older nodes would take the reminder for that of a group with a leader.
+        let isWitnessedOwner = report.role == .leaderless && level >= .sixth
         groups.update(report.group) { group in
             group.reports[index] = report
             group.reportedAt[index] = now
             group.createdMask |= 1 << index
             if leads, report.isServing { group.logs.hear(report) }
+            if isWitnessedOwner { group.logs.hear(owner: report, among: group.record.placements) }
         }
         if leads {
             if report.term > group.leader.term

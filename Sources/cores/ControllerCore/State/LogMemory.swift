@@ -31,6 +31,17 @@ struct LogMemory: Sendable {
                 : reminder(of: member.replica)
         }
     }
+
+    /// An owner of a table without a leader has a log of its own. Its node compares the reminder before its first
+    /// report and records a rollback itself, so the latest report always counts.
+    mutating func hear(owner: ReplicaReport, among placements: [Placement]) {
+        reminders.removeAll { known in
+            known.replica == owner.replica || !placements.contains { $0.replica == known.replica }
+        }
+        guard placements.count > 1 else { return }
+        reminders.append(
+            LogReminder(replica: owner.replica, term: owner.lastTerm, index: owner.applied))
+    }
 }
 
 extension Controller {

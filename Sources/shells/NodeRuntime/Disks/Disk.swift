@@ -48,6 +48,9 @@ final class Disk {
     @exclusivity(unchecked) private(set) var allowance = LogAllowance()
     private var isRelieving = false
     private var reclaims = Reclaims()
+    /// Space was short when a range was deleted: the next checkpoint also frees the log, which has those records too.
+    private var wantsLogTrimmed = false
+    private let reserves: ReserveFiles
 
     private let metrics: NodeMetrics
     private let lock: DirectoryLock
@@ -84,9 +87,9 @@ final class Disk {
         self.metrics = metrics
         lock = try DirectoryLock(directory: path)
         // What is opened needs a little room.
-        if FileSystemSize.lacks(DiskSpace.reserveBytesMax / 4, at: path) {
-            Self.giveUpReserve(in: path)
-        }
+        reserves = ReserveFiles(in: path)
+        if FileSystemSize.lacks(DiskSpace.reserveBytesMax / 4, at: path) { reserves.removeFirst() }
+        if FileSystemSize.lacks(1 << 20, at: path) { reserves.removeBoth() }
         var lsmOptions = LSMOptions()
         lsmOptions.expectExisting = expectExisting
         lsmOptions.cache = cache
@@ -174,6 +177,7 @@ final class Disk {
         log.stage(group: replica.group, replica: replica.id, persist: persist)
         for entry in persist.entries {
             schedule.didLog(bytes: entry.payload.count)
+            space.didLog(bytes: entry.payload.count)
             allowance.didStage(bytes: entry.payload.count)
         }
         staged.append((replica, persist.ticket))
@@ -190,6 +194,7 @@ final class Disk {
     /// Hands the turn's records to the writer thread.
     func submit() {
         guard failure == nil, log.hasStaged else { return }
+        if space.isLookDue { measure() }
         do throws(DatabaseError) {
             guard let number = try log.submit() else { return }
             inFlight.append(
@@ -232,8 +237,10 @@ final class Disk {
     /// Whether it is time for a checkpoint of all engines. Asked at every tick.
     func wantsCheckpoint(loggedBytesMax: Int) -> Bool {
         schedule.look(
-            at: EventLoop.runningNow(), loggedBytesMax: loggedBytesMax,
-            engines: lsm.hasTableOfWrites ? .now : lsm.defersCompactions ? .eventually : .nothing)
+            at: EventLoop.runningNow(),
+            loggedBytesMax: min(loggedBytesMax, space.checkpointBytesMax),
+            engines: wantsLogTrimmed || lsm.hasTableOfWrites
+                ? .now : lsm.defersCompactions ? .eventually : .nothing)
     }
 
     /// Has the B+ tree write what makes its reads slower, unless it was told to already. It closes its writes long
@@ -250,6 +257,7 @@ final class Disk {
     func checkpoint(_ replicas: [GroupReplica], backedUp: [GroupID: LogPosition]?) {
         guard !schedule.isUnderWay, failure == nil else { return }
         schedule.begin(at: EventLoop.runningNow())
+        let trimsLog = exchange(&wantsLogTrimmed, with: false)
         let positions = replicas.map { ($0, $0.store.state.applied) }
         checkpoint(allEngines) { [unowned self] in
             schedule.end()
@@ -261,6 +269,11 @@ final class Disk {
                 log.release(
                     group: replica.group, upTo: bound.index < position.index ? bound : position)
                 replica.step(.compact(upTo: position.index))
+            }
+            // The new segment needs a little room before the old ones go.
+            if trimsLog, !space.isExhausted {
+                submit()
+                log.trim()
             }
         }
     }
@@ -297,17 +310,25 @@ final class Disk {
             }, completion: {})
     }
 
+    /// A table or a replica is about to be deleted, which takes space before it frees any.
+    func makeRoomForDeletion() {
+        guard isSpent else { return }
+        space.didGiveUpReserves()
+        probes.submit { [reserves] in reserves.removeBoth() }
+    }
+
     /// Begins to give back what was deleted, off the loop, if it is time for that.
     func reclaimIfDue() {
         let lacksRoom = lackOfSpareRoom != nil || lackOfRoom != nil
         guard let work = reclaims.begin(at: EventLoop.runningNow(), lacksRoom: lacksRoom) else {
             return
         }
+        makeRoomForDeletion()
         // Not by the reclaimer: a checkpoint may wait for the room of files that it is to drop.
-        checkpoint(work.keys.map(engine)) { [unowned self] in compact(work) }
+        checkpoint(work.keys.map(engine)) { [unowned self] in compact(work, lacksRoom: lacksRoom) }
     }
 
-    private func compact(_ work: Reclaims.Work) {
+    private func compact(_ work: Reclaims.Work, lacksRoom: Bool) {
         reclaims.handOver()
         let parts = work.map { (kind: $0.key, engine: engine($0.key), ranges: $0.value) }
         checkpoints?.fetch(on: reclaimer) {
@@ -323,6 +344,8 @@ final class Disk {
         } then: { [unowned self] (errors: [EngineKind: DatabaseError]) in
             for error in errors.values { report(error) }
             reclaims.end(at: EventLoop.runningNow(), failed: Set(errors.keys))
+            if lacksRoom { wantsLogTrimmed = true }
+            measure()
         }
     }
 
@@ -377,7 +400,6 @@ final class Disk {
         }
         var file = stat()
         if stat(path, &file) == 0 { size.fileSystem = UInt64(file.st_dev) }
-        keepReserve()
         size.dataBytes = log.totalBytes
         engineFigures = EngineStatistics()
         for engine in allEngines {
@@ -385,33 +407,18 @@ final class Disk {
             size.dataBytes += statistics.diskBytes
             engineFigures.add(statistics)
         }
+        keepReserve()
     }
 
     /// Gives the reserve up or makes it, off the loop, by a thread that never waits for room.
     private func keepReserve() {
-        let path = path
-        switch space.look(total: size.totalBytes, free: size.freeBytes) {
-        case .giveUpReserve: probes.submit { Self.giveUpReserve(in: path) }
-        case .makeReserve:
-            let bytes = DiskSpace.reserveBytes(of: size.totalBytes)
-            probes.submit { Self.makeReserve(in: path, bytes: bytes) }
+        let (reserves, total) = (reserves, size.totalBytes)
+        let unflushed = engineFigures.unflushedBytes
+        switch space.look(total: total, free: size.freeBytes, unflushed: unflushed) {
+        case .giveUpReserve: probes.submit { reserves.removeFirst() }
+        case .makeReserve: probes.submit { reserves.create(forFileSystemOf: total) }
         case nil: break
         }
-    }
-
-    private static func reservePath(in path: String) -> String { path + "/reserve" }
-
-    private static func giveUpReserve(in path: String) { unlink(reservePath(in: path)) }
-
-    /// Where the file system cannot reserve there is none.
-    private static func makeReserve(in path: String, bytes: UInt64) {
-        let file = open(reservePath(in: path), O_WRONLY | O_CREAT | O_CLOEXEC, 0o640)
-        guard file >= 0 else { return }
-        // One that was copied from a larger file system is cut: given up, it would pass for room.
-        if ftruncate(file, off_t(bytes)) != 0 || posix_fallocate(file, 0, off_t(bytes)) != 0 {
-            unlink(reservePath(in: path))
-        }
-        Glibc.close(file)
     }
 
     /// Ends threads and closes files; what was submitted is written first.

@@ -76,6 +76,7 @@ final class NodeServer: LoopService {
     /// Shards without a leader.
     var ranges = RangeRequests()
     let keepers: RangeKeepers
+    var rollbackGuard = RollbackGuard()
 
     @exclusivity(unchecked) var ticks: TickSchedule
     var tickTimer: LoopTimer?
@@ -297,6 +298,9 @@ final class NodeServer: LoopService {
         for replica in replicas.elements {
             replica.settledWrites.age(at: now)
             replica.answerOverdue()
+            if replica.disk.isSpent, replica.holdsDroppedTable {
+                replica.disk.makeRoomForDeletion()
+            }
             replica.dropUnneededSnapshot()
         }
         surveyShards()

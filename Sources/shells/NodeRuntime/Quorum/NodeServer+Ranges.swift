@@ -253,7 +253,9 @@ extension NodeServer {
     /// Called every tick.
     func keepRanges() {
         for replica in ranges.all where !replica.isFailed {
-            if replica.core.role == .follower { replica.step(.nominate(replica.core.term.next())) }
+            if replica.core.role == .follower, !rollbackGuard.awaitsController(replica.id) {
+                replica.step(.nominate(replica.core.term.next()))
+            }
             guard replica.core.canPropose, !replica.store.engine.isHeldUp else { continue }
             do throws(DatabaseError) {
                 try replica.store.forgetDeletes(count: 100)

@@ -264,7 +264,14 @@ final class RangeKeepers {
 extension NodeServer {
     /// No owner that stands before this node's is up, as far as it knows.
     fileprivate func isFirst(_ held: HeldRange) -> Bool {
-        let owners = held.placement.owners
+        var owners = held.placement.owners
+        // The owner that is being replaced may have stopped on a node that is up. All nodes must use the same order.
+        if level >= .sixth {
+            let stays = { (owner: ReplicaID) in
+                held.placement.sets.allSatisfy { $0.contains(owner) }
+            }
+            owners = owners.filter(stays) + owners.filter { !stays($0) }
+        }
         guard let own = owners.firstIndex(of: held.core.id) else { return false }
         return !owners[..<own].contains { home(of: $0, held).map(peers.isOpen) ?? false }
     }

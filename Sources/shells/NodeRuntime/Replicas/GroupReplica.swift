@@ -210,13 +210,23 @@ final class GroupReplica {
     private func isUnwanted(_ message: Message) -> Bool {
         guard case .append(_, _, let entries, _) = message else { return false }
         let isBehind = backlog.byteCount > Self.backlogBytesMax
-        guard isBehind || disk.isSpent else { return false }
+        // A drop may stand in the log after the writes that filled the disk.
+        let lacksRoom = disk.isSpent && (disk.space.isExhausted || !holdsDroppedTable)
+        guard isBehind || lacksRoom else { return false }
         if node.now < silentUntil { return true }
         // A new leader's first entry and changes of members are always welcome.
         guard entries.contains(where: { isBehind ? $0.kind == .command : $0.addsRecords })
         else { return false }
         silentUntil = node.now + .seconds(disk.isSpent ? 10 : 1)
         return true
+    }
+
+    /// The controller has dropped a table, or is dropping it, and this replica has yet to apply that.
+    var holdsDroppedTable: Bool {
+        guard node.cluster.map.revision != .none, !isFailed else { return false }
+        return store.state.shards.elements.contains {
+            node.cluster.map.tables[$0.shard.table]?.state ?? .dropping == .dropping
+        }
     }
 
     /// Whether elections can have led from the own term to this one. A broken sender could otherwise

@@ -27,7 +27,8 @@ extension NodeServer {
 
     /// What they are found to owe outlasts this process, and the controller that remembers it.
     func remindReplicas(_ reminders: Reminders) {
-        for replica in replicas.elements {
+        for replica in ranges.all { rollbackGuard.verify(replica, with: reminders) }
+        for replica in replicas.elements where replica.isLed {
             let before = replica.core.owed
             replica.step(reminders.event(for: replica.id))
             guard let owed = replica.core.owed, owed != before else { continue }
@@ -183,7 +184,11 @@ extension NodeServer {
             node: self, disk: disk, store: store, restored: restored, seed: random.next(), now: now)
         for range in store.garbage { disk.reserveStores(of: range) }
         if !store.garbage.isEmpty { garbage.add(replica) }
-        if let obstacle { replica.stop(because: obstacle) }
+        if let obstacle {
+            replica.stop(because: obstacle)
+        } else if !replica.isLed {
+            rollbackGuard.didRecover(replica)
+        }
         return replica
     }
 }

@@ -55,8 +55,10 @@ extension NodeServer {
         self.ranges.remove(id)
         capture?.forget(replica.backedUpGroup)
         replica.end(DatabaseError(.unavailable, "this replica of group \(group) was replaced"))
+        replica.disk.makeRoomForDeletion()
         replica.disk.checkpoint(store.engine) { [unowned self] in
             replica.disk.log.stageRemoval(group: group)
+            if !replica.isLed { RollbackGuard.didRemove(replica) }
             creating.removeAll { $0 == group }
             garbage.add(rest)
             log.notice(

@@ -1,0 +1,52 @@
+// Keeps an owner of a table without a leader from answering after its disk has lost acknowledged writes.
+
+import Glibc
+import KVBase
+import NodeCore
+import ReplicatedLog
+import ReplicationCore
+import SystemdSupport
+
+/// No leader resends what such an owner has lost, and it may hold records whose tombstones are purged elsewhere. So it
+/// stops, and repair replaces it. A marker file keeps it stopped across restarts.
+struct RollbackGuard {
+    /// Where the logs ended at startup, until the first admission. For look-up only.
+    private var unverified: [ReplicaID: LogIndex] = [:]
+
+    /// Such a replica starts to serve only by its election timeout, in case no controller is reachable.
+    func awaitsController(_ replica: ReplicaID) -> Bool { unverified[replica] != nil }
+
+    mutating func didRecover(_ replica: GroupReplica) {
+        guard access(Self.markerPath(replica), F_OK) != 0 else { return Self.stop(replica) }
+        unverified[replica.id] = replica.core.lastPosition.index
+    }
+
+    mutating func verify(_ replica: GroupReplica, with reminders: Reminders) {
+        guard let end = unverified.removeValue(forKey: replica.id),
+            end < reminders.index(of: replica.id)
+        else { return }
+        Self.stop(replica)
+        do throws(DatabaseError) {
+            // On the loop: the controller forgets with the next heartbeat.
+            try DurableFile.replace(Self.markerPath(replica), with: [])
+        } catch {
+            replica.node.log.error(
+                "cannot record the rollback: do not restart this node until the replica is replaced",
+                [LogField("group", replica.group), LogField("reason", error.message)])
+        }
+    }
+
+    static func didRemove(_ replica: GroupReplica) { unlink(markerPath(replica)) }
+
+    private static func stop(_ replica: GroupReplica) {
+        replica.stop(
+            because:
+                "its disk was rolled back and lacks acknowledged writes. Only if no other owner "
+                + "has them: remove \(markerPath(replica)) and restart the node to serve the older data"
+        )
+    }
+
+    private static func markerPath(_ replica: GroupReplica) -> String {
+        "\(replica.disk.path)/rolled-back-\(replica.id)"
+    }
+}
