@@ -39,6 +39,13 @@ IOStatus error(const std::string &what, const std::string &path, int code) {
                           : IOStatus::IOError(text, strerror(code));
 }
 
+/// RocksDB makes a compaction again by itself after such an error, which is not one of `NoSpace`.
+IOStatus compaction_error(const std::string &path, int code) {
+    IOStatus status = IOStatus::IOError("compact into " + path, strerror(code));
+    status.SetRetryable(true);
+    return status;
+}
+
 bool is_table(const std::string &path) {
     return path.size() > 4 && path.compare(path.size() - 4, 4, ".sst") == 0;
 }
@@ -80,6 +87,16 @@ class Patience {
 
     /// Whoever holds it keeps other threads from beginning a table file.
     std::recursive_mutex new_tables;
+
+    /// False if its holder may be waiting for the room that the caller has taken.
+    bool await_new_tables() {
+        while (!new_tables.try_lock()) {
+            if (lack_ != 0) return false;
+            usleep(1'000);
+        }
+        new_tables.unlock();
+        return true;
+    }
 
     void end() { ended_ = true; }
     int lack() const { return lack_; }
@@ -183,11 +200,7 @@ class PatientFile final : public rocksdb::FSWritableFile {
 
     IOStatus status(const char *what) const {
         if (failure_ == 0) return IOStatus::OK();
-        if (!has_given_back_) return error(what, path_, failure_);
-        // RocksDB makes a compaction again by itself after such an error, which is not one of `NoSpace`.
-        IOStatus status = IOStatus::IOError("compact into " + path_, strerror(failure_));
-        status.SetRetryable(true);
-        return status;
+        return has_given_back_ ? compaction_error(path_, failure_) : error(what, path_, failure_);
     }
 
     int file_;
@@ -241,8 +254,9 @@ class PatientFileSystem final : public rocksdb::FileSystemWrapper {
     IOStatus create(const std::string &path, int flags,
                     std::unique_ptr<rocksdb::FSWritableFile> *result) {
         if (patience_ != nullptr && Patience::compacts(path)) patience_->await_compaction();
-        if (patience_ != nullptr && is_table(path)) {
-            const std::lock_guard<std::recursive_mutex> passed(patience_->new_tables);
+        if (patience_ != nullptr && is_table(path) && !patience_->await_new_tables()) {
+            patience_->compaction_failed();
+            return compaction_error(path, ENOSPC);
         }
         int file;
         do {

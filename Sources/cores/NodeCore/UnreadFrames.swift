@@ -9,6 +9,8 @@ public struct UnreadFrames {
 
     /// Twice what a router leaves unanswered at one node.
     static let bytesMax = 128 << 20
+    /// Each takes about 100 bytes beside its content.
+    static let framesMax = 500_000
 
     private var frames: [(rest: ArraySlice<UInt8>, label: Label)] = []
     /// Frames before it are read; cut off when they are half of all.
@@ -23,7 +25,7 @@ public struct UnreadFrames {
     public mutating func append(_ rest: UnsafeRawBufferPointer, _ label: Label)
         throws(DatabaseError)
     {
-        guard byteCount + rest.count <= Self.bytesMax else {
+        guard byteCount + rest.count <= Self.bytesMax, frames.count - head < Self.framesMax else {
             throw DatabaseError(.overloaded, "too many requests wait to be read")
         }
         byteCount += rest.count

@@ -3,15 +3,18 @@
 import CLMDB
 import Glibc
 import KVBase
+import StorageAPI
 
 struct FreePages {
     /// Shorter runs are not worth a system call and an extent.
     private static let runPagesMin = 8
+    /// About so many are released under one hold of the write lock, for which checkpoints wait.
+    private static let slicePages = 1 << 18
     private let tree: Tree
 
     init(of tree: Tree) { self.tree = tree }
 
-    /// Waits up to 5 s for readers that still see the pages; what they see after that stays.
+    /// Waits up to 5 s for readers that still see the pages, then throws an error that passes.
     func release() throws(DatabaseError) {
         var info = MDB_envinfo()
         try tree.check(mdb_env_info(tree.environment, &info), "inspect")
@@ -19,40 +22,55 @@ struct FreePages {
             if oldestReader >= info.me_last_txnid { break }
             usleep(10_000)
         }
+        let last = min(oldestReader, info.me_last_txnid)
+        var next: Int? = 0
+        while let first = next { next = try releaseSlice(freedBy: first...last) }
+        if last < info.me_last_txnid {
+            throw DatabaseError(
+                StorageFault.exhausted, "\(tree.path): a snapshot holds deleted pages")
+        }
+    }
+
+    /// Returns the transaction to go on with.
+    private func releaseSlice(freedBy transactions: ClosedRange<Int>) throws(DatabaseError) -> Int?
+    {
         // Holds LMDB's write lock: no page is reused meanwhile, and new readers see the last commit, which is durable.
         var writer: OpaquePointer?
         try tree.check(mdb_txn_begin(tree.environment, nil, 0, &writer), "lock")
         defer { mdb_txn_abort(writer) }
-        punch(try runs(freedThrough: oldestReader))
+        let (pages, next) = try slice(freedBy: transactions)
+        punch(Self.runs(of: pages))
+        return next
     }
 
     /// The transaction that the oldest reader sees; 0 if that cannot be told.
     private var oldestReader: Int { Int(clamping: rangekeeper_oldest_reader(tree.environment)) }
 
     /// A page that a transaction has freed is part of neither its state nor a later one.
-    private func runs(freedThrough last: Int) throws(DatabaseError) -> [Range<Int>] {
+    private func slice(freedBy transactions: ClosedRange<Int>) throws(DatabaseError) -> (
+        pages: [Int], next: Int?
+    ) {
         let reader = try tree.beginRead()
         defer { mdb_txn_abort(reader) }
         var cursor: OpaquePointer?
         try tree.check(mdb_cursor_open(reader, Self.database, &cursor), "read")
         defer { mdb_cursor_close(cursor) }
         var (key, value) = (MDB_val(), MDB_val())
-        var runs: [Range<Int>] = []
-        while mdb_cursor_get(cursor, &key, &value, MDB_NEXT) == 0, key.mv_size == 8,
-            key.bytes.loadUnaligned(as: Int.self) <= last
-        {
-            for page in Self.pages(in: value).sorted() { Self.append(page..<page + 1, to: &runs) }
+        var pages: [Int] = []
+        while mdb_cursor_get(cursor, &key, &value, MDB_NEXT) == 0, key.mv_size == 8 {
+            let transaction = key.bytes.loadUnaligned(as: Int.self)
+            guard transactions.contains(transaction) else { continue }
+            guard pages.count < Self.slicePages else { return (pages, transaction) }
+            pages += Self.pages(in: value)
         }
-        return runs.sorted { $0.lowerBound < $1.lowerBound }.reduce(into: []) {
-            Self.append($1, to: &$0)
-        }
+        return (pages, nil)
     }
 
-    private static func append(_ run: Range<Int>, to runs: inout [Range<Int>]) {
-        guard let last = runs.last, last.upperBound == run.lowerBound else {
-            return runs.append(run)
+    private static func runs(of pages: [Int]) -> [Range<Int>] {
+        pages.sorted().reduce(into: []) { runs, page in
+            let start = runs.last?.upperBound == page ? runs.removeLast().lowerBound : page
+            runs.append(start..<page + 1)
         }
-        runs[runs.count - 1] = last.lowerBound..<run.upperBound
     }
 
     /// On a file system without holes the pages stay, for LMDB to reuse.

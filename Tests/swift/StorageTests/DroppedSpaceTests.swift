@@ -65,7 +65,8 @@ import Testing
         let (before, records) = (engine.statistics.diskBytes, try engine.records())
         let snapshot = try engine.snapshot()
         try drop(from: engine, thenWrite: [])
-        try engine.reclaim([dropped])
+        let error = #expect(throws: DatabaseError.self) { try engine.reclaim([dropped]) }
+        #expect(error?.fault?.isPassing == true)
         #expect(try snapshot.records() == records)
         snapshot.release()
         try engine.reclaim([dropped])

@@ -271,7 +271,7 @@ final class Disk {
                 replica.step(.compact(upTo: position.index))
             }
             // The new segment needs a little room before the old ones go.
-            if trimsLog, !space.isExhausted {
+            if trimsLog, !FileSystemSize.lacks(1 << 20, at: path) {
                 submit()
                 log.trim()
             }

@@ -11,8 +11,11 @@ final class RouterSession {
     /// An answer of more bytes than `largeAnswerBytes` waits while so many are on their way.
     static let unsentBytesMax = 2 << 20
     static let largeAnswerBytes = 16 << 10
-    /// Of unsent answers, and of postponed requests: beyond either no further request is executed.
+    /// Of unsent answers: beyond it no further request is executed.
     private static let backlogBytesMax = 16 << 20
+    /// The same for postponed requests. As much as a router leaves unanswered, so that one busy key does not hold up
+    /// its other clients.
+    private static let postponedBytesMax = 64 << 20
 
     let connection: RPCConnection
     let slot: Int32
@@ -45,7 +48,7 @@ final class RouterSession {
     var isCongested: Bool { output.count + connection.pendingBytes >= Self.backlogBytesMax }
 
     /// New requests stay in `unread`, which closes the connection when it is full.
-    var isBacklogged: Bool { isCongested || postponed.memoryBytes >= Self.backlogBytesMax }
+    var isBacklogged: Bool { isCongested || postponed.memoryBytes >= Self.postponedBytesMax }
 
     func respond(as kind: FrameKind = .responses, _ body: (inout ByteWriter) -> Void) {
         if kind != frameKind {

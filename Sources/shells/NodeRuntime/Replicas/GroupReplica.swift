@@ -208,10 +208,9 @@ final class GroupReplica {
     /// A leader asks again at once whether its entries are welcome now, with all that it may send, so it
     /// gets no answer to that for a while.
     private func isUnwanted(_ message: Message) -> Bool {
-        guard case .append(_, _, let entries, _) = message else { return false }
+        guard case .append(_, _, let entries, let commit) = message else { return false }
         let isBehind = backlog.byteCount > Self.backlogBytesMax
-        // A drop may stand in the log after the writes that filled the disk.
-        let lacksRoom = disk.isSpent && (disk.space.isExhausted || !holdsDroppedTable)
+        let lacksRoom = disk.isSpent && !canReachDrop(through: entries, commit: commit)
         guard isBehind || lacksRoom else { return false }
         if node.now < silentUntil { return true }
         // A new leader's first entry and changes of members are always welcome.
@@ -219,6 +218,15 @@ final class GroupReplica {
         else { return false }
         silentUntil = node.now + .seconds(disk.isSpent ? 10 : 1)
         return true
+    }
+
+    /// A drop may stand in the log after the writes that filled the disk. They are accepted if all of them are likely to
+    /// fit, going by the size of these.
+    private func canReachDrop(through entries: [LogEntry], commit: LogIndex) -> Bool {
+        guard !disk.space.isExhausted, holdsDroppedTable else { return false }
+        guard let last = entries.last, last.index < commit else { return true }
+        let entryBytes = 1 + entries.reduce(0) { $0 + $1.payload.count } / entries.count
+        return commit.rawValue - last.index.rawValue <= disk.size.freeBytes / UInt64(entryBytes)
     }
 
     /// The controller has dropped a table, or is dropping it, and this replica has yet to apply that.
