@@ -48,11 +48,11 @@ public struct AbsenceWatches: Sendable {
     }
 
     /// Call when that read finds the key missing. The token of an untracked key is never valid.
-    public mutating func token(for key: UInt64, random: UInt64) -> Sequencer {
+    public mutating func token(for key: UInt64, nonce: UInt64) -> Sequencer {
         if let token = (recent[key] ?? older[key])?.token { return token }
         let token = Sequencer(
-            time: .max, counter: UInt32(random >> 32),
-            node: NodeID(UInt32(truncatingIfNeeded: random)))
+            time: .max, counter: UInt32(nonce >> 32),
+            node: NodeID(UInt32(truncatingIfNeeded: nonce)))
         recent[key]?.token = token
         older[key]?.token = token
         return token

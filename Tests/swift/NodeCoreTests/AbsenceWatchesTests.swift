@@ -12,9 +12,9 @@ import Testing
             id: ShardID(1), table: TableID(1), range: .all, group: GroupID(1), epoch: Epoch(1),
             state: .active), partitioning: .range)
 
-    private mutating func watch(random: UInt64) -> Sequencer {
+    private mutating func watch(nonce: UInt64) -> Sequencer {
         watches.track(0, in: owned)
-        return watches.token(for: 0, random: random)
+        return watches.token(for: 0, nonce: nonce)
     }
 
     private func isValid(_ token: Sequencer, applied: UInt64 = 0) -> Bool {
@@ -22,35 +22,35 @@ import Testing
     }
 
     @Test mutating func onlyCreatingTheKeyInvalidatesItsTokens() {
-        let (first, second) = (watch(random: 1), watch(random: 2))
+        let (first, second) = (watch(nonce: 1), watch(nonce: 2))
         watches.didCreate(7)
         #expect(isValid(first) && isValid(second))
         watches.didCreate(0)
-        let third = watch(random: 3)
+        let third = watch(nonce: 3)
         #expect(!isValid(first) && !isValid(second) && isValid(third))
     }
 
     @Test mutating func aWriteQueuedBehindTheReadCountsUntilItIsApplied() {
         watches.track(0, in: owned)
         watches.didQueueWrite(0, at: LogIndex(5))
-        let token = watch(random: 1)
+        let token = watch(nonce: 1)
         #expect(!isValid(token, applied: 4) && isValid(token, applied: 5))
     }
 
     @Test mutating func aShardThatReturnsInvalidatesTokens() {
-        let old = watch(random: 1)
+        let old = watch(nonce: 1)
         owned.lowestEpoch = Epoch(3)
         #expect(!isValid(old))
-        let new = watch(random: 2)
+        let new = watch(nonce: 2)
         #expect(!isValid(old) && isValid(new))
     }
 
     @Test mutating func evictionInvalidatesTokens() {
-        let (token, capacity) = (watch(random: 1), UInt64(AbsenceWatches.capacity))
+        let (token, capacity) = (watch(nonce: 1), UInt64(AbsenceWatches.capacity))
         for key in 1...capacity { watches.track(key, in: owned) }
         #expect(isValid(token))
         for key in 1...capacity { watches.track(capacity + key, in: owned) }
-        let untracked = watches.token(for: 0, random: 2)
+        let untracked = watches.token(for: 0, nonce: 2)
         #expect(!isValid(token) && !isValid(untracked))
     }
 }

@@ -122,6 +122,6 @@ extension GroupReplica {
     private func absenceToken(for look: Operation) -> Sequencer {
         // If the shard has changed, no token is valid for the key.
         let key = (try? store.locate(look)).map { _ in stableHash(store.key.bytes) } ?? 0
-        return store.absenceWatches.token(for: key, random: node.random.next())
+        return store.absenceWatches.token(for: key, nonce: node.random.next())
     }
 }
