@@ -26,7 +26,7 @@ struct ForecastReport {
         lines += StoryReport.lines(JSONValue(encoding: forecast.events).elements, palette)
         guard !forecast.advice.isEmpty else { return lines }
         lines += ["", palette.strong("can be done now") + " (--plan FILE makes a plan)"]
-        return lines + forecast.advice.map { "  \($0.commandLine)  # \($0.reason)" }
+        return lines + forecast.advice.flatMap { ["  \($0.commandLine)", "      \($0.reason)"] }
     }
 
     private var clients: String {

@@ -1,5 +1,6 @@
 // `node`: what operators change about nodes.
 
+import KVBase
 import OperatorClient
 
 extension Command {
@@ -87,8 +88,17 @@ extension Command {
         if !invocation.has("yes") {
             try confirm("removing '\(name)' makes the cluster forget it", word: name)
         }
-        return try change(
+        let code = try change(
             "node.remove", ["node": .string(name)], "\(name) is forgotten", invocation)
+        let certificates =
+            (try? Cluster(invocation).call("certs.list"))?["certificates"].elements ?? []
+        let own = certificates.first { $0["kind"].text == "node" && $0["name"].text == name }
+        if own?["state"].text == "good" {
+            Terminal.say(
+                "its certificate stays valid, because an earlier node of this name still holds data; "
+                    + "to revoke it for both: " + Shell.kvctl("certs revoke node", name))
+        }
+        return code
     }
 
     private static func change(

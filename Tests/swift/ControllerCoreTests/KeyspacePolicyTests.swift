@@ -92,6 +92,28 @@ import Testing
         expectActionOnlyAfterOptIn(simulation, by: .coldShards)
     }
 
+    @Test func aRestorePlacesAllShardsInOneGroup() {
+        var options = ClusterSimulation.Options()
+        options.raisesLevels = true
+        options.settings.groupsInitial = 2
+        let simulation = ClusterSimulation(seed: 7, options)
+        simulation.run(for: .seconds(6))
+        let table = Table(
+            id: TableID(7), name: Table.ofNames, partitioning: .range, engine: .lsm, replicas: 3,
+            state: .active)
+        let records = ArchivedRecords(
+            cluster: 5, table: table.id, moment: Sequencer(time: 3, counter: 0, node: NodeID(1)),
+            keys: .all)
+        ask(
+            simulation,
+            .restoreTable(
+                RestoreRequest(
+                    records: records, source: table, name: table.name, cuts: [Bytes("m".utf8)],
+                    bytes: 1_000)))
+        let groups = simulation.store.durable.shards.map(\.group)
+        #expect(groups.count == 2 && Set(groups).count == 1)
+    }
+
     @Test func aProposedSplitIsWithdrawn() {
         let simulation = cluster()
         configure(simulation, "split.keys", "on")

@@ -77,6 +77,25 @@ import Testing
         #expect(bench.register(6, empty).admissions.isEmpty == isIndispensable)
     }
 
+    @Test(arguments: [false, true])
+    func aReplacedReplicaIsDeletedOnlyWhileItsGroupHasAMajority(hasMajority: Bool) throws {
+        let bench = try displaced()
+        bench.controller.rise = LevelRise(level: .second)
+        if !hasMajority { bench.step(.connectionClosed(ConnectionID(2))) }
+        bench.beat(4, node: 4, incarnation: 4)
+        bench.controller.leftovers.keep(
+            RetiredReplica(
+                group: GroupID(1), replica: ReplicaID(9), node: NodeID(4), reason: "replaced",
+                end: nil))
+        bench.controller.leftovers.retiredLookAt = .origin
+        let commands = (bench.pass(.milliseconds(40)) + bench.beat(4, node: 4, incarnation: 4))
+            .commands
+        let isDeleted = commands.contains {
+            if case .removeReplica = $0.action { true } else { false }
+        }
+        #expect(isDeleted == hasMajority)
+    }
+
     @Test func onlyTheRemovalOfTheCurrentNodeRevokesAnUnneededName() throws {
         for (removed, isRevoked) in [("node-1~1", false), ("node-1", true)] {
             let secure = try SecurityBench()

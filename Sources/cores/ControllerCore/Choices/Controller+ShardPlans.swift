@@ -319,8 +319,8 @@ extension Controller {
             guard !name.contains(":") else {
                 throw DatabaseError(
                     .tableNotFound,
-                    "there is no table named \(name); if it is a small hash, one is made of it by: "
-                        + "redis-cli KV.PUT \(Shell.quote(name)) FIELD VALUE")
+                    "there is no table named \(name); a small hash becomes a table "
+                        + "when one of its fields is written with KV.PUT")
             }
             let known = tables.elements.filter { $0.state == .active }.prefix(20).map(\.name)
             throw DatabaseError(

@@ -8,7 +8,7 @@ import ShardCore
 struct Readmission {
     /// A displaced node, under the name that it asks for.
     let returning: NodeRegistration
-    /// Whether the cluster may still need what the returning node stores.
+    /// The returning node still has a place in some group.
     let bringsData: Bool
     /// The node that has the name now.
     let holder: NodeStatus
@@ -28,7 +28,7 @@ struct Readmission {
                     : "its replicas were replaced: stop it, or start it under an unused name")
         }
         if bringsData || holder.groups.isEmpty { return nil }
-        // Once admitted, the node deletes its replaced replicas, which may be the best copies left. And a
+        // A node without replicas must not displace one that a group depends on. And a
         // forgotten machine must not take the name whenever its successor reboots.
         guard isHolderIndispensable || !isSameAddress else { return nil }
         return refusal(

@@ -58,6 +58,16 @@ extension Controller {
         return leftovers.ends[replica.replica].map { $0 > end } ?? (node.failedSince != nil)
     }
 
+    /// While its group has no live majority, even an outdated replica is kept. Nodes can set one aside
+    /// from format version 2 on.
+    private func mayBeBestCopy(_ replica: RetiredReplica) -> Bool {
+        guard level >= .second, let places = groups[replica.group]?.record.placements else {
+            return false
+        }
+        let live = places.count { nodes[$0.node]?.isLive == true }
+        return live <= places.count / 2
+    }
+
     /// The nodes may delete what the group went on without.
     mutating func release(
         strandedOf id: GroupID, _ request: RequestID, now: Instant,
@@ -86,7 +96,7 @@ extension Controller {
         leftovers.retiredLookAt = now + settings.commandTimeout
         for replica in leftovers.retired.elements {
             guard let node = nodes[replica.node], node.isLive, node.hasReported else { continue }
-            if isStranded(replica, on: node) {
+            if isStranded(replica, on: node) || mayBeBestCopy(replica) {
                 _ = outbox.command(
                     replica.node,
                     .setAside(replica.group, replica.replica, reason: replica.reason),

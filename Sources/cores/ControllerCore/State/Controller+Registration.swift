@@ -224,7 +224,8 @@ extension Controller {
             }
             let readmission = holder.map {
                 Readmission(
-                    returning: registration, bringsData: holdsData(known), holder: $0,
+                    returning: registration,
+                    bringsData: !known.groups.isEmpty || hasSubstitute(known.record.id), holder: $0,
                     isHolderRunning: isHeard($0, now: now),
                     isHolderIndispensable: isIndispensable($0))
             }
