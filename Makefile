@@ -74,7 +74,8 @@ check: deps-build ## build and run one module's tests, incrementally and unoptim
 	@[[ -n "$(T)" && -z "$(filter-out $(CHECKED),$(T:Tests=))" ]] || \
 	    { echo "check: T is '$(T)', and must be one or more of: $(CHECKED)" >&2; exit 2; }
 	$(CHECK) $(ALLOCATOR) $(SWIFT) build --build-tests $(CHECK_FLAGS)
-	$(CHECK) $(SWIFT) test --skip-build --disable-xctest $(CHECK_FLAGS) $(ARGS)
+	$(CHECK) $(if $(findstring --filter,$(ARGS)),,RANGEKEEPER_SKIP_SIMULATIONS=1) \
+	    $(SWIFT) test --skip-build --disable-xctest $(CHECK_FLAGS) $(ARGS)
 
 .PHONY: check-docs
 check-docs: .build/venv ## check links, tables, metrics and limits in the docs, without a build

@@ -7,7 +7,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct AdditionTests {
+@Suite(.simulation) struct AdditionTests {
     /// Two nodes run, which is enough for groups of two of three replicas; the others come later.
     private func short(
         seed: UInt64, nodes: Int = 3, spares: Int = 0, repair: String = "auto"

@@ -44,7 +44,7 @@ private struct DrawnValue {
     }
 }
 
-@Suite struct ConfigurationSessionTests {
+@Suite(.simulation) struct ConfigurationSessionTests {
     @Test func whatIsSetHoldsAndNothingElseChanges() throws {
         var wasSet: Set<String> = []
         for seed in 1...5 as ClosedRange<UInt64> {

@@ -7,7 +7,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct ConfigurationTests {
+@Suite(.simulation) struct ConfigurationTests {
     /// Whoever waits for the store is told when the controller stops to act.
     @Test func aControllerThatResignsAnswersEverybody() throws {
         let bench = try ControllerBench.threeNodes()

@@ -8,7 +8,7 @@ import ValueCore
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct ControllerSimulationTests {
+@Suite(.simulation) struct ControllerSimulationTests {
     static func create(
         _ name: String, _ partitioning: Partitioning = .range, replicas: UInt8? = nil,
         engine: EngineKind = .lsm, splits: [String] = [], ifMissing: Bool = false

@@ -7,7 +7,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct EmptyGroupTests {
+@Suite(.simulation) struct EmptyGroupTests {
     private typealias Base = ShardOperationTests
 
     private func configure(_ simulation: ClusterSimulation, _ settings: (String, String)...) {

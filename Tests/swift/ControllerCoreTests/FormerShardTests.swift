@@ -8,7 +8,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct FormerShardTests {
+@Suite(.simulation) struct FormerShardTests {
     private typealias Base = ShardOperationTests
 
     private static func cluster(

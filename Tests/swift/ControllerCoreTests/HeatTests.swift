@@ -78,7 +78,7 @@ extension HeatCount {
     }
 }
 
-@Suite struct HeatTests {
+@Suite(.simulation) struct HeatTests {
     private static let day: UInt32 = 24 * 60
 
     private static func cell(

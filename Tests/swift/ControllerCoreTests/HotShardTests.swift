@@ -7,7 +7,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct HotShardTests {
+@Suite(.simulation) struct HotShardTests {
     /// Table `t` of one shard in group 1, and `traffic` on it.
     static func cluster(
         seed: UInt64, _ traffic: SimulatedTraffic, nodes: Int = 3, spares: Int = 0,

@@ -7,7 +7,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct IllnessTests {
+@Suite(.simulation) struct IllnessTests {
     typealias Bench = ControllerBench
 
     private static func disk(_ state: DiskReport.State, log: Nanoseconds = .zero) -> DiskReport {

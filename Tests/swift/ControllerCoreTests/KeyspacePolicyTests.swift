@@ -7,7 +7,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct KeyspacePolicyTests {
+@Suite(.simulation) struct KeyspacePolicyTests {
     private func configure(_ simulation: ClusterSimulation, _ name: String, _ value: String) {
         ask(simulation, .configure(name: name, value: value), for: .milliseconds(50))
     }

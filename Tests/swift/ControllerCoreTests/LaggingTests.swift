@@ -7,7 +7,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct LaggingTests {
+@Suite(.simulation) struct LaggingTests {
     typealias Bench = ControllerBench
 
     /// Three nodes and a spare; heartbeats in which node 1 leads and the others are as far as `match`

@@ -8,7 +8,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct LeaderlessBackupTests {
+@Suite(.simulation) struct LeaderlessBackupTests {
     private static let terms = QuorumTerms(copies: 3, writes: 2, reads: 2, conflicts: .keep)
 
     /// With table `q`, unless `isEmpty`.

@@ -8,7 +8,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct LevelTests {
+@Suite(.simulation) struct LevelTests {
     private static let day = Nanoseconds.seconds(86_400)
 
     private func node(

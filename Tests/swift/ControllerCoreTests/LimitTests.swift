@@ -8,7 +8,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct LimitTests {
+@Suite(.simulation) struct LimitTests {
     private typealias Base = ShardOperationTests
 
     private static func create(_ name: String, _ splits: [Bytes]) -> TableRequest {

@@ -80,7 +80,7 @@ extension MetadataRecovery.Request {
         hash: SHA256.digest)
 }
 
-@Suite struct MetadataRecoveryTests {
+@Suite(.simulation) struct MetadataRecoveryTests {
     /// Three tables on two groups, a spare; then the older state is taken.
     static func cluster(seed: UInt64) -> (ClusterSimulation, MetadataSnapshot) {
         let simulation = ShardOperationTests.cluster(

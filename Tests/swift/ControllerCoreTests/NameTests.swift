@@ -7,7 +7,7 @@ import ValueCore
 @testable import ControllerKit
 
 /// Names that tables claim, and small hashes that become tables.
-@Suite struct NameTests {
+@Suite(.simulation) struct NameTests {
     private typealias Tests = ControllerSimulationTests
 
     /// Which is at the highest level within a second or two.

@@ -7,7 +7,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct NodeChangeTests {
+@Suite(.simulation) struct NodeChangeTests {
     private func options(nodes: Int = 3, spares: Int = 1) -> ClusterSimulation.Options {
         var options = ClusterSimulation.Options()
         options.nodes = nodes

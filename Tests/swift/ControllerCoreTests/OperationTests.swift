@@ -8,7 +8,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct OperationTests {
+@Suite(.simulation) struct OperationTests {
     private func options(nodes: Int = 3, spares: Int = 1) -> ClusterSimulation.Options {
         var options = ClusterSimulation.Options()
         options.nodes = nodes

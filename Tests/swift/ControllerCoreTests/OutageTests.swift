@@ -8,7 +8,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct OutageTests {
+@Suite(.simulation) struct OutageTests {
     enum Outage: CaseIterable {
         /// Whole zones lose their power.
         case zonesLost

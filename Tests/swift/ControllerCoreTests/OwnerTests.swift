@@ -8,7 +8,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct OwnerTests {
+@Suite(.simulation) struct OwnerTests {
     private typealias Tests = ControllerSimulationTests
 
     private static func create(

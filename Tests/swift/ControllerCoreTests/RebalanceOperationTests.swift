@@ -7,7 +7,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct RebalanceOperationTests {
+@Suite(.simulation) struct RebalanceOperationTests {
     /// Groups 1 to 4 on nodes 1 to 3; node 4 holds nothing. The rule is off.
     private static func lopsided(
         seed: UInt64, _ change: (inout ClusterSimulation.Options) -> Void = { _ in }

@@ -7,7 +7,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct RepairTests {
+@Suite(.simulation) struct RepairTests {
     private func cluster(
         seed: UInt64, nodes: Int, spares: Int = 0, zones: [String] = [],
         _ change: (inout ClusterSimulation.Options) -> Void = { _ in }

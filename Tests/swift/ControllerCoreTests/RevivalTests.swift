@@ -7,7 +7,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct RevivalTests {
+@Suite(.simulation) struct RevivalTests {
     /// Group 1 lost two of its three replicas, or three of five; with `isCutOff` only the controller did.
     private func cluster(
         seed: UInt64, replicas: Int = 3, level: Level = .second, isCutOff: Bool = false

@@ -8,7 +8,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct RuleTests {
+@Suite(.simulation) struct RuleTests {
     private func configure(_ simulation: ClusterSimulation, _ settings: [(String, String)]) {
         for (name, value) in settings {
             simulation.operate(

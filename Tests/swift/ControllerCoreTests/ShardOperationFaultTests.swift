@@ -8,7 +8,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct ShardOperationFaultTests {
+@Suite(.simulation) struct ShardOperationFaultTests {
     private typealias Base = ShardOperationTests
 
     private static let split = OperationRequest.split(

@@ -8,7 +8,7 @@ import Testing
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct ShardOperationTests {
+@Suite(.simulation) struct ShardOperationTests {
     static func options(nodes: Int = 3, spares: Int = 0) -> ClusterSimulation.Options {
         var options = ClusterSimulation.Options()
         options.nodes = nodes

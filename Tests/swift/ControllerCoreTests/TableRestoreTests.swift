@@ -8,7 +8,7 @@ import ValueCore
 @testable import ControllerCore
 @testable import ControllerKit
 
-@Suite struct TableRestoreTests {
+@Suite(.simulation) struct TableRestoreTests {
     private typealias Base = ShardOperationTests
 
     /// Two groups and table `t`, at level 4.
