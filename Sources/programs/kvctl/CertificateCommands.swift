@@ -163,8 +163,8 @@ extension Command {
                 .refused,
                 known.isEmpty
                     ? "nobody named \(name) has a certificate; see: kvctl certs"
-                    : "there are \(kinds.joined(separator: " and ")) \(name): kvctl certs revoke "
-                        + "\(kinds[0]) \(name)")
+                    : "there are \(kinds.joined(separator: " and ")) \(name): "
+                        + Shell.kvctl("certs revoke", kinds[0], name))
         }
         // Not an error: an external CA may have issued a certificate that the cluster has never seen.
         if known.isEmpty {

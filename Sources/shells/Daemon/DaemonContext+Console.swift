@@ -1,6 +1,7 @@
 // What nodes and controllers have in common when they cannot send a browser to the console.
 
 import AdminHTTP
+import KVBase
 
 extension DaemonContext {
     /// `page` for those who may see `/debug`. Only the acting controller can check a password, so where proof is required a
@@ -28,7 +29,7 @@ extension PlainPage {
         let runbook = "KVControllerNotServing"
         let cluster =
             "--controllers "
-            + (controllers.isEmpty ? "HOST:PORT" : controllers.joined(separator: ","))
+            + (controllers.isEmpty ? "HOST:PORT" : Shell.quote(controllers.joined(separator: ",")))
         heading("What to do")
         paragraph(
             "If no controller acts, bring a majority of them back, or their etcd: the runbook ",
@@ -37,7 +38,7 @@ extension PlainPage {
         )
         paragraph(
             "All nodes and groups: ",
-            .code("kvctl status --nodes \(node ?? "HOST:PORT") \(cluster)"))
+            .code("kvctl status --nodes \(Shell.quote(node ?? "HOST:PORT")) \(cluster)"))
         paragraph("The controllers: ", .code("kvctl controller list \(cluster)"))
     }
 }

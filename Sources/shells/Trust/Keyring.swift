@@ -504,7 +504,7 @@ extension Keyring: ConnectionSecurity {
             return DatabaseError(
                 .unauthenticated,
                 "the certificate of \(claimed) was revoked; to let it in again: kvctl join-token --role "
-                    + "\(claimed.kind.rawValue) --name \(claimed.name)")
+                    + "\(claimed.kind.rawValue) --name \(Shell.quote(claimed.name))")
         }
         guard let identity = certificate.identity else {
             return DatabaseError(

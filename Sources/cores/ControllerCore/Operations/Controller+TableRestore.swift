@@ -107,6 +107,13 @@ extension Controller {
             change.newGroups = try plan(GroupKind(table)).get()
             takers = change.newGroups.map(\.group.id)
         }
+        // Transactions need the shards of `_keys` in one group. Above `split.bytes` they may not fit there.
+        let fitsOneGroup = (change.record.restore?.bytes ?? 0) <= runtime[.splitBytes]
+        if table.name == Table.ofNames, runtime[.splitKeys] == 0, fitsOneGroup,
+            let emptiest = takers.min(by: { shards.count(in: $0) < shards.count(in: $1) })
+        {
+            takers = [emptiest]
+        }
         change.hidden = try newShards(of: table, ranges, on: takers)
         if table.quorum != nil {
             // By the first epoch a backup tells tables that are whole from their beginning.

@@ -192,7 +192,8 @@ extension ControllerServer {
                     guard role(of: .member(identity)) != nil else {
                         throw DatabaseError(
                             .refused,
-                            "\(user) has no role; an admin can give one: kvctl user set \(user) --role viewer"
+                            "\(user) has no role; an admin can give one: "
+                                + Shell.kvctl("user set", user, flags: ["--role", "viewer"])
                         )
                     }
                     let cookie = desk.tickets.cookie(

@@ -51,6 +51,7 @@ extension ControllerServer {
             .refused,
             "\(verb.name) needs the role \(verb.role.name), and \(name) has "
                 + (role.map { "the role \($0.name)" } ?? "none")
-                + "; an admin can give it: kvctl user set \(name) --role \(verb.role.name)")
+                + "; an admin can give it: "
+                + Shell.kvctl("user set", name, flags: ["--role", verb.role.name]))
     }
 }
