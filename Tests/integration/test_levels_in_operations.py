@@ -1,6 +1,7 @@
 """Without a fault, no operation costs a write or a read, at any consistency level and on any kind of table."""
 
 import os
+import time
 
 import pytest
 from conftest import _running, wait_for
@@ -63,3 +64,13 @@ def test_the_leader_answers_stale_reads_of_keys_that_are_not_copied_yet(cluster)
     for _ in range(3):
         assert client.execute_command("KV.GET", "big", "z", "STALE", "1h")[::2] == [b"last", 0]
         assert client.execute_command("KV.GET", "big", "y", "STALE", "1h") == [None, None, 0]
+
+
+def test_stale_reads_find_the_fields_of_a_hash_that_has_just_become_a_table(cluster):
+    client, names = cluster.redis(), [f"hash:{number}" for number in range(20)]
+    for name in names:
+        client.hset(name, "old", 1)
+    time.sleep(1.1)
+    for name in names:
+        client.execute_command("KV.PUT", name, "new", 2)
+        assert [client.execute_command("KV.GET", name, "old", "STALE", "1s")[0] for _ in range(6)] == [b"1"] * 6

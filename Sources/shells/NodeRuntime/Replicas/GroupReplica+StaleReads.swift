@@ -36,12 +36,32 @@ extension GroupReplica {
         }
     }
 
+    /// The shard for a small hash is created empty, and a later entry moves the fields into it. A replica between the
+    /// two would report fields as missing that are much older than its state.
+    private func mayAwaitConversion(_ owned: OwnedShard) throws(DatabaseError) -> Bool {
+        let shard = owned.shard
+        guard shard.range == .all, !filledShards.contains(shard.id),
+            !core.canServeReads(at: node.now),
+            node.level < .sixth || node.cluster.map.tables[shard.table]?.isConvertedHash != false
+        else { return false }
+        var hasRecord = false
+        let range = StorageLayout.range(store.id, shard.table, .all)
+        let stop = try store.engine.scan(range, passing: ListMerge.deletedMax) { _, _ in
+            hasRecord = true
+            return false
+        }
+        guard hasRecord || stop != nil else { return true }
+        if filledShards.count > 2 * store.state.shards.count { filledShards = [] }
+        filledShards.insert(shard.id)
+        return false
+    }
+
     private func answerStale(
         _ operation: Operation, _ waiter: Waiter, _ age: Nanoseconds
     ) throws(DatabaseError) -> Bool {
         let owned = try store.locate(operation)
-        guard owned.isFinal(store.key.routedKey) else {
-            // The group that had the shard before knows more of it. The router tries the leader next.
+        guard owned.isFinal(store.key.routedKey), try !mayAwaitConversion(owned) else {
+            // The record may be elsewhere. The router tries the leader next.
             answerNotLeader(waiter)
             return true
         }

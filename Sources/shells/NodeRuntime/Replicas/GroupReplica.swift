@@ -77,6 +77,8 @@ final class GroupReplica {
     var snapshotReceiver: SnapshotReceiver? { didSet { restsUntil = .origin } }
     /// Lists that met a record which is over by this leader's clock: they wait until the log says so.
     var listsToRepeat: [(operation: Bytes, waiter: Waiter)] = []
+    /// Shards in which a stale read has seen records. For look-up only.
+    var filledShards: Set<ShardID> = []
     /// Shards that this leader is taking over from other groups.
     @exclusivity(unchecked) var copies: ShardCopies
     /// Requests of routers that were taken in here, ever since this object began.
