@@ -423,7 +423,8 @@ def small_disk():
     def mount(directory, size):
         require_privileges()
         copy = directory.with_name(directory.name + "-copy")
-        shutil.copytree(directory, copy)
+        # The node makes reserves to fit the new size.
+        shutil.copytree(directory, copy, ignore=shutil.ignore_patterns("reserve*"))
         result = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", directory],
                                 capture_output=True, text=True)
         if result.returncode != 0:

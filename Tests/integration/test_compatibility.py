@@ -42,7 +42,10 @@ def test_completion_offers_what_it_offered(released):
     for shell in ("bash", "zsh", "fish"):
         before = run("kvctl", "completion", shell, binaries=released / "programs").stdout
         today = run("kvctl", "completion", shell).stdout
-        assert set(re.findall(r"[\w-]+", before)) <= set(re.findall(r"[\w-]+", today)), shell
+        assert set(re.findall(r"[\w-]+", before.replace("\\n", ""))) <= set(re.findall(r"[\w-]+", today)), shell
+    for words in ([""], ["table", ""], ["split", "--"]):
+        before = run("kvctl", "__complete", *words, binaries=released / "programs").stdout.split()
+        assert before and set(before) <= set(run("kvctl", "__complete", *words).stdout.split()), words
 
 
 @pytest.mark.parametrize("arguments", [

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import tempfile
 import time
 from pathlib import Path
 
@@ -19,8 +20,6 @@ def cluster(tmp_path, small_disk):
         directories = disks(cluster)
         cluster.down()
         for directory in directories:
-            for reserve in directory.glob("reserve*"):
-                reserve.unlink()
             small_disk(directory, "420m")
             (directory / "other-files").write_bytes(bytes(120 << 20))
         cluster.up()
@@ -32,11 +31,12 @@ def disks(cluster):
 
 
 def take_every_byte(directory):
-    """Also what the node gives up when it notices."""
-    fill_up(directory)
-    wait_for(lambda: not (directory / "reserve").exists(), what="the release of the reserve")
-    (directory / "ballast").rename(directory / "first-ballast")
-    fill_up(directory)
+    """Also what compactions free, and what the node gives up when it notices."""
+    def has_taken_the_reserve():
+        is_released = not (directory / "reserve").exists()
+        fill_up(tempfile.mkdtemp(dir=directory))
+        return is_released
+    wait_for(has_taken_the_reserve, what="the release of the reserve")
 
 
 @pytest.mark.parametrize("engine", ["LSM", "BTREE"])

@@ -33,7 +33,7 @@ def older_disk(cluster, node):
     cluster.pause(node)
     try:
         wait_for(lambda: is_frozen(pid), what=f"{node} frozen")
-        shutil.copytree(disk, copy)
+        shutil.copytree(disk, copy, ignore=shutil.ignore_patterns("reserve*"))
     finally:
         cluster.resume(node)
     yield

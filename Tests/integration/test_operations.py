@@ -107,6 +107,7 @@ def test_planned_changes_of_leaders_cost_no_answer(fresh_cluster):
 
 
 @pytest.mark.rules("repair")
+@pytest.mark.timing
 def test_node_killed_for_good_is_repaired(fresh_cluster, record_property):
     cluster = fresh_cluster
     create(cluster, "inserts")

@@ -37,7 +37,10 @@ struct SettingsSheet {
                 }
             }
         }
-        write(draw(one: 3, in: 10), path, &random)
+        // Many random settings are hardly ever valid together, so some sheets have few.
+        let isSparse = !mayBeWrong && random.chance(1, in: 3)
+        write(draw(one: 3, in: isSparse ? 60 : 10), path, &random)
+        if isSparse { return }
         // The later ones override; what is wrong is told wherever it stands.
         for (setting, drawn) in draw(one: 1, in: 12) {
             let variable = setting.variable(program: loader.program)

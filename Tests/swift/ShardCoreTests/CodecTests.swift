@@ -354,12 +354,15 @@ import Testing
         var leaderless = table(.majority)
         leaderless.quorum = QuorumTerms(copies: 5, writes: 4, reads: 3, isSloppy: true)
         try roundTrip(leaderless, { $0.encode(into: &$1) }, decode)
+        var converted = table(.majority)
+        converted.isConvertedHash = true
+        try roundTrip(converted, { $0.encode(into: &$1) }, decode)
         // What the first release writes, and reads.
         #expect(encoded(table(.majority)).last == Table.State.active.rawValue)
         // A newer program may have one more option.
         var newer = encoded(leaderless)
-        newer[newer.count - 12] += 1
-        newer.append(9)
+        newer[newer.count - 12] += 2
+        newer += [0, 9]
         #expect(try ByteReader.decode(newer, decode) == leaderless)
     }
 
