@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import subprocess
 import tempfile
 import time
 from pathlib import Path
@@ -30,6 +31,12 @@ def disks(cluster):
     return [Path(node["data"][0]) for node in cluster.info["nodes"]]
 
 
+def has_room(directory):
+    free = shutil.disk_usage(directory).free >> 20
+    assert free > 100, subprocess.run(["du", "-am", "--threshold=1M", "."], cwd=directory, capture_output=True, text=True).stdout
+    return True
+
+
 def take_every_byte(directory):
     """Also what compactions free, and what the node gives up when it notices."""
     def has_taken_the_reserve():
@@ -55,7 +62,7 @@ def test_a_drop_frees_full_disks(cluster, engine, filler):
             take_every_byte(directory)
     began = time.monotonic()
     client.execute_command("KV.DROP", "dropped")
-    wait_for(lambda: all(shutil.disk_usage(one).free > 100 << 20 for one in disks(cluster)), what="free space")
+    wait_for(lambda: all(has_room(one) for one in disks(cluster)), what="free space")
     wait_for(lambda: client.execute_command("KV.PUT", "kept", "after", "2", "ACKS", "ALL"), what="a write to all replicas")
     print(f"writable {time.monotonic() - began:.1f} s after the drop")
     assert client.hgetall("kept") == {b"before": b"1", b"after": b"2"}

@@ -109,10 +109,11 @@ final class TreeStore: BaseStore, @unchecked Sendable {
     func endWaiting() {}
 
     /// The pages of deleted keys are free for others once the deletion is written. Holes fragment the file, so the file
-    /// system gets the pages back only when it needs them.
+    /// system gets the pages back only when it is nearly full, or they are more than half of what it has free.
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError) {
         guard let size = FileSystemSize(at: path),
             size.freeBytes < size.totalBytes / 100 * options.releaseBelowFreePercent
+                || tree.allocatedBytes > tree.usedBytes + size.freeBytes / 2
         else { return }
         try FreePages(of: tree).release()
     }
