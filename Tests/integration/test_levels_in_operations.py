@@ -4,8 +4,10 @@ import os
 import time
 
 import pytest
+import redis
 from conftest import _running, wait_for
 from mixed_levels import EVENTUAL, LED, STRICT, Kind, MixedLevels
+from test_moving_transactions import begin_move
 from test_node_commands import do
 
 
@@ -58,9 +60,7 @@ def test_splits_and_merges_lose_no_write_that_the_leader_acknowledged_alone(clus
 def test_the_leader_answers_stale_reads_of_keys_that_are_not_copied_yet(cluster):
     client = cluster.redis()
     client.hset("big", mapping={number: os.urandom(100_000) for number in range(200)} | {"z": "last"})
-    operation = cluster.json("move", first_shard(cluster, "big"), "--no-wait")["id"]
-    wait_for(lambda: cluster.json("ops", "list")["operations"][-1]["step"] == "copying", what="the copy")
-    do(cluster, "ops", "pause", operation)
+    begin_move(cluster, "big")
     for _ in range(3):
         assert client.execute_command("KV.GET", "big", "z", "STALE", "1h")[::2] == [b"last", 0]
         assert client.execute_command("KV.GET", "big", "y", "STALE", "1h") == [None, None, 0]
@@ -74,3 +74,21 @@ def test_stale_reads_find_the_fields_of_a_hash_that_has_just_become_a_table(clus
     for name in names:
         client.execute_command("KV.PUT", name, "new", 2)
         assert [client.execute_command("KV.GET", name, "old", "STALE", "1s")[0] for _ in range(6)] == [b"1"] * 6
+
+
+def test_renamenx_does_not_see_two_keys_that_never_exist_together(cluster):
+    """During a move, the read of a key that is not copied yet takes longer than that of another."""
+    client = cluster.redis()
+    client.mset({number: os.urandom(100_000) for number in range(200)})
+    begin_move(cluster, "_keys")
+    mover, renamer = (client.connection_pool.make_connection() for _ in range(2))
+    for number in range(200):
+        source, target = f"source:{number}", f"target:{number}"
+        client.set(target, 1)
+        mover.send_packed_command(mover.pack_commands([("MULTI",), ("DEL", target), ("INCR", source), ("EXEC",)]))
+        renamer.send_command("RENAMENX", source, target)
+        assert [mover.read_response() for _ in range(4)][-1] == [1, 1]
+        try:
+            assert renamer.read_response() == 1
+        except redis.ResponseError as error:
+            assert str(error) == "no such key"

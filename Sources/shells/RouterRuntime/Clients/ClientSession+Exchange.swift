@@ -27,6 +27,8 @@ struct RunningExchange {
 extension ClientSession {
     /// The part of the answer to the change itself; those before it are of names.
     private static let changePart = UInt32.max
+    /// The part of the answer to `confirmBothExist`.
+    private static let confirmationPart = UInt32.max - 1
 
     /// `names`: where they stand.
     func exchange(_ command: ParsedCommand, _ id: CommandID, _ names: [Int]) {
@@ -72,6 +74,7 @@ extension ClientSession {
 
     func exchangeDidReceive(_ destination: Destination, _ answer: OperationAnswer) {
         guard destination.part != Self.changePart else { return exchangeDidEnd(answer) }
+        guard destination.part != Self.confirmationPart else { return confirmationDidEnd(answer) }
         if let error = answer.databaseError { return endExchange(error) }
         if answer.isFound {
             exchange!.found[Int(destination.part)] = RunningExchange.Found(
@@ -125,15 +128,38 @@ extension ClientSession {
                     destination)
             }
             let isSame = compareBytes(command[1], command[2]) == 0
-            if id == .renamenx, isSame || found[1].sequencer != .zero {
-                return endExchange { $0.integer(0) }
-            }
-            if isSame { return endExchange { $0.ok() } }
+            if isSame { return endExchange { id == .renamenx ? $0.integer(0) : $0.ok() } }
+            if id == .renamenx, found[1].sequencer != .zero { return confirmBothExist(command) }
             change(
                 [(command[2], .replace(value)), (command[1], .value(ValueUpdate(.remove)))],
                 unlessNew: [
                     (command[1], found[0].sequencer), (command[2], found[1].sequencer),
                 ], destination)
+        }
+    }
+
+    /// RENAMENX answers 0 only if both keys exist at one moment, which two separate reads do not show.
+    private func confirmBothExist(_ command: ParsedCommand) {
+        let destination = Destination(client, exchange!.slot, Self.confirmationPart)
+        var plan = TransactionPlan()
+        for name in [command[1], command[2]] {
+            plan.add(
+                .look, flags: .withoutValue, route: router.core.map.route(ofName: name)!, key: name,
+                value: Self.nothing, for: destination)
+        }
+        // Two groups have no common moment.
+        if case .apart = plan.obstacle { return endExchange { $0.integer(0) } }
+        submit(plan, destination)
+    }
+
+    private func confirmationDidEnd(_ answer: OperationAnswer) {
+        if answer.error == .staleEpoch { return startOver() }
+        if let error = answer.databaseError { return endExchange(error) }
+        do throws(DatabaseError) {
+            guard try answer.parts().allSatisfy(\.isFound) else { return startOver() }
+            endExchange { $0.integer(0) }
+        } catch {
+            endExchange(error)
         }
     }
 
