@@ -400,6 +400,10 @@ public final class DaemonContext: Sendable {
         guard getrlimit(resource, &limit) == 0 else { return }
         limit.rlim_cur = limit.rlim_max
         setrlimit(resource, &limit)
+        // Each time the kernel doubles the descriptor table of a process with threads, the caller waits for tens of
+        // milliseconds. Growing it now spares the event loop that during the first burst of connections.
+        let highest = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, Int32(min(limit.rlim_cur, 16_384)) - 1)
+        if highest >= 0 { close(highest) }
         let wanted = settings.integer("limits.open-files")
         if limit.rlim_cur < wanted {
             log.component("daemon").warning(
