@@ -204,7 +204,7 @@ MEASURE := RANGEKEEPER_BIN=.build/release .build/venv/bin/python Tests/integrati
 .PHONY: figures
 figures: deps build .build/venv failover scale scale-metadata ## docs/benchmarks.md in one go, as root, except the hour of sustained puts and the restore of 10 GB
 	scripts/bench.py --binaries .build/release --seconds 3
-	scripts/bench.py --binaries .build/release --servers rangekeeper-open,rangekeeper-secure --shapes 64x1 --seconds 1 --rounds 80
+	scripts/bench.py --binaries .build/release --servers rangekeeper-open,rangekeeper-secure --shapes 64x1 --seconds 1 --rounds 30
 	scripts/bench.py --binaries .build/release --servers rangekeeper,rangekeeper-backup --shapes 1x1,64x1 --seconds 1 --rounds 70
 	$(MEASURE)_handshakes.py --rounds 3
 	$(PYTEST) --untuned -s Tests/integration/test_stalls.py

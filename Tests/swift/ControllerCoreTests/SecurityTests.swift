@@ -543,7 +543,7 @@ private let node2 = Identity(.node, "node-2")
     }
 
     /// One record holds them, which etcd has to take.
-    @Test func thereIsABoundForAllUsersTogether() throws {
+    @Test(.simulation) func thereIsABoundForAllUsersTogether() throws {
         let bench = try SecurityBench()
         var refusal: String?
         for number in 0..<1_000 where refusal == nil {
