@@ -33,7 +33,8 @@ def disks(cluster):
 
 def has_room(directory):
     free = shutil.disk_usage(directory).free >> 20
-    assert free > 100, subprocess.run(["du", "-am", "--threshold=1M", "."], cwd=directory, capture_output=True, text=True).stdout
+    assert free > 100, subprocess.run(
+        ["du", "-am", "--threshold=1M", "."], cwd=directory, capture_output=True, text=True, check=False).stdout
     return True
 
 
