@@ -18,6 +18,8 @@ struct Leadership: Sendable {
     var lease: Lease
     var reads = QuorumReads()
     var transfer: Transfer?
+    /// Clients wait until every voter has the log up to here.
+    var awaitedByAll = LogIndex.none
     /// Who is answered when the change of membership that this leader appended is committed.
     var pendingChange: UInt64?
     /// The last slice sent in this step: followers at the same point share it, and so does the own disk.

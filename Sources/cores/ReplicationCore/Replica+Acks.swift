@@ -16,6 +16,12 @@ extension Replica {
         }
     }
 
+    /// A client waits until `storedByAll` reaches `index`. Only this leader can answer it, so a leadership
+    /// transfer waits too.
+    public mutating func awaitAllVoters(through index: LogIndex) {
+        leadership?.awaitedByAll = index
+    }
+
     /// A voter for which a write to all of them would have to wait: it is silent, takes nothing, or is far behind.
     public func straggler(at now: Instant) -> ReplicaID? {
         guard let leadership else { return nil }

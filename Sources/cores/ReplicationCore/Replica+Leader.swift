@@ -29,6 +29,7 @@ extension Replica {
         because reason: LeadershipReason?, into effects: inout Effects
     ) {
         guard var ended = leadership else { return }
+        lastStoredByAll = storedByAll
         leadership = nil
         effects.leadershipChanges.append(
             reason ?? (ended.lease.isForfeited ? .transfer : .superseded))

@@ -40,12 +40,11 @@ extension Replica {
         maybeHandOver(now: now, into: &effects)
     }
 
-    /// Once everything proposed is applied, or was waited for long enough, and the target holds
+    /// Once everything proposed is answered, or was waited for long enough, and the target holds
     /// everything: gives up the lease, for good in this term, because from here on the target may
     /// win without waiting for it; then tells the target.
     mutating func maybeHandOver(now: Instant, into effects: inout Effects) {
-        guard let transfer = leadership?.transfer,
-            applied == log.lastIndex || now >= transfer.drainDeadline
+        guard let transfer = leadership?.transfer, isDrained || now >= transfer.drainDeadline
         else { return }
         guard let target = transfer.target else {
             return handOverToFurthest(now: now, into: &effects)
@@ -53,6 +52,11 @@ extension Replica {
         guard leadership?.match(of: target) == log.lastIndex else { return }
         leadership?.lease.isForfeited = true
         effects.messages.append((target, .timeoutNow(term: term)))
+    }
+
+    /// Every proposal has its answer.
+    private var isDrained: Bool {
+        applied == log.lastIndex && storedByAll >= leadership?.awaitedByAll ?? .none
     }
 
     private mutating func handOverToFurthest(now: Instant, into effects: inout Effects) {

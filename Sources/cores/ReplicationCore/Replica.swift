@@ -61,6 +61,8 @@ public struct Replica: Sendable {
 
     /// There is one while `role` is `.leader`.
     var leadership: Leadership?
+    /// `storedByAll` at the end of its last leadership.
+    public internal(set) var lastStoredByAll = LogIndex.none
     public private(set) var mandate = Mandate.none
     /// When `tick` is needed next; `distantFuture` for a replica that only answers.
     public private(set) var deadline = Instant.distantFuture

@@ -124,6 +124,31 @@ struct ReplicaTests {
         #expect(one.effects.readsReady.map(\.token) == [7])
     }
 
+    @Test(arguments: [false, true])
+    func aTransferWaitsForWritesThatNeedEveryVoter(isAnswered: Bool) {
+        var leader = Driven()
+        func handsOver() -> Bool {
+            leader.effects.messages.contains { if case .timeoutNow = $0.1 { true } else { false } }
+        }
+        let accepted = Message.appendResponse(
+            term: Term(1), accepted: true, match: LogIndex(2), hint: LogPosition())
+        leader.lead()
+        leader.step(.propose([[1]]))
+        leader.receive(accepted)
+        leader.replica.awaitAllVoters(through: LogIndex(2))
+        leader.step(.transferLeadership(to: ReplicaID(2)))
+        #expect(!handsOver())
+        if isAnswered {
+            leader.receive(accepted, from: 3)
+        } else {
+            leader.now = leader.now + Tuning().transferDrainTimeout
+            leader.step(.tick)
+        }
+        #expect(handsOver())
+        leader.step(.stepDown)
+        #expect(leader.replica.lastStoredByAll == LogIndex(isAnswered ? 2 : 1))
+    }
+
     @Test func bytesOnTheirWayToAFollowerAreBounded() {
         var leader = Driven(voters: [1, 2])
         func sent() -> Int {

@@ -43,14 +43,14 @@ extension GroupReplica {
             payload: outcome.answer)
         guard isLeader else { return send(answer, []) }
         answersForAll.keep(answer, until: store.state.applied.index, at: node.now)
+        core.awaitAllVoters(through: store.state.applied.index)
     }
 
     func answerForAll() {
-        guard isLeader else {
-            for answer in answersForAll.takeAll() { send(answer, []) }
-            return
-        }
-        for answer in answersForAll.take(through: core.storedByAll) { send(answer, .byAll) }
+        let stored = isLeader ? core.storedByAll : core.lastStoredByAll
+        for answer in answersForAll.take(through: stored) { send(answer, .byAll) }
+        guard !isLeader else { return }
+        for answer in answersForAll.takeAll() { send(answer, []) }
     }
 
     func answerOverdue() {
