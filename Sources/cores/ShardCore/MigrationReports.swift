@@ -49,6 +49,28 @@ public struct CopyReport: Hashable, Sendable {
     }
 }
 
+/// Why a replica does not start the copy of its group that it needs.
+public struct SpaceShortage: Hashable, Sendable {
+    public var neededBytes: UInt64
+    /// What its disk can give to the copy.
+    public var availableBytes: UInt64
+
+    public init(neededBytes: UInt64, availableBytes: UInt64) {
+        self.neededBytes = neededBytes
+        self.availableBytes = availableBytes
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(neededBytes)
+        writer.write(availableBytes)
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        neededBytes = try reader.readAmount(DiskReport.bytesMax)
+        availableBytes = try reader.readAmount(DiskReport.bytesMax)
+    }
+}
+
 /// What one replica holds of a shard at one place of the group's log, after a `verify` command. In
 /// every heartbeat until the shard has another epoch or the replica has forgotten it.
 public struct ShardDigest: Hashable, Sendable {

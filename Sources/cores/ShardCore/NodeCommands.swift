@@ -54,9 +54,12 @@ public struct NodeCommand: Hashable, Sendable {
         case refill(ShardID, ReplicaID, from: ArchivedRecords, awaited: [ReplicaID])
         /// To the group's leader: answer with the shards that the group holds now. Nodes of level 4 do not know it.
         case tellShards(GroupID)
+        /// To the group's leader: pause the copy to this member for `holdTime`. Not durable, so the controller repeats
+        /// it. Nodes of level 5 do not know it.
+        case holdFill(GroupID, ReplicaID)
     }
 
-    /// How long one `holdCopy` or `refill` holds.
+    /// How long one `holdCopy`, `holdFill` or `refill` holds.
     public static let holdTime = Nanoseconds.seconds(3)
 
     /// Names the command in its outcome. Unique per controller term.
@@ -203,6 +206,10 @@ public struct NodeCommands: Hashable, Sendable {
             case .tellShards(let group):
                 writer.write(UInt8(25))
                 writer.write(group)
+            case .holdFill(let group, let replica):
+                writer.write(UInt8(26))
+                writer.write(group)
+                writer.write(replica)
             }
         }
         guard let duties else { return }
@@ -264,6 +271,7 @@ public struct NodeCommands: Hashable, Sendable {
                         (reader) throws(DatabaseError) in try reader.read()
                     })
             case 25: action = .tellShards(try reader.read())
+            case 26: action = .holdFill(try reader.read(), try reader.read())
             case let kind: throw DatabaseError(.malformed, "node command of kind \(kind)")
             }
             return NodeCommand(id: id, action: action)
@@ -355,7 +363,7 @@ extension NodeCommand {
         case .write(let operation): 64 + operation.count
         case .removeReplica(_, _, let reason), .setAside(_, _, let reason): 64 + reason.utf8.count
         case .nominate, .transferLeadership, .addLearner, .removeLearner, .shard, .holdCopy, .mark,
-            .tellShards:
+            .tellShards, .holdFill:
             64
         }
     }

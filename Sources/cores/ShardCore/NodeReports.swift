@@ -239,6 +239,9 @@ public struct ReplicaReport: Hashable, Sendable {
     public var members: [MemberReport]
     /// Why it stopped, where its disk is not the reason.
     public var failure = ""
+    /// Set while it needs a copy of its group that does not fit. Only from level 6 on: older controllers would take
+    /// the heartbeat for one with a backup report.
+    public var shortage: SpaceShortage?
     /// Of a group that is not led: those that changed since the last heartbeat (all of them on a new connection).
     public var ranges: [RangeReport] = []
 
@@ -452,6 +455,9 @@ public struct NodeHeartbeat: Hashable, Sendable {
             writer.write(replica.failure)
         }
         let heat = load?.heat ?? []
+        let shortages = replicas.compactMap { report in report.shortage.map { (report.group, $0) } }
+        // Fields are positional: an empty backup report stands in for none if shortages follow.
+        let backup = self.backup ?? (shortages.isEmpty ? nil : BackupReport())
         guard !datedAhead.isEmpty || !heat.isEmpty || backup != nil else { return }
         writer.write(list: datedAhead) { writer, dated in
             writer.write(dated.group)
@@ -465,6 +471,12 @@ public struct NodeHeartbeat: Hashable, Sendable {
         writer.write(list: copies.filter { !$0.problem.isEmpty }) { writer, copy in
             writer.write(copy.shard)
             writer.write(copy.problem)
+        }
+        guard !shortages.isEmpty else { return }
+        writer.write(self.backup != nil)
+        writer.write(list: shortages) { writer, entry in
+            writer.write(entry.0)
+            entry.1.encode(into: &writer)
         }
     }
 
@@ -555,6 +567,15 @@ public struct NodeHeartbeat: Hashable, Sendable {
                 continue
             }
             copies[place].problem = problem.text
+        }
+        guard !reader.isAtEnd else { return }
+        if try !reader.readBool() { backup = nil }
+        let shortages = try reader.readList(elementBytesMin: 20) { (reader) throws(DatabaseError) in
+            (group: try reader.read(GroupID.self), shortage: try SpaceShortage(from: &reader))
+        }
+        for (group, shortage) in shortages {
+            guard let place = replicas.firstIndex(where: { $0.group == group }) else { continue }
+            replicas[place].shortage = shortage
         }
     }
 }

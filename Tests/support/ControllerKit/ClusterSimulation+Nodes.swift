@@ -176,6 +176,9 @@ extension ClusterSimulation {
             holdCount += 1
             states[group]?.heldUntil[shard] = now + .seconds(3)
             return nil
+        case .holdFill:
+            holdCount += 1
+            return nil
         case .reform(let group, let replica, let term, let voters):
             guard leaderHeard(of: group, on: nodes[index].side) == .none else { return nil }
             memberships[group] = Members(voters: voters.map(\.replica))
