@@ -2,6 +2,7 @@
 
 import Glibc
 import KVBase
+import NodeCore
 import ObjectStore
 import ReplicatedLog
 import StorageAPI

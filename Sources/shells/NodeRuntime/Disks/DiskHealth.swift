@@ -4,6 +4,7 @@
 // of log and engines wait. Only what does not pass ends a disk.
 
 import KVBase
+import NodeCore
 import ReplicatedLog
 import ShardCore
 

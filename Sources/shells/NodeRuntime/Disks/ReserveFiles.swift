@@ -1,6 +1,7 @@
 // The files that hold space back for a full disk; `DiskSpace` decides when they come and go.
 
 import Glibc
+import NodeCore
 
 /// All calls block.
 struct ReserveFiles: Sendable {

@@ -1,5 +1,6 @@
 // Keeps an owner of a table without a leader from answering after its disk has lost acknowledged writes.
 
+import EventLoop
 import Glibc
 import KVBase
 import NodeCore
@@ -10,29 +11,35 @@ import SystemdSupport
 /// No leader resends what such an owner has lost, and it may hold records whose tombstones are purged elsewhere. So it
 /// stops, and repair replaces it. A marker file keeps it stopped across restarts.
 struct RollbackGuard {
-    /// Where the logs ended at startup, until the first admission. For look-up only.
-    private var unverified: [ReplicaID: LogIndex] = [:]
+    private var check = RollbackCheck()
 
     /// Such a replica starts to serve only by its election timeout, in case no controller is reachable.
-    func awaitsController(_ replica: ReplicaID) -> Bool { unverified[replica] != nil }
+    func awaitsController(_ replica: ReplicaID) -> Bool { check.isPending(replica) }
 
     mutating func didRecover(_ replica: GroupReplica) {
         guard access(Self.markerPath(replica), F_OK) != 0 else { return Self.stop(replica) }
-        unverified[replica.id] = replica.core.lastPosition.index
+        check.didRecover(replica.id, logEnd: replica.core.lastPosition.index)
     }
 
     mutating func verify(_ replica: GroupReplica, with reminders: Reminders) {
-        guard let end = unverified.removeValue(forKey: replica.id),
-            end < reminders.index(of: replica.id)
-        else { return }
+        guard check.isRolledBack(replica.id, remembered: reminders.index(of: replica.id)) else {
+            return
+        }
         Self.stop(replica)
+        Self.writeMarker(replica)
+    }
+
+    /// On the loop: the controller forgets with the next heartbeat.
+    private static func writeMarker(_ replica: GroupReplica) {
         do throws(DatabaseError) {
-            // On the loop: the controller forgets with the next heartbeat.
-            try DurableFile.replace(Self.markerPath(replica), with: [])
+            try DurableFile.replace(markerPath(replica), with: [])
         } catch {
             replica.node.log.error(
                 "cannot record the rollback: do not restart this node until the replica is replaced",
                 [LogField("group", replica.group), LogField("reason", error.message)])
+            replica.node.loop.schedule(after: .seconds(10)) {
+                if replica.node.replica(replica.group) === replica { writeMarker(replica) }
+            }
         }
     }
 

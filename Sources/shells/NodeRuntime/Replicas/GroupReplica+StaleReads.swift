@@ -36,13 +36,13 @@ extension GroupReplica {
         }
     }
 
-    /// The shard for a small hash is created empty, and a later entry moves the fields into it. A replica between the
-    /// two would report fields as missing that are much older than its state.
     private func mayAwaitConversion(_ owned: OwnedShard) throws(DatabaseError) -> Bool {
         let shard = owned.shard
-        guard shard.range == .all, !filledShards.contains(shard.id),
-            !core.canServeReads(at: node.now),
-            node.level < .sixth || node.cluster.map.tables[shard.table]?.isConvertedHash != false
+        guard !core.canServeReads(at: node.now),
+            conversions.mayInclude(
+                shard.id, range: shard.range,
+                isConvertedHash: node.cluster.map.tables[shard.table]?.isConvertedHash,
+                level: node.level)
         else { return false }
         var hasRecord = false
         let range = StorageLayout.range(store.id, shard.table, .all)
@@ -51,8 +51,7 @@ extension GroupReplica {
             return false
         }
         guard hasRecord || stop != nil else { return true }
-        if filledShards.count > 2 * store.state.shards.count { filledShards = [] }
-        filledShards.insert(shard.id)
+        conversions.didFindRecords(in: shard.id, shardCount: store.state.shards.count)
         return false
     }
 

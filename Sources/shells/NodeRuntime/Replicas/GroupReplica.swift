@@ -77,8 +77,7 @@ final class GroupReplica {
     var snapshotReceiver: SnapshotReceiver? { didSet { restsUntil = .origin } }
     /// Lists that met a record which is over by this leader's clock: they wait until the log says so.
     var listsToRepeat: [(operation: Bytes, waiter: Waiter)] = []
-    /// Shards in which a stale read has seen records. For look-up only.
-    var filledShards: Set<ShardID> = []
+    var conversions = PendingConversions()
     /// Shards that this leader is taking over from other groups.
     @exclusivity(unchecked) var copies: ShardCopies
     /// Requests of routers that were taken in here, ever since this object began.
@@ -212,7 +211,9 @@ final class GroupReplica {
     private func isUnwanted(_ message: Message) -> Bool {
         guard case .append(_, _, let entries, let commit) = message else { return false }
         let isBehind = backlog.byteCount > Self.backlogBytesMax
-        let lacksRoom = disk.isSpent && !canReachDrop(through: entries, commit: commit)
+        let lacksRoom =
+            disk.isSpent
+            && !(holdsDroppedTable && disk.space.canReachDrop(through: entries, commit: commit))
         guard isBehind || lacksRoom else { return false }
         if node.now < silentUntil { return true }
         // A new leader's first entry and changes of members are always welcome.
@@ -220,15 +221,6 @@ final class GroupReplica {
         else { return false }
         silentUntil = node.now + .seconds(disk.isSpent ? 10 : 1)
         return true
-    }
-
-    /// A drop may stand in the log after the writes that filled the disk. They are accepted if all of them are likely to
-    /// fit, going by the size of these.
-    private func canReachDrop(through entries: [LogEntry], commit: LogIndex) -> Bool {
-        guard !disk.space.isExhausted, holdsDroppedTable else { return false }
-        guard let last = entries.last, last.index < commit else { return true }
-        let entryBytes = 1 + entries.reduce(0) { $0 + $1.payload.count } / entries.count
-        return commit.rawValue - last.index.rawValue <= disk.size.freeBytes / UInt64(entryBytes)
     }
 
     /// The controller has dropped a table, or is dropping it, and this replica has yet to apply that.

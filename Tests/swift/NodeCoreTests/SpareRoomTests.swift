@@ -1,6 +1,5 @@
+import NodeCore
 import Testing
-
-@testable import NodeRuntime
 
 @Suite struct SpareRoomTests {
     /// A restored table must not take the room in which clients write, nor keep it from coming back.

@@ -1,11 +1,25 @@
 // What is left of a file system, and for whom.
 
+import KVBase
+import NodeCore
+import ReplicationCore
 import Testing
-
-@testable import NodeRuntime
 
 @Suite struct DiskSpaceTests {
     private let total: UInt64 = 100 << 30
+
+    @Test func aFollowerAcceptsTheWritesBeforeADropOnlyIfAllOfThemFit() {
+        var space = DiskSpace()
+        let payload = Bytes(repeating: 0, count: 1 << 20)
+        let entries = [
+            LogEntry(term: Term(1), index: LogIndex(1), kind: .command, payload: payload)
+        ]
+        _ = space.look(total: total, free: 20 << 20)
+        #expect(space.canReachDrop(through: entries, commit: LogIndex(15)))
+        #expect(!space.canReachDrop(through: entries, commit: LogIndex(25)))
+        _ = space.look(total: total, free: 4 << 20)
+        #expect(!space.canReachDrop(through: entries, commit: LogIndex(1)))
+    }
 
     @Test func unflushedWritesCountAsUsedAndFitInTheReserve() {
         var space = DiskSpace()

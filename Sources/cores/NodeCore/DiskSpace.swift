@@ -1,5 +1,8 @@
 // Who may use the last free space of a file system.
 
+import KVBase
+import ReplicationCore
+
 /// How much of a file system is left for what clients write.
 ///
 /// The last part is kept for what makes room: deletions, the log, flushes and compactions. Clients write nothing
@@ -7,54 +10,66 @@
 /// file, the reserve, holds some of it back; it is given up when nothing else is left. As much as that is kept free
 /// of the records of others: what an engine has yet to write must have room, or nothing can be deleted. A second
 /// file, the drop reserve, is given up only to delete a table or a replica, so that nothing else has used its space.
-struct DiskSpace {
-    enum Step { case giveUpReserve, makeReserve }
+public struct DiskSpace: Sendable {
+    public enum Step: Sendable { case giveUpReserve, makeReserve }
 
-    static let reserveBytesMax: UInt64 = 128 << 20
+    public static let reserveBytesMax: UInt64 = 128 << 20
     private static let floorMax: UInt64 = 1 << 30
 
-    static func reserveBytes(of total: UInt64) -> UInt64 { min(reserveBytesMax, total / 64) }
-    static func dropReserveBytes(of total: UInt64) -> UInt64 {
+    public static func reserveBytes(of total: UInt64) -> UInt64 { min(reserveBytesMax, total / 64) }
+    public static func dropReserveBytes(of total: UInt64) -> UInt64 {
         min(16 << 20, reserveBytes(of: total))
     }
     /// Below it clients write nothing any more.
-    static func floor(of total: UInt64) -> UInt64 { min(floorMax, total / 16) }
+    public static func floor(of total: UInt64) -> UInt64 { min(floorMax, total / 16) }
     /// Below it nothing comes that can wait: changes for a backup, and tables out of one.
-    static func spare(of total: UInt64) -> UInt64 { 2 * floor(of: total) }
+    public static func spare(of total: UInt64) -> UInt64 { 2 * floor(of: total) }
 
-    private(set) var isFull = false
-    private(set) var isSpent = false
+    public private(set) var isFull = false
+    public private(set) var isSpent = false
     /// Not even the writes that precede a drop in the log are accepted.
-    private(set) var isExhausted = false
+    public private(set) var isExhausted = false
     /// As of the last step; nil before the first.
     private var hasReserve: Bool?
     private var total: UInt64 = 0
+    private var free: UInt64 = 0
     /// Since the last look.
     private var loggedBytes = 0
     private var loggedBytesMax = Int.max
 
+    public init() {}
+
+    /// A drop may stand in the log after the writes that filled the disk. A follower accepts those if all of them are
+    /// likely to fit, going by the size of `entries`.
+    public func canReachDrop(through entries: [LogEntry], commit: LogIndex) -> Bool {
+        guard !isExhausted else { return false }
+        guard let last = entries.last, last.index < commit else { return true }
+        let entryBytes = 1 + entries.reduce(0) { $0 + $1.payload.count } / entries.count
+        return commit.rawValue - last.index.rawValue <= free / UInt64(entryBytes)
+    }
+
     /// Clients may write more in a second than is left.
-    var isLookDue: Bool { loggedBytes >= loggedBytesMax }
+    public var isLookDue: Bool { loggedBytes >= loggedBytesMax }
 
     /// Of entries between two checkpoints. Where the reserve is smaller than the engines' own bound, or space is short,
     /// what they have yet to write must fit in a reserve.
-    var checkpointBytesMax: Int {
+    public var checkpointBytesMax: Int {
         if isFull { return Int(Self.dropReserveBytes(of: total) / 4) + 1 }
         let reserve = Self.reserveBytes(of: total)
         return total == 0 || reserve == Self.reserveBytesMax ? .max : Int(reserve / 2) + 1
     }
 
-    mutating func didLog(bytes: Int) { loggedBytes += bytes }
+    public mutating func didLog(bytes: Int) { loggedBytes += bytes }
 
     /// Both reserves are made again when there is room.
-    mutating func didGiveUpReserves() { hasReserve = false }
+    public mutating func didGiveUpReserves() { hasReserve = false }
 
     /// Takes in what a look at the file system showed; returns what is to be done with the reserve. `unflushed`: what
     /// the engines have yet to write, which counts as used.
-    mutating func look(total: UInt64, free: UInt64, unflushed: UInt64 = 0) -> Step? {
+    public mutating func look(total: UInt64, free: UInt64, unflushed: UInt64 = 0) -> Step? {
         loggedBytes = 0
         guard total > 0 else { return nil }
-        self.total = total
+        (self.total, self.free) = (total, free)
         let free = free - min(free, unflushed)
         let dropReserve = Self.dropReserveBytes(of: total)
         loggedBytesMax = Int(max(free, dropReserve) / 16) + 1

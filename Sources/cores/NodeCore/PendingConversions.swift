@@ -1,0 +1,26 @@
+// Shards that may still wait for the fields of a small hash.
+
+import KVBase
+import ShardCore
+
+/// The shard for a small hash is created empty, and a later entry moves the fields into it. A stale read between the two
+/// would report fields as missing that are much older than the replica's state.
+public struct PendingConversions: Sendable {
+    /// Shards that were seen with records. For look-up only.
+    private var filled: Set<ShardID> = []
+
+    public init() {}
+
+    /// Whether an empty shard proves nothing. `isConvertedHash`: nil if the table is not known.
+    public func mayInclude(
+        _ shard: ShardID, range: KeyRange, isConvertedHash: Bool?, level: Level
+    ) -> Bool {
+        range == .all && !filled.contains(shard) && (level < .sixth || isConvertedHash != false)
+    }
+
+    /// `shardCount`, of the group, bounds the memory for shards that are gone.
+    public mutating func didFindRecords(in shard: ShardID, shardCount: Int) {
+        if filled.count > 2 * shardCount { filled = [] }
+        filled.insert(shard)
+    }
+}

@@ -1,0 +1,21 @@
+// Whether the log of an owner of a table without a leader is shorter than the controller has seen it.
+
+import KVBase
+
+public struct RollbackCheck: Sendable {
+    /// Where the logs ended at startup, until the first admission. For look-up only.
+    private var unverified: [ReplicaID: LogIndex] = [:]
+
+    public init() {}
+
+    public func isPending(_ replica: ReplicaID) -> Bool { unverified[replica] != nil }
+
+    public mutating func didRecover(_ replica: ReplicaID, logEnd: LogIndex) {
+        unverified[replica] = logEnd
+    }
+
+    /// Only the first call for a replica counts: later the controller also remembers what this process has logged.
+    public mutating func isRolledBack(_ replica: ReplicaID, remembered: LogIndex) -> Bool {
+        unverified.removeValue(forKey: replica).map { $0 < remembered } ?? false
+    }
+}
