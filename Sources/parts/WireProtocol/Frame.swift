@@ -91,6 +91,11 @@ public enum FrameKind: UInt8, Sendable {
     case quorumAnswers = 57
     /// Router to a controller whose `standing` asks for it: what clients have asked of shards, a sequence of `ClientHeat`.
     case clientHeat = 58
+    /// Node to node: a request for blocks of records, and the parts of its answer, on a connection of their own.
+    case pullRequest = 59
+    case pullAnswer = 60
+    /// Node to node: replicas of one group coordinate a bulk transfer.
+    case transferNotice = 61
 }
 
 /// A frame is a header of 12 bytes (body length 4, CRC32C of the rest of header and body 4, kind 1,

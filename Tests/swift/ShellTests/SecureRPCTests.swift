@@ -99,7 +99,8 @@ private final class Talker: RPCConnectionDelegate {
             .node, .node,
             [
                 .peerMessages, .snapshotChunk, .snapshotAck, .shardRead, .shardRecords,
-                .backupProgress, .quorumRequests, .quorumAnswers,
+                .backupProgress, .quorumRequests, .quorumAnswers, .pullRequest, .pullAnswer,
+                .transferNotice,
             ]
         ),
         (

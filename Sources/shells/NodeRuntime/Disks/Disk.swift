@@ -29,6 +29,7 @@ final class Disk {
     /// Reads pages of lists over many ranges, for clients that wait; and how many it has been given.
     let lister: WorkerThread
     var widePages = 0
+    let transferThreads: TransferThreads
     let probes: DiskProbes
     let scrub: DiskScrub
     /// By the loop's clock; the origin while that is not settled.
@@ -114,6 +115,7 @@ final class Disk {
         reclaimer = try WorkerThread(name: "disk\(index)-reclaim")
         surveyor = try WorkerThread(name: "disk\(index)-survey")
         lister = try WorkerThread(name: "disk\(index)-list")
+        transferThreads = try TransferThreads(disk: index)
         probes = try DiskProbes(disk: index)
         scrub = try DiskScrub(disk: index, directory: path, bytesPerSecond: scrubBytesPerSecond)
         self.recovered = recovered
@@ -428,6 +430,7 @@ final class Disk {
         scrub.close()
         surveyor.finish()
         lister.close()
+        transferThreads.close()
         probes.close()
         worker.finish()
         reclaimer.finish()

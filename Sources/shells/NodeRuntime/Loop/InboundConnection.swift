@@ -70,6 +70,12 @@ final class InboundConnection: RPCConnectionDelegate {
                     passesAll: peer.levels == .first, came: node.now))
         case (.shardRecords, .node):
             node.receive(try ShardRecords(from: &reader))
+        case (.pullRequest, .node):
+            guard sender != .none else { return }
+            node.transfers.server.serve(try PullRequest(from: &reader), for: sender, on: connection)
+        case (.transferNotice, .node):
+            guard sender != .none else { return }
+            try node.transfers.receive(notice: TransferMessage(from: &reader), from: sender)
         case (.backupProgress, .node):
             var progress: [BackupProgress] = []
             while !reader.isAtEnd { progress.append(try BackupProgress(from: &reader)) }

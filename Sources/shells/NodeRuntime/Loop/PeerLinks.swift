@@ -145,6 +145,11 @@ final class PeerLinks {
 
     func isOpen(_ node: NodeID) -> Bool { links[node]?.isOpen ?? false }
 
+    /// Nil while there is no connection to the node.
+    func reachableAddress(of node: NodeID) -> SocketAddress? {
+        isOpen(node) ? links[node]?.address : nil
+    }
+
     /// For frames that can wait, and must not crowd out replication.
     func hasRoom(to node: NodeID) -> Bool {
         (links[node]?.unsentBytes ?? 0) < PeerLink.backlogBytesMax / 4

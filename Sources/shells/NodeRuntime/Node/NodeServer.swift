@@ -72,6 +72,7 @@ final class NodeServer: LoopService {
     var pages: PageCopies?
     private(set) lazy var restores = ArchiveReads(self)
     private(set) lazy var refills = RangeRefills(self)
+    private(set) lazy var transfers = Transfers(self)
 
     /// Shards without a leader.
     var ranges = RangeRequests()
@@ -307,6 +308,7 @@ final class NodeServer: LoopService {
         loadReport = measureLoad()
         loadNumber += 1
         ping()
+        transfers.closeSilentLinks()
         scrub()
         markDisks()
         backUp()

@@ -80,6 +80,8 @@ final class GroupReplica {
     var conversions = PendingConversions()
     /// Shards that this leader is taking over from other groups.
     @exclusivity(unchecked) var copies: ShardCopies
+    private(set) lazy var shardTransfers = ShardTransfers(self)
+    private(set) lazy var fills = ReplicaFills(self)
     /// Requests of routers that were taken in here, ever since this object began.
     @exclusivity(unchecked) private(set) var admittedReads: UInt64 = 0
     @exclusivity(unchecked) private(set) var admittedWrites: UInt64 = 0
@@ -272,6 +274,13 @@ final class GroupReplica {
     func setAside() {
         committedElsewhere = core.lastPosition.index
         end(DatabaseError(.unavailable, "group \(group) went on without this replica"))
+    }
+
+    func party(_ kind: TransferKind) -> any TransferParty {
+        switch kind {
+        case .shard: shardTransfers
+        case .replica: fills
+        }
     }
 
     func nodeOf(_ replica: ReplicaID) -> NodeID? {

@@ -1,0 +1,81 @@
+// The interface between bulk transfers and the protocols that use them.
+
+import KVBase
+import NodeCore
+import StorageAPI
+
+/// Raw values are on the wire: never renumber.
+enum TransferKind: UInt8 {
+    /// A shard that is moved or restored.
+    case shard = 0
+    /// All records of a group.
+    case replica = 1
+}
+
+/// A replica's side of one kind of transfer. Called on the loop.
+protocol TransferParty: AnyObject {
+    /// Takes the view that answers a pull. An error goes back to the puller.
+    func open(_ query: Bytes, for asker: NodeID) throws(DatabaseError) -> any BlockSource
+    func receive(notice: Bytes, from sender: NodeID) throws(DatabaseError)
+}
+
+protocol BlockSource: Sendable {
+    /// Returns a summary for the puller, and releases the view. Called at most once, off the loop.
+    func read(into writer: BlockWriter) throws(DatabaseError) -> Bytes
+}
+
+/// The complete answer to a pull.
+struct Pulled: Sendable {
+    var blocks: [RecordBlock]
+    var summary: Bytes
+    /// Of the source's disk.
+    var load: PeerLoad
+
+    /// Of keys and values.
+    var byteCount: Int { blocks.reduce(0) { $0 + $1.byteCount } }
+}
+
+/// Packs the records of one pull into blocks, and hands each over as soon as it is full.
+final class BlockWriter {
+    private let bytesMax: Int
+    private let emit: (RecordBlock) -> Void
+    private var block = RecordBlock()
+    /// Appended or passed over.
+    private(set) var byteCount = 0
+
+    init(bytesMax: Int, emit: @escaping (RecordBlock) -> Void) {
+        self.bytesMax = bytesMax
+        self.emit = emit
+    }
+
+    /// The source should stop. Further records are still sent.
+    var isFull: Bool { byteCount >= bytesMax }
+
+    /// Keys must ascend. A nil value deletes the key.
+    func append(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer?) {
+        block.append(key: key, value: value)
+        byteCount += key.count + (value?.count ?? 0)
+        if block.byteCount >= RecordBlock.bytesTarget { flush() }
+    }
+
+    /// Counts bytes that were read but are not sent, so that a pull's work stays bounded.
+    func pass(bytes: Int) { byteCount += bytes }
+
+    func flush() {
+        if !block.isEmpty { emit(exchange(&block, with: RecordBlock())) }
+    }
+}
+
+/// A pull or an ingestion in progress. Releasing it does not cancel it.
+final class TransferTask {
+    private(set) var isCancelled = false
+    private let permit: IngestPermit?
+
+    init(permit: IngestPermit? = nil) { self.permit = permit }
+
+    /// No callback follows. A slice that is still written ends up below every later batch.
+    func cancel() {
+        isCancelled = true
+        permit?.revoke()
+    }
+}

@@ -1,0 +1,118 @@
+// The connection on which a node pulls from another one. It is separate, so replication never queues behind blocks.
+
+import EventLoop
+import KVBase
+import NodeCore
+import RPC
+import StorageAPI
+import WireProtocol
+
+/// An answer whose blocks are not verified yet.
+struct SealedAnswer: Sendable {
+    var blocks: [Bytes] = []
+    var summary: Bytes = []
+    var load = PeerLoad()
+
+    func verified() throws(DatabaseError) -> Pulled {
+        var opened: [RecordBlock] = []
+        for block in blocks { opened.append(try RecordBlock(sealed: block)) }
+        return Pulled(blocks: opened, summary: summary, load: load)
+    }
+}
+
+/// Lives as long as one connection: any failure ends all its pulls.
+final class PullLink {
+    typealias Completion = (Result<SealedAnswer, DatabaseError>) -> Void
+
+    private static let silenceMax = Nanoseconds.seconds(5)
+    /// For one pull while others make progress: one disk of the source may hang.
+    private static let stallMax = Nanoseconds.seconds(60)
+    /// A source may exceed the requested size by framing, a few records and the summary.
+    private static let answerBytesMax = 4 * PullRequest.bytesMax
+
+    private struct Pull {
+        var request: PullRequest
+        var completion: Completion
+        var heard: Instant
+        var answer = SealedAnswer()
+        var byteCount = 0
+    }
+
+    private let loop: EventLoop
+    private var client: RPCClient?
+    private var pulls: [UInt64: Pull] = [:]
+    private var nextToken: UInt64 = 0
+    private var heard: Instant
+
+    init(
+        to address: SocketAddress, loop: EventLoop, transport: RPCTransport,
+        hello: @escaping () -> Hello
+    ) {
+        self.loop = loop
+        heard = loop.now
+        client = RPCClient(transport: transport, address: address, hello: hello, delegate: self)
+    }
+
+    var isClosed: Bool { client == nil }
+
+    /// Precondition: not closed.
+    func pull(_ query: TransferMessage, bytesMax: Int, then completion: @escaping Completion) {
+        nextToken += 1
+        let request = PullRequest(
+            token: nextToken, bytesMax: UInt32(clamping: bytesMax), query: query)
+        if pulls.isEmpty { heard = loop.now }
+        pulls[nextToken] = Pull(request: request, completion: completion, heard: loop.now)
+        client?.connection?.send(.pullRequest) { request.encode(into: &$0) }
+    }
+
+    /// Also closes a link that is no longer used.
+    func closeIfSilent() {
+        let now = loop.now
+        guard
+            now - heard > Self.silenceMax
+                || pulls.values.contains(where: { now - $0.heard > Self.stallMax })
+        else { return }
+        close(because: "the source does not answer")
+    }
+
+    func close(because reason: String) {
+        let failed = exchange(&pulls, with: [:])
+        exchange(&client, with: nil)?.close()
+        for pull in failed.values { pull.completion(.failure(DatabaseError(.unavailable, reason))) }
+    }
+}
+
+extension PullLink: RPCConnectionDelegate {
+    func connectionDidOpen(_ connection: RPCConnection) {
+        for pull in pulls.values {
+            connection.send(.pullRequest) { pull.request.encode(into: &$0) }
+        }
+    }
+
+    func connection(
+        _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
+    ) throws(DatabaseError) {
+        var reader = ByteReader(body)
+        let token = try reader.readUInt64()
+        guard kind == .pullAnswer, let received = pulls[token]?.byteCount,
+            received + body.count <= Self.answerBytesMax
+        else { throw DatabaseError(.malformed, "\(kind) does not match any pull") }
+        heard = loop.now
+        pulls[token]?.heard = heard
+        pulls[token]?.byteCount += body.count
+        switch try PullPart(from: &reader) {
+        case .block(let block): pulls[token]?.answer.blocks.append(block)
+        case .summary(let piece): pulls[token]?.answer.summary += piece
+        case .end(let load, let error):
+            guard var pull = pulls.removeValue(forKey: token) else { return }
+            pull.answer.load = load
+            pull.completion(error.map { .failure($0) } ?? .success(pull.answer))
+        }
+    }
+
+    func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
+        // The client retries in plain text where that is allowed.
+        if reason?.code == .unauthenticated, connection.peer == nil { return }
+        close(because: reason?.message ?? "the connection to the source was closed")
+    }
+}

@@ -1,0 +1,121 @@
+// The source's side of bulk transfers. It keeps nothing from one pull to the next.
+
+import EventLoop
+import KVBase
+import NodeCore
+import RPC
+import StorageAPI
+import Threads
+import WireProtocol
+
+/// The loop takes the view and sends finished frames. The disk's reader thread does all work per record.
+final class PullServer {
+    /// Each holds an engine view.
+    private static let pullsMax = 64
+
+    private unowned let node: NodeServer
+    /// Of the pulls being read for other nodes, by a number of this server.
+    private var connections: [UInt64: RPCConnection] = [:]
+    private var nextNumber: UInt64 = 0
+    private var openPulls = 0
+    /// Bounded by `pullsMax` and the size of a pull. Nil ends an answer.
+    private lazy var frames: Mailbox<(number: UInt64, frame: Bytes?)> =
+        node.loop.makeMailbox(capacity: .max) { [unowned self] messages in
+            for (number, frame) in messages {
+                if let frame {
+                    connections[number]?.sendFrames(frame)
+                } else {
+                    connections[number] = nil
+                }
+            }
+        }
+
+    init(_ node: NodeServer) { self.node = node }
+
+    func serve(_ request: PullRequest, for asker: NodeID, on connection: RPCConnection) {
+        nextNumber += 1
+        let (number, token, frames) = (nextNumber, request.token, frames)
+        connections[number] = connection
+        @Sendable func send(_ part: PullPart) {
+            var writer = ByteWriter()
+            Frame.append(.pullAnswer, to: &writer) { writer in
+                writer.write(token)
+                part.encode(into: &writer)
+            }
+            _ = frames.post((number, writer.take()))
+        }
+        // Through the mailbox too, so that it follows the blocks.
+        func finish(_ result: Result<Pulled, DatabaseError>) {
+            switch result {
+            case .failure(let error): send(.end(PeerLoad(), error))
+            case .success(let pulled):
+                let size = RecordBlock.bytesTarget
+                for start in stride(from: 0, to: pulled.summary.count, by: size) {
+                    send(.summary(Bytes(pulled.summary[start...].prefix(size))))
+                }
+                send(.end(pulled.load, nil))
+            }
+            _ = frames.post((number, nil))
+        }
+        guard connection.pendingBytes < PullRequest.bytesMax else {
+            return finish(.failure(DatabaseError(.overloaded, "earlier answers are still unsent")))
+        }
+        read(
+            request.query, bytesMax: Int(request.bytesMax), for: asker,
+            streaming: { send(.block($0.sealed())) }, then: finish)
+    }
+
+    /// The result has the blocks unless `stream` takes them. An error may be reported before this returns.
+    func read(
+        _ query: TransferMessage, bytesMax: Int, for asker: NodeID,
+        streaming stream: (@Sendable (RecordBlock) -> Void)? = nil,
+        then completion: @escaping (Result<Pulled, DatabaseError>) -> Void
+    ) {
+        guard let replica = node.replica(query.group), !replica.isFailed else {
+            let message = "\(node.settings.name) has no running replica of group \(query.group)"
+            return completion(.failure(DatabaseError(.unavailable, message)))
+        }
+        guard openPulls < Self.pullsMax else {
+            return completion(.failure(DatabaseError(.overloaded, "too many pulls are open")))
+        }
+        let disk = replica.disk
+        func fail(_ error: DatabaseError) {
+            guard error.fault != nil else { return completion(.failure(error)) }
+            disk.report(error)
+            // The puller must not take it for a fault of its own disk.
+            completion(.failure(DatabaseError(.unavailable, error.message)))
+        }
+        let source: any BlockSource
+        do throws(DatabaseError) {
+            source = try replica.party(query.kind).open(query.body, for: asker)
+        } catch {
+            return fail(error)
+        }
+        openPulls += 1
+        let bytesMax = min(max(1, bytesMax), PullRequest.bytesMax)
+        node.surveys.fetch(on: disk.transferThreads.reader) {
+            Result { () throws(DatabaseError) in try Self.read(source, bytesMax, stream) }
+        } then: { [unowned self] (result: Result<(Pulled, Int), DatabaseError>) in
+            openPulls -= 1
+            switch result {
+            case .failure(let error): fail(error)
+            case .success((var pulled, let bytes)):
+                disk.scheduler.didServe(bytes: bytes)
+                pulled.load = disk.scheduler.load
+                completion(.success(pulled))
+            }
+        }
+    }
+
+    private static func read(
+        _ source: any BlockSource, _ bytesMax: Int, _ stream: (@Sendable (RecordBlock) -> Void)?
+    ) throws(DatabaseError) -> (Pulled, Int) {
+        var blocks: [RecordBlock] = []
+        let writer = BlockWriter(bytesMax: bytesMax) { block in
+            if let stream { stream(block) } else { blocks.append(block) }
+        }
+        let summary = try source.read(into: writer)
+        writer.flush()
+        return (Pulled(blocks: blocks, summary: summary, load: PeerLoad()), writer.byteCount)
+    }
+}

@@ -1,0 +1,119 @@
+// Bulk transfer of records: pulled in blocks from any replica, and ingested in slices, outside the replication log.
+
+import EventLoop
+import KVBase
+import StorageAPI
+import Threads
+import WireProtocol
+
+/// The threads of one disk. There are two, so that a pull overlaps the ingestion of the previous slice.
+struct TransferThreads {
+    let reader: WorkerThread
+    let writer: WorkerThread
+
+    init(disk: Int) throws(DatabaseError) {
+        reader = try WorkerThread(name: "disk\(disk)-pull", isBackground: true)
+        writer = try WorkerThread(name: "disk\(disk)-ingest", isBackground: true)
+    }
+
+    func close() {
+        reader.close()
+        writer.close()
+    }
+}
+
+/// Owned by the loop. Every task that is not cancelled calls back once, on the loop, after the call has returned.
+final class Transfers {
+    let server: PullServer
+    private unowned let node: NodeServer
+    private var links: [NodeID: PullLink] = [:]
+
+    init(_ node: NodeServer) {
+        self.node = node
+        server = PullServer(node)
+    }
+
+    /// `source` may be this node. The blocks are verified by a thread of `disk`.
+    @discardableResult
+    func pull(
+        _ kind: TransferKind, of group: GroupID, query: Bytes, bytesMax: Int, from source: NodeID,
+        into disk: Disk, then completion: @escaping (Result<Pulled, DatabaseError>) -> Void
+    ) -> TransferTask {
+        let task = TransferTask()
+        let query = TransferMessage(kind: kind, group: group, body: query)
+        let (loop, jobs) = (node.loop, node.surveys)
+        func finish(_ result: Result<Pulled, DatabaseError>) {
+            loop.schedule(after: .zero) { if !task.isCancelled { completion(result) } }
+        }
+        if source == node.cluster.node {
+            server.read(query, bytesMax: bytesMax, for: source, then: finish)
+        } else if let link = link(to: source) {
+            link.pull(query, bytesMax: bytesMax) { answer in
+                guard !task.isCancelled else { return }
+                jobs.fetch(
+                    on: disk.transferThreads.reader,
+                    { Result { () throws(DatabaseError) in try answer.get().verified() } },
+                    then: finish)
+            }
+        } else {
+            finish(.failure(DatabaseError(.unavailable, "node \(source) is not reachable")))
+        }
+        return task
+    }
+
+    /// Slices of one disk are written in order. `afterwards` runs on the same thread, once the slice is durable.
+    @discardableResult
+    func ingest(
+        _ slice: Slice, into engine: any StorageEngine, on disk: Disk,
+        replaces: (@Sendable (UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Bool)? = nil,
+        afterwards: (@Sendable () throws(DatabaseError) -> Void)? = nil,
+        then completion: @escaping (DatabaseError?) -> Void
+    ) -> TransferTask {
+        let permit = IngestPermit()
+        let task = TransferTask(permit: permit)
+        node.surveys.fetch(on: disk.transferThreads.writer) { () -> DatabaseError? in
+            do throws(DatabaseError) {
+                if try engine.ingest(slice, permit: permit, replaces: replaces) {
+                    try afterwards?()
+                }
+                return nil
+            } catch {
+                return error
+            }
+        } then: { (error: DatabaseError?) in
+            engine.didIngest(slice)
+            if let error, error.fault != nil { disk.report(error) }
+            // Slices can use up the free space between two regular measurements.
+            if disk.failure == nil { disk.measure() }
+            if !task.isCancelled { completion(error) }
+        }
+        return task
+    }
+
+    /// Sends a small message to another node, on the replication connection. It may be lost.
+    func notify(_ kind: TransferKind, of group: GroupID, at target: NodeID, _ body: Bytes) {
+        let notice = TransferMessage(kind: kind, group: group, body: body)
+        node.peers.send(.transferNotice, to: target) { notice.encode(into: &$0) }
+    }
+
+    func receive(notice: TransferMessage, from sender: NodeID) throws(DatabaseError) {
+        guard let replica = node.replica(notice.group), !replica.isFailed else { return }
+        try replica.party(notice.kind).receive(notice: notice.body, from: sender)
+    }
+
+    /// Called every second.
+    func closeSilentLinks() {
+        for link in links.values { link.closeIfSilent() }
+        links = links.filter { !$0.value.isClosed }
+    }
+
+    private func link(to source: NodeID) -> PullLink? {
+        if let link = links[source], !link.isClosed { return link }
+        guard let address = node.peers.reachableAddress(of: source) else { return nil }
+        let link = PullLink(to: address, loop: node.loop, transport: node.transport) {
+            [unowned node] in node.hello(expects: source)
+        }
+        links[source] = link
+        return link
+    }
+}
