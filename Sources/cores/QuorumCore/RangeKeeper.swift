@@ -111,7 +111,8 @@ public struct RangeKeeper: Sendable {
     /// Of a page of copies, about.
     public var pageBytes = 64 << 10
     /// It has something to do at `restsUntil`: `tick` is due then.
-    public private(set) var isResting = false
+    public var isResting: Bool { restingSince != nil }
+    private var restingSince: Instant?
 
     public init(
         of range: KeyRange, _ shard: ShardID, terms: QuorumTerms, placement: QuorumPlacement,
@@ -139,7 +140,7 @@ public struct RangeKeeper: Sendable {
         self.placement = placement
         rounds.place(placement, interrupted: compared != nil)
         job = nil
-        isResting = false
+        restingSince = nil
         opened = []
         uncopied = range
         isFilled = false
@@ -169,7 +170,7 @@ public struct RangeKeeper: Sendable {
     public mutating func tick(
         newestDelete: Sequencer, now: Instant, into effects: inout [Effect]
     ) {
-        isResting = false
+        endRest(now: now)
         if now - sampled.at >= tuning.deleteAge {
             oldDelete = sampled.delete
             sampled = (now, newestDelete)
@@ -298,7 +299,7 @@ public struct RangeKeeper: Sendable {
 
     /// Asks what is to be known next, and mends what is due.
     private mutating func proceed(now: Instant, into effects: inout [Effect]) {
-        isResting = false
+        endRest(now: now)
         while let job {
             mend(now: now, into: &effects)
             guard self.job?.mending.isEmpty == true, self.job?.due.isEmpty == true else { return }
@@ -333,10 +334,17 @@ public struct RangeKeeper: Sendable {
     /// Requests of clients go first.
     private mutating func mayGoOn(now: Instant) -> Bool {
         guard now < restsUntil else { return true }
-        isResting = true
-        // It is not the others that keep it waiting.
-        job?.progressAt = now
+        restingSince = restingSince ?? now
         return false
+    }
+
+    /// A rest does not count as silence of the replicas. Nor does it erase the silence before it: other work on the disk
+    /// may cause one rest after another.
+    private mutating func endRest(now: Instant) {
+        if let restingSince, let progressAt = job?.progressAt {
+            job?.progressAt = min(now, progressAt + (now - restingSince))
+        }
+        restingSince = nil
     }
 
     private mutating func ask(

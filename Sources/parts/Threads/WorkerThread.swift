@@ -1,5 +1,6 @@
 // A thread for what may block: checkpoints, snapshots, system calls, requests that wait for others.
 
+import Glibc
 import KVBase
 import Synchronization
 
@@ -12,14 +13,21 @@ public final class WorkerThread: Sendable {
         var isEnding = false
     }
 
+    /// About a third of the CPU share of a normal thread: clients come first, and the work still advances on a busy machine.
+    private static let backgroundNiceness: Int32 = 5
+
     private let state = Mutex(State())
     private let wakeUp = Semaphore()
     private let thread: Mutex<NamedThread?>
 
-    /// Throws when there can be no thread.
-    public init(name: String) throws(DatabaseError) {
+    /// Throws when there can be no thread. `isBackground`: it runs at a lower CPU priority.
+    public init(name: String, isBackground: Bool = false) throws(DatabaseError) {
         thread = Mutex(nil)
-        let started = try NamedThread(name: name) { [self] in work() }
+        let started = try NamedThread(name: name) { [self] in
+            // On Linux this affects the calling thread only. If a sandbox forbids it, the priority stays as it is.
+            if isBackground { _ = nice(WorkerThread.backgroundNiceness) }
+            work()
+        }
         thread.withLock { $0 = started }
     }
 

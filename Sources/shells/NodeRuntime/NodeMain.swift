@@ -6,6 +6,7 @@ import DataBackup
 import EventLoop
 import KVBase
 import Metrics
+import NodeCore
 import ReplicatedLog
 import SecurityCore
 import ShardCore
@@ -54,10 +55,10 @@ public enum NodeMain {
                 "Most bytes that this node keeps for owners of tables without a leader that cannot"
                 + " be reached. Beyond it others have to take the writes."),
         Setting(
-            "copy.rate", .bytes(4 << 10...16 << 30), default: "64MiB", reloads: true,
+            "copy.rate", .bytes(4 << 10...16 << 30), reloads: true,
             help:
-                "Most bytes per second for copying a shard to a group of this node, or a group to a"
-                + " new replica. Copies slow down when requests get slow, but a new replica gets at least"
+                "Most bytes per second and disk for copies: repair, split, move, restore and backup."
+                + " Unlimited if not set. Copies slow down when requests get slow, but a new replica gets at least"
                 + " 24 MiB/s, or this setting if it is lower; never less than 8 MiB/s. What clients write to"
                 + " its group meanwhile comes on top."),
         Setting(
@@ -198,7 +199,8 @@ extension NodeSettings {
     /// Takes over what a running node follows.
     mutating func follow(_ settings: Settings) {
         checkpointBytes = settings.integer("log.checkpoint")
-        copyBytesPerSecond = UInt64(settings.integer("copy.rate"))
+        copyBytesPerSecond =
+            settings.isSet("copy.rate") ? UInt64(settings.integer("copy.rate")) : IOBudget.unlimited
         slowRequest = settings.duration("slow.request")
     }
 }

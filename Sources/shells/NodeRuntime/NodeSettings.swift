@@ -17,7 +17,7 @@ struct NodeSettings: Sendable {
     var adminAddress: String
     var controllers: [SocketAddress]
     var keyring: KeyringSettings
-    /// Most bytes per second that a group copies of a shard that moves to it. Above zero.
+    /// The limit for the copies of each disk, or `IOBudget.unlimited`. Above zero.
     var copyBytesPerSecond: UInt64
     var zone: String
     var isSpare: Bool

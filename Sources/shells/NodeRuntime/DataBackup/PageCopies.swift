@@ -23,7 +23,6 @@ final class PageCopies {
     private unowned let node: NodeServer
     private let keeper: ChangeKeeper
     private let thread: WorkerThread
-    var pace: CopyPace
     private var isBusy = false
     /// Held here alone: no view of an engine may be left when that closes.
     private var current: (reading: PageReading, disk: Disk)?
@@ -38,7 +37,6 @@ final class PageCopies {
         self.node = node
         self.keeper = keeper
         thread = try WorkerThread(name: "backup-pages")
-        pace = CopyPace(limit: node.settings.copyBytesPerSecond)
     }
 
     /// Called every second.
@@ -89,29 +87,30 @@ final class PageCopies {
                 due, from: replica.store, mark: replica.mark, into: keeper.archive,
                 at: node.versionTime / 1_000_000)
             current = (reading, replica.disk)
-            readSlice()
+            requestSlice()
         } catch {
             replica.disk.report(error)
             rest(Self.restTime)
         }
     }
 
-    private func readSlice() {
+    private func requestSlice() {
+        guard let disk = current?.disk else { return }
+        disk.scheduler.request(.backup) { [weak self] grant in
+            self?.readSlice(bytesMax: grant.bytes)
+        }
+    }
+
+    private func readSlice(bytesMax: Int) {
         guard let (reading, disk) = current else { return }
-        let bytesMax = Int(pace.chunkBytes) * 4
-        if !pace.isSlowest { node.times.noteDisturbance(at: node.now) }
-        let began = node.now
         node.surveys.run(on: disk.surveyor) {
             reading.readSlice(bytesMax: bytesMax)
         } then: { [unowned self] in
             // Only a slice that was read brings this about, and none is read beside it.
             guard let (reading, disk) = current else { return }
+            disk.scheduler.charge(.backup, bytes: reading.lastSliceBytes)
             switch reading.progress {
-            case .underWay(let bytes):
-                let now = node.now
-                pace.observe(strain: node.times.strain, now: now)
-                let due = max(now, began + pace.duration(bytes: bytes))
-                node.loop.schedule(after: due - now) { [weak self] in self?.readSlice() }
+            case .underWay: requestSlice()
             case .done(let object, let page):
                 current = nil
                 store(object, page)

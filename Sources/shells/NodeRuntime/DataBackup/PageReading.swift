@@ -30,6 +30,7 @@ final class PageReading: Sendable {
         var last: Bytes = []
         /// Of the records so far.
         var bytes = 0
+        var lastSliceBytes = 0
         var progress = Progress.underWay(0)
     }
 
@@ -71,6 +72,9 @@ final class PageReading: Sendable {
 
     var progress: Progress { state.withLock { $0.progress } }
 
+    /// What the last call of `readSlice` read, however it ended.
+    var lastSliceBytes: Int { state.withLock { $0.lastSliceBytes } }
+
     /// On the surveyor's thread: takes in the next records.
     func readSlice(bytesMax sliceBytes: Int) {
         state.withLock { state in
@@ -94,6 +98,7 @@ final class PageReading: Sendable {
 
     private func readSlice(_ sliceBytes: Int, _ state: inout State) throws(DatabaseError) {
         var read = 0
+        defer { state.lastSliceBytes = read }
         var next: Bytes?
         var failure: DatabaseError?
         var writeFailure: DatabaseError?

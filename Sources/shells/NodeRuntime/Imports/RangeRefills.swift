@@ -18,6 +18,7 @@ final class RangeRefills {
         /// When the last page was stored.
         var movedAt: Instant
         var damage = ""
+        var request: IORequest?
     }
 
     private struct Sent {
@@ -42,14 +43,8 @@ final class RangeRefills {
     /// By number. For look-up only.
     private var sent: [UInt64: Sent] = [:]
     private var lastNumber = RangeRefills.firstNumber
-    var pace: CopyPace
-    private var notBefore = Instant.origin
-    private var isTimerSet = false
 
-    init(_ node: NodeServer) {
-        self.node = node
-        pace = CopyPace(limit: node.settings.copyBytesPerSecond)
-    }
+    init(_ node: NodeServer) { self.node = node }
 
     /// `NodeCommand.Action.refill`.
     func goOn(
@@ -84,7 +79,7 @@ final class RangeRefills {
 
     /// What was read.
     func take(_ chunk: ArchivedShard.Chunk, of shard: ShardID) {
-        guard var work = works[shard], let (_, held) = holding(work) else { return }
+        guard var work = works[shard], let (replica, held) = holding(work) else { return }
         do throws(DatabaseError) {
             var entries: [RecordPage.Entry] = []
             for record in chunk.records {
@@ -97,7 +92,7 @@ final class RangeRefills {
             }
             work.refill.read(entries, from: chunk.from, to: chunk.to)
             let bytes = entries.reduce(0) { $0 + $1.byteCount }
-            notBefore = max(notBefore, node.now) + pace.duration(bytes: UInt64(bytes))
+            replica.disk.scheduler.charge(.move, bytes: bytes)
         } catch {
             work.damage = "the backup has a record that is none: \(error.message)"
         }
@@ -110,7 +105,9 @@ final class RangeRefills {
     func receive(_ answer: QuorumAnswer) -> Bool {
         guard answer.number > Self.firstNumber else { return false }
         guard let asked = sent.removeValue(forKey: answer.number) else { return true }
-        pace.observe(strain: max(UInt32(answer.strain), node.times.strain), now: node.now)
+        if let work = works[asked.shard] {
+            node.ranges[work.replica]?.disk.scheduler.observe(peerStrain: UInt32(answer.strain))
+        }
         guard case .key(.stored) = answer.content else { return true }
         works.update(asked.shard) {
             $0.refill.stored(from: asked.start, by: asked.replica, in: asked.epoch)
@@ -132,7 +129,7 @@ final class RangeRefills {
         for shard in works.elements.map(\.shard) { step(shard) }
     }
 
-    private func step(_ shard: ShardID) {
+    private func step(_ shard: ShardID, isGranted: Bool = false) {
         let now = node.now
         guard var work = works[shard], now < work.until, let (replica, held) = holding(work)
         else { return }
@@ -146,10 +143,14 @@ final class RangeRefills {
         guard work.refill.wanted != nil, work.damage.isEmpty, replica.disk.lackOfSpareRoom == nil,
             let owned = replica.store.state.shards[shard]
         else { return }
-        guard now >= notBefore else { return awaitPace() }
+        let scheduler = replica.disk.scheduler
+        guard isGranted || scheduler.isReady(.move) else {
+            return requestStep(of: work, from: scheduler)
+        }
+        let chunkBytes = IOGrant(rate: scheduler.rate(of: .move)).chunkBytes
         node.restores.ask(
             work.records, for: owned, of: replica.group, from: cursor,
-            bytesMax: min(pace.chunkBytes, Self.pageBytesMax), token: 0)
+            bytesMax: min(UInt32(chunkBytes), Self.pageBytesMax), token: 0)
     }
 
     private func send(
@@ -169,13 +170,15 @@ final class RangeRefills {
         }
     }
 
-    private func awaitPace() {
-        guard !isTimerSet else { return }
-        isTimerSet = true
-        node.loop.schedule(after: max(notBefore, node.now) - node.now) { [weak self] in
-            self?.isTimerSet = false
-            self?.stepAll()
+    private func requestStep(of work: Work, from scheduler: DiskScheduler) {
+        guard work.request?.isWaiting != true else { return }
+        let shard = work.shard
+        let request = scheduler.request(.move) { [weak self, unowned scheduler] _ in
+            self?.step(shard, isGranted: true)
+            // Most shards find all readers busy, and must not hold up those that have one.
+            scheduler.charge(.move, bytes: 0)
         }
+        works.update(shard) { $0.request = request }
     }
 
     // MARK: Reports
@@ -186,7 +189,7 @@ final class RangeRefills {
             var report = CopyReport(
                 shard: work.shard, epoch: held.shard.epoch, isWhole: work.refill.cursor == nil,
                 bytes: work.refill.bytes, records: work.refill.records,
-                isThrottled: pace.isThrottled)
+                isThrottled: replica.disk.scheduler.isThrottled(.move))
             guard !report.isWhole else { return report }
             let lacking = work.refill.lacking(in: held.placement)
             if !work.damage.isEmpty {

@@ -14,6 +14,11 @@ final class RangeKeepers {
     private struct Kept {
         var replica: ReplicaID
         var keeper: RangeKeeper
+        /// Of the replica's disk.
+        let scheduler: DiskScheduler
+        var request: IORequest?
+        /// Kept until the keeper sends something that is charged.
+        var hasGrant = false
         /// Where the newest delete is looked up, which not every tick does.
         var newestDelete = Sequencer.zero
     }
@@ -50,23 +55,8 @@ final class RangeKeepers {
     private var lost: Set<NodeID> = []
     private var tickAt = Instant.origin
     private var lookAt = Instant.origin
-    /// Of all that is copied, mended and compared from here.
-    private var pace: CopyPace
-    private var restsUntil = Instant.origin
-    /// Whose keepers go on then, in this order.
-    private var resting: [ShardID] = []
-    private var isWaking = false
 
-    init(bytesPerSecond: UInt64, tuning: RangeKeeper.Tuning = RangeKeeper.Tuning()) {
-        pace = CopyPace(limit: bytesPerSecond)
-        self.tuning = tuning
-    }
-
-    /// The bound of its pace has changed.
-    func follow(bytesPerSecond: UInt64) {
-        pace = CopyPace(limit: bytesPerSecond)
-        restsUntil = .origin
-    }
+    init(tuning: RangeKeeper.Tuning = RangeKeeper.Tuning()) { self.tuning = tuning }
 
     func tick(_ node: NodeServer) {
         let now = node.now
@@ -87,7 +77,7 @@ final class RangeKeepers {
 
     func receive(_ answer: QuorumAnswer, at node: NodeServer) {
         guard let asked = sent.removeValue(forKey: answer.number) else { return }
-        pace.observe(strain: max(UInt32(answer.strain), node.times.strain), now: node.now)
+        kept[asked.shard]?.scheduler.observe(peerStrain: UInt32(answer.strain))
         var answer = answer
         answer.number = asked.number
         step(asked.shard, at: node) { keeper, effects in
@@ -150,6 +140,7 @@ final class RangeKeepers {
     }
 
     private func forget(_ shard: ShardID) {
+        kept[shard]?.request?.cancel()
         kept.remove(shard)
         sent = sent.filter { $0.value.shard != shard }
     }
@@ -163,7 +154,9 @@ final class RangeKeepers {
             let keeper = RangeKeeper(
                 of: held.shard.range, shard, terms: held.terms, placement: held.placement,
                 tuning: tuning, now: node.now)
-            kept.set(Kept(replica: replica.id, keeper: keeper), for: shard)
+            kept.set(
+                Kept(replica: replica.id, keeper: keeper, scheduler: replica.disk.scheduler),
+                for: shard)
         }
         let away = held.placement.members.filter { member in
             guard member != replica.id else { return false }
@@ -173,6 +166,7 @@ final class RangeKeepers {
         kept.update(shard) { one in
             one.keeper.place(held.placement)
             one.keeper.miss(away, now: node.now)
+            one.keeper.pageBytes = IOGrant(rate: one.scheduler.rate(of: .move)).chunkBytes
             one.newestDelete = ranges.newestDelete(in: shard)
         }
     }
@@ -183,15 +177,15 @@ final class RangeKeepers {
     ) {
         var effects: [RangeKeeper.Effect] = []
         kept.update(shard) { one in
-            one.keeper.restsUntil = restsUntil
-            one.keeper.pageBytes = Int(pace.chunkBytes)
+            let mayCopy = one.hasGrant || one.scheduler.isReady(.move)
+            one.keeper.restsUntil = mayCopy ? .origin : .distantFuture
             body(&one.keeper, &effects)
         }
-        if kept[shard]?.keeper.isResting == true { rest(shard, at: node) }
+        if kept[shard]?.keeper.isResting == true { requestGrant(for: shard, at: node) }
         for effect in effects {
             switch effect {
             case .send(var request):
-                charge(request.content, at: node)
+                charge(request.content, to: shard)
                 lastNumber += 1
                 sent[lastNumber] = Sent(shard: shard, number: request.number, at: node.now)
                 request.number = lastNumber
@@ -206,31 +200,24 @@ final class RangeKeepers {
 
     // MARK: Pace
 
-    private func charge(_ content: QuorumRequest.Content, at node: NodeServer) {
+    private func charge(_ content: QuorumRequest.Content, to shard: ShardID) {
         guard let bytes = content.copiedBytes else { return }
-        let now = node.now
-        if !pace.isSlowest { node.times.noteDisturbance(at: now) }
-        restsUntil = max(restsUntil, now) + pace.duration(bytes: UInt64(bytes))
-    }
-
-    private func rest(_ shard: ShardID, at node: NodeServer) {
-        if !resting.contains(shard) { resting.append(shard) }
-        wake(at: node)
-    }
-
-    /// When the rest is over: one keeper after the other, as each may begin the next rest.
-    private func wake(at node: NodeServer) {
-        guard !isWaking else { return }
-        isWaking = true
-        node.loop.schedule(after: max(restsUntil, node.now) - node.now) {
-            [unowned self, unowned node] in
-            isWaking = false
-            while node.now >= restsUntil, let shard = resting.first {
-                resting.removeFirst()
-                if let one = kept[shard] { tick(one, at: node) }
-            }
-            if !resting.isEmpty { wake(at: node) }
+        kept.update(shard) { one in
+            one.hasGrant = false
+            one.scheduler.charge(.move, bytes: bytes)
         }
+    }
+
+    private func requestGrant(for shard: ShardID, at node: NodeServer) {
+        guard let waiting = kept[shard], waiting.request?.isWaiting != true else { return }
+        let request = waiting.scheduler.request(.move) { [unowned self, unowned node] _ in
+            kept.update(shard) { $0.hasGrant = true }
+            guard let one = kept[shard] else { return }
+            tick(one, at: node)
+            // It may be waiting for an answer, which must not hold up the next in line.
+            one.scheduler.charge(.move, bytes: 0)
+        }
+        kept.update(shard) { $0.request = request }
     }
 
     // MARK: Reports
@@ -264,16 +251,9 @@ final class RangeKeepers {
 extension NodeServer {
     /// No owner that stands before this node's is up, as far as it knows.
     fileprivate func isFirst(_ held: HeldRange) -> Bool {
-        var owners = held.placement.owners
-        // The owner that is being replaced may have stopped on a node that is up. All nodes must use the same order.
-        if level >= .sixth {
-            let stays = { (owner: ReplicaID) in
-                held.placement.sets.allSatisfy { $0.contains(owner) }
-            }
-            owners = owners.filter(stays) + owners.filter { !stays($0) }
+        held.placement.isKeeper(held.core.id, at: level) {
+            home(of: $0, held).map(peers.isOpen) ?? false
         }
-        guard let own = owners.firstIndex(of: held.core.id) else { return false }
-        return !owners[..<own].contains { home(of: $0, held).map(peers.isOpen) ?? false }
     }
 
     /// Where a replica of the shard is. Those of another group may have it too while it moves.

@@ -1,0 +1,198 @@
+// Divides a disk's background I/O among the classes, and decides when each may take its next step.
+
+import KVBase
+
+/// Work is paid for afterwards, by waiting. Each class waits for its own bytes only, so a slow move never delays a repair.
+/// Rates are in bytes per second.
+public struct IOBudget: Sendable {
+    /// The highest `copy.rate`, which stands for no limit.
+    public static let unlimited: UInt64 = 16 << 30
+    /// 1 GiB in 43 s: with the 10 s until repair starts, such a group is whole within a minute however busy its nodes are.
+    static let repairFloor: UInt64 = 24 << 20
+    /// No `copy.rate` slows a repair below this.
+    static let repairLimitMin: UInt64 = 8 << 20
+    /// Backups recur and nobody waits for them, so they give way further than moves.
+    static let backupFloor: UInt64 = 1 << 20
+    /// Scans never end under scattered writes, so they are capped even on an idle node.
+    static let scanRateMax: (idle: UInt64, busy: UInt64) = (128 << 20, 16 << 20)
+    /// A class that may go this fast is not reported as throttled.
+    private static let fullSpeed: UInt64 = 64 << 20
+    /// Two calls of `advance`, allowing for jitter: a change of rate takes that long to show in the p99.
+    private static let adjustInterval = Nanoseconds.milliseconds(400)
+    private static let grantTime = Nanoseconds(1_000_000_000 / IOGrant.perSecond)
+    /// A peer's load is remembered across gaps between its answers up to this long.
+    private static let peerMemory = Nanoseconds.seconds(2)
+    /// Requests that stay slow for this long at the lowest rate are slow for another reason.
+    private static let blameTime = Nanoseconds.seconds(30)
+
+    /// A moving average of throughput.
+    private struct Meter {
+        var bytes: UInt64 = 0
+        var rate: UInt64 = 0
+
+        mutating func sample(over time: Nanoseconds) {
+            rate = (rate + bytes * 1_000 / time.millisecondsRoundedUp) / 2
+            bytes = 0
+        }
+    }
+
+    private struct Account {
+        /// When the bytes charged so far are paid for.
+        var paidAt = Instant.origin
+        /// Spaces grants that are not charged yet. It expires, so an abandoned grant leaks nothing.
+        var reservedUntil = Instant.origin
+        var used = Meter()
+        var isActive = false
+        var peerLimit = IOBudget.unlimited
+    }
+
+    /// Of this node.
+    public private(set) var load = PeerLoad()
+    private var pace = IOPace()
+    private var accounts = IOClass.allCases.map { _ in Account() }
+    private var served = Meter()
+    private var lastPeer = (strain: UInt32(0), until: Instant.origin)
+    private var adjustedAt = Instant.origin
+    private var aboveFloorAt = Instant.origin
+
+    public init() {}
+
+    private subscript(kind: IOClass) -> Account {
+        get { accounts[kind.rawValue] }
+        set { accounts[kind.rawValue] = newValue }
+    }
+
+    // MARK: Events
+
+    /// Sets `copy.rate`. A change cancels the waits, which last minutes at a low rate.
+    public mutating func setLimit(_ limit: UInt64) {
+        guard limit != load.limit else { return }
+        load = PeerLoad(strain: load.strain, limit: limit)
+        for kind in IOClass.allCases where kind.isCopy { self[kind] = Account() }
+    }
+
+    /// Called every `LatencyWindow.slice` with this node's strain.
+    public mutating func advance(strain: UInt32, now: Instant) {
+        load = PeerLoad(strain: strain, limit: load.limit)
+        pace.observe(strain: max(strain, now < lastPeer.until ? lastPeer.strain : 0))
+        let elapsed = now - adjustedAt
+        guard elapsed >= Self.adjustInterval else { return }
+        for kind in IOClass.allCases {
+            var account = self[kind]
+            account.isActive = account.used.bytes > 0 || account.paidAt > now
+            account.used.sample(over: elapsed)
+            if now - account.paidAt > Self.peerMemory { account.peerLimit = Self.unlimited }
+            self[kind] = account
+        }
+        served.sample(over: elapsed)
+        pace.adjust(used: total(\.rate))
+        if pace.rate > IOPace.floor { aboveFloorAt = now }
+        adjustedAt = now
+    }
+
+    public mutating func observe(peerStrain: UInt32, now: Instant) {
+        pace.observe(strain: peerStrain)
+        lastPeer = (peerStrain, now + Self.peerMemory)
+    }
+
+    /// Nil before `readyAt`.
+    public mutating func grant(_ kind: IOClass, now: Instant) -> IOGrant? {
+        guard now >= readyAt(kind) else { return nil }
+        let rate = rate(of: kind)
+        let grant = IOGrant(rate: rate)
+        self[kind].reservedUntil = now + min(Self.grantTime, Self.duration(grant.bytes, at: rate))
+        return grant
+    }
+
+    /// Records work that was done, with or without a grant. `peer`: the other end of a copy.
+    public mutating func charge(_ kind: IOClass, bytes: Int, peer: PeerLoad?, now: Instant) {
+        if let peer { observe(peerStrain: peer.strain, now: now) }
+        self[kind].reservedUntil = .origin
+        guard bytes > 0 else { return }
+        self[kind].peerLimit = peer?.limit ?? Self.unlimited
+        self[kind].used.bytes += UInt64(bytes)
+        // The step itself took time, and timers fire late. Longer idle time earns no credit.
+        let start = max(self[kind].paidAt, Instant.origin + (now - Instant.origin - Self.grantTime))
+        let duration = Self.duration(bytes, at: rate(of: kind))
+        self[kind].paidAt = start + duration
+    }
+
+    /// Records bytes read for a copy that its receiver paces. They delay nothing here: a disk is often both ends of a copy.
+    public mutating func didServe(bytes: Int) { served.bytes += UInt64(max(0, bytes)) }
+
+    // MARK: Decisions
+
+    public func readyAt(_ kind: IOClass) -> Instant {
+        max(self[kind].paidAt, self[kind].reservedUntil)
+    }
+
+    /// Above zero.
+    public func rate(of kind: IOClass) -> UInt64 {
+        let limit = limit(of: kind, peerLimit: self[kind].peerLimit)
+        let paced = kind == .backup ? pace.rate - IOPace.floor + Self.backupFloor : pace.rate
+        var rate = share(of: paced, for: kind) { _ in true }
+        if kind.isCopy { rate = min(rate, share(of: load.limit, for: kind) { $0.isCopy }) }
+        if kind == .repair {
+            rate = max(rate, Self.repairFloor)
+        } else if use(of: .repair) >= Self.repairFloor {
+            // Without clients the budget is unlimited, but the device is not.
+            rate = min(rate, use(of: .repair) / 4)
+        }
+        return max(1, min(limit, rate * kind.discount))
+    }
+
+    /// Client latency or a higher class holds it back.
+    public func isThrottled(_ kind: IOClass) -> Bool {
+        rate(of: kind) < min(Self.fullSpeed, limit(of: kind, peerLimit: self[kind].peerLimit))
+    }
+
+    /// The most to serve in one answer. A receiver learns this node's limit only from that answer.
+    public func servedBytesMax(_ kind: IOClass) -> Int {
+        IOGrant(rate: limit(of: kind, peerLimit: Self.unlimited)).bytes
+    }
+
+    /// Background I/O may be slowing requests, so their latency must not become the baseline.
+    public var disturbsClients: Bool {
+        max(total(\.rate), total(\.bytes), served.rate, served.bytes) > IOPace.negligible
+            && adjustedAt - aboveFloorAt < Self.blameTime
+    }
+
+    private func limit(of kind: IOClass, peerLimit: UInt64) -> UInt64 {
+        switch kind {
+        case .repair: max(Self.repairLimitMin, min(load.limit, peerLimit))
+        case .move, .backup: min(load.limit, peerLimit)
+        case .verify: Self.unlimited
+        case .scan: load.strain == 0 ? Self.scanRateMax.idle : Self.scanRateMax.busy
+        }
+    }
+
+    /// What higher classes leave of `whole`. Every class is entitled to an eighth, so none starves.
+    private func share(of whole: UInt64, for kind: IOClass, among competes: (IOClass) -> Bool)
+        -> UInt64
+    {
+        let guaranteed = whole / 8
+        var taken: UInt64 = 0
+        for other in IOClass.allCases where other != kind && competes(other) {
+            let used = use(of: other)
+            taken += other.rawValue < kind.rawValue ? used : min(used, guaranteed)
+        }
+        return max(guaranteed, whole - min(whole, taken))
+    }
+
+    private func use(of kind: IOClass) -> UInt64 {
+        self[kind].isActive ? self[kind].used.rate / kind.discount : 0
+    }
+
+    /// Scans are left out: they are part of a node's normal state.
+    private func total(_ figure: (Meter) -> UInt64) -> UInt64 {
+        var sum: UInt64 = 0
+        for kind in IOClass.allCases where kind != .scan {
+            sum += figure(self[kind].used) / kind.discount
+        }
+        return sum
+    }
+
+    private static func duration(_ bytes: Int, at rate: UInt64) -> Nanoseconds {
+        Nanoseconds(min(UInt64(bytes), unlimited) * 1_000_000_000 / rate)
+    }
+}

@@ -1,0 +1,69 @@
+// The terms in which background work talks to a disk's scheduler.
+
+import KVBase
+
+/// A kind of background I/O, in order of priority.
+public enum IOClass: Int, CaseIterable, Sendable {
+    /// Copies a group to a replica that lacks it.
+    case repair
+    /// Reads a shard to compare its replicas. It precedes moves because it completes one.
+    case verify
+    /// Copies a shard: split, move, restore, and the upkeep of leaderless tables.
+    case move
+    case backup
+    /// Reads records to count them.
+    case scan
+
+    public var name: String {
+        switch self {
+        case .repair: "repair"
+        case .verify: "verify"
+        case .move: "move"
+        case .backup: "backup"
+        case .scan: "scan"
+        }
+    }
+
+    /// `copy.rate` applies to it. The other classes only read.
+    var isCopy: Bool { self != .verify && self != .scan }
+
+    /// How many of its bytes cost about as much as one copied byte.
+    var discount: UInt64 { isCopy ? 1 : 4 }
+}
+
+/// Permission for one step of background work.
+public struct IOGrant: Hashable, Sendable {
+    static let perSecond: UInt64 = 16
+
+    /// The size of the step: 16 KiB to 8 MiB.
+    public let bytes: Int
+
+    public init(rate: UInt64) { bytes = Int(min(8 << 20, max(16 << 10, rate / Self.perSecond))) }
+
+    /// The size of a step that runs on the event loop or goes through the log, where clients wait behind it.
+    public var chunkBytes: Int { min(256 << 10, max(16 << 10, bytes / 4)) }
+}
+
+/// What one end of a copy tells the other, so that the rate suits both.
+public struct PeerLoad: Hashable, Sendable {
+    /// `ForegroundLatency.strain` of the node.
+    public let strain: UInt32
+    /// Its `copy.rate`, in bytes per second.
+    public let limit: UInt64
+
+    public init(strain: UInt32 = 0, limit: UInt64 = IOBudget.unlimited) {
+        self.strain = strain
+        self.limit = limit
+    }
+
+    public func encode(into writer: inout ByteWriter) {
+        writer.write(strain)
+        writer.write(limit)
+    }
+
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        strain = try reader.readUInt32()
+        limit = try reader.readUInt64()
+        guard limit > 0 else { throw DatabaseError(.malformed, "the peer's copy rate is zero") }
+    }
+}

@@ -1,0 +1,142 @@
+// Queues a disk's background work and runs it when `IOBudget` allows.
+
+import EventLoop
+import KVBase
+import Metrics
+import NodeCore
+
+/// A place in a scheduler's queue. Dropping the reference does not cancel it.
+final class IORequest {
+    fileprivate var body: ((IOGrant) -> Void)?
+
+    fileprivate init(_ body: @escaping (IOGrant) -> Void) { self.body = body }
+
+    /// Neither granted nor cancelled.
+    var isWaiting: Bool { body != nil }
+
+    /// Releases the callback without calling it. Idempotent.
+    func cancel() { body = nil }
+}
+
+/// Owned by the node's event loop. Requests of one class are granted in order of arrival.
+final class DiskScheduler {
+    private var budget = IOBudget()
+    /// By `IOClass`.
+    private var queues = IOClass.allCases.map { _ in ArraySlice<IORequest>() }
+    private let metrics: BackgroundIOMetrics.OfDisk
+    private weak var loop: EventLoop?
+    private var dispatchNextTurn: () -> Void = {}
+    private var timer: LoopTimer?
+    /// When `dispatch` runs next.
+    private var wakeAt = Instant.distantFuture
+
+    init(metrics: BackgroundIOMetrics.OfDisk) { self.metrics = metrics }
+
+    func attach(_ loop: EventLoop) {
+        self.loop = loop
+        // Unlike a timer without delay, a mailbox lets the loop serve clients between two steps.
+        let mailbox = loop.makeMailbox(capacity: 16) { [weak self] (_: [Bool]) in
+            self?.dispatch()
+        }
+        dispatchNextTurn = { _ = mailbox.post(true) }
+        scheduleDispatch()
+    }
+
+    /// Cancels all requests: their callbacks may hold views of an engine that is about to close.
+    func close() {
+        loop = nil
+        for request in Array(queues.joined()) { request.cancel() }
+    }
+
+    // MARK: Work
+
+    /// Calls `body` later on the loop, never within this call.
+    @discardableResult
+    func request(_ kind: IOClass, _ body: @escaping (IOGrant) -> Void) -> IORequest {
+        let request = IORequest(body)
+        queues[kind.rawValue].append(request)
+        scheduleDispatch()
+        return request
+    }
+
+    /// Records what a step really used. Charging zero bytes hands an unused grant to the next in line at once.
+    func charge(_ kind: IOClass, bytes: Int, peer: PeerLoad? = nil) {
+        budget.charge(kind, bytes: bytes, peer: peer, now: EventLoop.monotonicNow())
+        metrics.bytes[kind.rawValue].increment(by: UInt64(max(0, bytes)))
+        scheduleDispatch()
+    }
+
+    /// For protocols in which the peer's strain arrives apart from the bytes.
+    func observe(peerStrain: UInt32) {
+        budget.observe(peerStrain: peerStrain, now: EventLoop.monotonicNow())
+    }
+
+    /// Records bytes read for a copy that its receiver paces.
+    func didServe(bytes: Int) {
+        budget.didServe(bytes: bytes)
+        metrics.servedBytes.increment(by: UInt64(max(0, bytes)))
+    }
+
+    /// A request would be granted without waiting, so a small step may skip the queue. It is charged all the same.
+    func isReady(_ kind: IOClass) -> Bool {
+        queues[kind.rawValue].isEmpty && budget.readyAt(kind) <= EventLoop.monotonicNow()
+    }
+
+    /// Bytes per second; above zero.
+    func rate(of kind: IOClass) -> UInt64 { budget.rate(of: kind) }
+    func isThrottled(_ kind: IOClass) -> Bool { budget.isThrottled(kind) }
+    func servedBytesMax(_ kind: IOClass) -> Int { budget.servedBytesMax(kind) }
+    var load: PeerLoad { budget.load }
+
+    // MARK: The node
+
+    var disturbsClients: Bool { budget.disturbsClients }
+
+    /// `copy.rate`, in bytes per second.
+    func setLimit(_ limit: UInt64) {
+        budget.setLimit(limit)
+        scheduleDispatch()
+    }
+
+    /// Called every `LatencyWindow.slice`.
+    func advance(strain: UInt32) {
+        budget.advance(strain: strain, now: EventLoop.monotonicNow())
+        for kind in IOClass.allCases {
+            metrics.rates[kind.rawValue].set(Int64(budget.rate(of: kind)))
+        }
+    }
+
+    // MARK: Dispatch
+
+    /// Grants at most one request of each class, so that a long queue does not hold the loop.
+    private func dispatch() {
+        wakeAt = .origin
+        for kind in IOClass.allCases {
+            let index = kind.rawValue
+            while queues[index].first?.isWaiting == false { queues[index].removeFirst() }
+            guard let body = queues[index].first?.body,
+                let grant = budget.grant(kind, now: EventLoop.monotonicNow())
+            else { continue }
+            queues[index].removeFirst().cancel()
+            body(grant)
+        }
+        wakeAt = .distantFuture
+        scheduleDispatch()
+    }
+
+    private func scheduleDispatch() {
+        var due = Instant.distantFuture
+        for kind in IOClass.allCases where !queues[kind.rawValue].isEmpty {
+            due = min(due, budget.readyAt(kind))
+        }
+        guard due < wakeAt, let loop else { return }
+        timer?.cancel()
+        let delay = due - loop.now
+        guard delay > .zero else {
+            (timer, wakeAt) = (nil, .origin)
+            return dispatchNextTurn()
+        }
+        wakeAt = due
+        timer = loop.schedule(after: delay) { [weak self] in self?.dispatch() }
+    }
+}
