@@ -97,6 +97,10 @@ final class TreeStore: BaseStore, @unchecked Sendable {
         try tree.write(writes)
     }
 
+    func write(_ slice: Slice) throws(DatabaseError) {
+        try tree.write(slice, changedBytesMax: options.transactionBytesMax)
+    }
+
     /// LMDB keeps the memory of all pages that its largest transaction changed.
     func isFull(_ writes: RecentSize, behind earlier: [RecentSize]) -> Bool {
         tree.changedBytes(by: writes, behind: earlier) >= options.transactionBytesMax
@@ -125,6 +129,9 @@ final class TreeStore: BaseStore, @unchecked Sendable {
         statistics.memoryBytes = UInt64(tree.keptBytes.load(ordering: .relaxed))
         statistics.liveBytes = tree.usedBytes
         statistics.diskBytes = tree.allocatedBytes
+        // A small map that is hardly used must not limit the disk's other engine.
+        let room = tree.mapBytes - min(tree.mapBytes, statistics.liveBytes)
+        if room < statistics.liveBytes { statistics.roomBytes = room }
         statistics.scrubBytes = tree.fileBytes + tree.usedBytes
         return statistics
     }

@@ -4,10 +4,9 @@ public struct BTreeOptions: Sendable {
     /// Refuse to start without the files of an earlier run.
     public var expectExisting = false
     /// Address space reserved for the tree, and so the most it can grow to. Reserving takes no disk
-    /// space; when the system refuses, half is tried, and so on down to 1 GiB. A process has about
-    /// 127 TiB of address space for all of its engines together: with more than a hundred of them
-    /// set less, such as the size of the disk.
-    public var mapBytes = 1 << 40
+    /// space; when the system refuses, half is tried, and so on down to 1 GiB. Nil: by the size of
+    /// the file system.
+    public var mapBytes: Int?
     /// Memory of changes not yet in the tree beyond which `apply` has the tree take some, and waits.
     public var overlayBytesMax = 256 << 20
     /// Pages that one transaction changes, in bytes: LMDB keeps as much memory. About, and but for a batch
@@ -19,4 +18,11 @@ public struct BTreeOptions: Sendable {
     public var releaseBelowFreePercent: UInt64 = 15
 
     public init() {}
+
+    /// With room for a file system that is enlarged while the tree is open. A process has about 127 TiB of address space
+    /// for all of its disks, and some file systems report no bound.
+    static func mapBytes(forFileSystemOf totalBytes: UInt64) -> Int {
+        let tebibytes = min((totalBytes >> 39 + 3) / 2, 64)
+        return Int(tebibytes) << 40
+    }
 }

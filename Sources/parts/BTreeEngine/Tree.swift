@@ -19,7 +19,9 @@ final class Tree: @unchecked Sendable {
 
     init(path: String, options: BTreeOptions) throws(DatabaseError) {
         self.path = path
-        var mapBytes = options.mapBytes
+        var mapBytes =
+            options.mapBytes
+            ?? BTreeOptions.mapBytes(forFileSystemOf: FileSystemSize(at: path)?.totalBytes ?? 0)
         while true {
             do throws(DatabaseError) {
                 (environment, database) = try Self.open(path, mapBytes, options.snapshotsMax)
@@ -106,6 +108,12 @@ final class Tree: @unchecked Sendable {
         return UInt64(info.me_last_pgno + 1) * UInt64(status.ms_psize)
     }
 
+    /// The most that the file can grow to.
+    var mapBytes: UInt64 {
+        var info = MDB_envinfo()
+        return mdb_env_info(environment, &info) == 0 ? UInt64(info.me_mapsize) : .max
+    }
+
     /// Of the file, without its holes.
     var allocatedBytes: UInt64 {
         var (status, file) = (stat(), Int32(-1))
@@ -144,6 +152,7 @@ final class Tree: @unchecked Sendable {
         // takes no more.
         let code = code == EIO && FileSystemSize.lacks(nearlyFullBytes, at: path) ? ENOSPC : code
         let text = "\(what) \(path): \(String(cString: mdb_strerror(code)))"
+        guard code != MDB_MAP_FULL else { return DatabaseError(StorageFault.full, text) }
         guard code == MDB_READERS_FULL else {
             return DatabaseError(StorageFault(errno: code), text)
         }

@@ -1,7 +1,9 @@
-// Writing recent changes into the tree, as one transaction that is synced when it commits.
+// Writing recent changes and slices into the tree, in transactions that are synced when they commit.
 
 import CLMDB
+import Glibc
 import KVBase
+import StorageAPI
 import StorageOverlay
 import Synchronization
 
@@ -9,12 +11,46 @@ extension Tree {
     /// Takes all of `writes` atomically and durably. On an error the tree is as before.
     func write(_ writes: FrozenWrites) throws(DatabaseError) {
         keptBytes.max(changedBytes(by: writes.size), ordering: .relaxed)
+        try commit { (transaction) throws(DatabaseError) in
+            for range in writes.deleted.ranges { try deleteRange(range, transaction) }
+            let records = RecentCursor([writes], from: UnsafeRawBufferPointer(start: nil, count: 0))
+            while records.isValid { try writeNext(of: records, transaction) }
+        }
+    }
+
+    /// LMDB writes all pages of a transaction at its commit, and syncs of the log queue behind them.
+    private static let sliceTransactionBytes = 4 << 20
+
+    /// Takes a slice durably, in transactions that change about `changedBytesMax` of pages at most.
+    func write(_ slice: Slice, changedBytesMax: Int) throws(DatabaseError) {
+        let records = SliceCursor(slice)
+        // Scattered records change a page each.
+        let keysMax = max(1, changedBytesMax / Int(getpagesize()))
+        var cleared = slice.cleared
+        while records.isValid || !cleared.isEmpty {
+            try commit { (transaction) throws(DatabaseError) in
+                while let range = cleared.popLast() { try deleteRange(range, transaction) }
+                var size = RecentSize()
+                while records.isValid, size.keys < keysMax,
+                    size.byteCount < Self.sliceTransactionBytes
+                {
+                    size.keys += 1
+                    size.byteCount += records.key.count + (records.value?.count ?? 0)
+                    try writeNext(of: records, transaction)
+                }
+                keptBytes.max(changedBytes(by: size), ordering: .relaxed)
+            }
+        }
+    }
+
+    private func commit(
+        _ body: (_ transaction: OpaquePointer) throws(DatabaseError) -> Void
+    ) throws(DatabaseError) {
         var begun: OpaquePointer?
         try check(mdb_txn_begin(environment, nil, 0, &begun), "write to")
         let transaction = begun!
         do throws(DatabaseError) {
-            for range in writes.deleted.ranges { try deleteRange(range, transaction) }
-            try writeRecords(of: writes, transaction)
+            try body(transaction)
         } catch {
             mdb_txn_abort(transaction)
             throw error
@@ -22,27 +58,22 @@ extension Tree {
         try check(mdb_txn_commit(transaction), "commit to")
     }
 
-    private func writeRecords(
-        of writes: FrozenWrites, _ transaction: OpaquePointer
+    /// Writes the current change, or all changes of its bucket, and moves on.
+    private func writeNext(
+        of records: some ChangeCursor, _ transaction: OpaquePointer
     ) throws(DatabaseError) {
-        let records = RecentCursor([writes], from: UnsafeRawBufferPointer(start: nil, count: 0))
-        while records.isValid {
-            if Bucket.isLong(records.key) {
-                try mergeBucket(records, transaction)
-                continue
-            }
-            if let value = records.value {
-                try check(put(records.key, value, transaction), "write to")
-            } else if !records.isInDeletedRange {
-                try check(remove(records.key, transaction), "write to")
-            }
-            records.next()
+        guard !Bucket.isLong(records.key) else { return try mergeBucket(records, transaction) }
+        if let value = records.value {
+            try check(put(records.key, value, transaction), "write to")
+        } else if !records.isInDeletedRange {
+            try check(remove(records.key, transaction), "write to")
         }
+        records.next()
     }
 
     /// Rewrites one bucket with all of its changes, which lie side by side in `records`, and moves behind them.
     private func mergeBucket(
-        _ records: RecentCursor, _ transaction: OpaquePointer
+        _ records: some ChangeCursor, _ transaction: OpaquePointer
     ) throws(DatabaseError) {
         let name = Bytes(Bucket.name(of: records.key))
         var merged: Bytes = []

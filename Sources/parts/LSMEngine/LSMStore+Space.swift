@@ -31,7 +31,8 @@ extension LSMStore {
     ///
     /// All other files are older than the new one as long as no compaction rewrites it, hence the lock.
     func discardFiles(
-        deletedBy writes: FrozenWrites, after ingest: () throws(DatabaseError) -> Void
+        in ranges: [KeyRange], deletedBy writes: FrozenWrites,
+        after ingest: () throws(DatabaseError) -> Void
     ) throws(DatabaseError) {
         rangekeeper_patience_lock_tables(patience)
         defer { rangekeeper_patience_unlock_tables(patience) }
@@ -41,7 +42,7 @@ extension LSMStore {
         // Snapshots do not keep dropped files.
         guard !hasSnapshot(before: deletion) else { return }
         // The new file itself must reach beyond the range, or it would be dropped too.
-        for range in writes.deleted.ranges where writes.hasValue(outside: range) {
+        for range in ranges where writes.hasValue(outside: range) {
             try range.start.withRawBytes { (from) throws(DatabaseError) in
                 try range.end!.withRawBytes { (to) throws(DatabaseError) in
                     try discard(from: from, to: to)
@@ -90,7 +91,7 @@ extension LSMStore {
         }
     }
 
-    private func hasSnapshot(before sequence: UInt64) -> Bool {
+    func hasSnapshot(before sequence: UInt64) -> Bool {
         property("rocksdb.num-snapshots") > 0
             && property("rocksdb.oldest-snapshot-sequence") < sequence
     }
@@ -114,6 +115,10 @@ extension LSMStore {
             if compareBytes(gap.start, range.end!) < 0 { joined[joined.count - 1].end = range.end }
         }
         return joined
+    }
+
+    func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]? {
+        ranges.map { $0.isEmpty ? 0 : diskBytes(of: $0) }
     }
 
     /// An estimate, from the indexes of files; 0 when there is none.

@@ -111,24 +111,66 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError) {
         awaitCompaction(before: writes.size.memoryBytes)
+        let deleted = Array(writes.deleted.ranges).filter(mayHaveRecords)
+        let records = RecentCursor([writes], from: UnsafeRawBufferPointer(start: nil, count: 0))
+        guard let file = try makeTable(of: records, deleting: deleted, waitsForRoom: waitsForRoom)
+        else { return }
+        func ingest() throws(DatabaseError) {
+            try patiently { () throws(DatabaseError) in try take(file, hidesFromSnapshots: true) }
+        }
+        guard !deleted.isEmpty else { return try ingest() }
+        try discardFiles(in: deleted, deletedBy: writes, after: ingest)
+    }
+
+    func prepare(for slice: Slice) throws(DatabaseError) {
+        awaitCompaction(before: slice.byteCount)
+    }
+
+    func write(_ slice: Slice) throws(DatabaseError) {
+        let deleted = Self.join(slice.cleared, across: { _ in false }).filter(mayHaveRecords)
+        guard
+            let file = try makeTable(of: SliceCursor(slice), deleting: deleted, waitsForRoom: false)
+        else { return }
+        // Hiding a file takes a sequence number, and RocksDB rewrites each file of the last level that has one.
+        let hides = hasSnapshot(before: rocksdb_get_latest_sequence_number(database))
+        try patiently { () throws(DatabaseError) in try take(file, hidesFromSnapshots: hides) }
+    }
+
+    /// Whether deleting the range may have an effect. A needless deletion would keep later slices from the last level.
+    /// Deleted records count, because `discard` may drop the file with their deletion.
+    private func mayHaveRecords(in range: KeyRange) -> Bool {
+        range.withBounds { from, to in
+            let options = Self.makeReadOptions()
+            rocksdb_readoptions_set_ignore_range_deletions(options, 1)
+            let cursor = LSMCursor(self, options, to: to, passing: 1)
+            guard (try? cursor.seek(from)) != nil else { return true }
+            return cursor.isValid || cursor.stop != nil || cursor.deletedCount > 0
+        }
+    }
+
+    /// Returns the path of a synced table file; nil if there is nothing to write.
+    private func makeTable(
+        of records: some ChangeCursor, deleting deleted: [KeyRange], waitsForRoom: Bool
+    ) throws(DatabaseError) -> String? {
+        while records.isValid, records.isInDeletedRange { records.next() }
+        guard records.isValid || !deleted.isEmpty else { return nil }
         let file = path + "/" + Self.unfinishedName
         // Never written over: it may be a second name of a file that RocksDB has.
         unlink(file)
         do throws(DatabaseError) {
-            try patiently(waitsForRoom) { () throws(DatabaseError) in try writeTable(writes, file) }
+            try patiently(waitsForRoom) { () throws(DatabaseError) in
+                try writeTable(records, deleted, file)
+            }
         } catch {
             // Others get its room.
             unlink(file)
             throw error
         }
-        func ingest() throws(DatabaseError) {
-            try patiently { () throws(DatabaseError) in try take(file) }
-        }
-        guard !writes.deleted.isEmpty else { return try ingest() }
-        try discardFiles(deletedBy: writes, after: ingest)
+        return file
     }
 
-    private func take(_ file: String) throws(DatabaseError) {
+    /// A file that overlaps stored keys is always hidden from open snapshots.
+    private func take(_ file: String, hidesFromSnapshots: Bool) throws(DatabaseError) {
         // The first file gets place 1 in RocksDB's order, as any beside a snapshot. Else it would get place 0, and
         // compactions drop records of that place beside a snapshot of it, which they take for none.
         let isFirst = rocksdb_get_latest_sequence_number(database) == 0
@@ -137,6 +179,8 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         let ingestion: OpaquePointer = rocksdb_ingestexternalfileoptions_create()
         defer { rocksdb_ingestexternalfileoptions_destroy(ingestion) }
         rocksdb_ingestexternalfileoptions_set_move_files(ingestion, 1)
+        rocksdb_ingestexternalfileoptions_set_snapshot_consistency(
+            ingestion, isFirst || hidesFromSnapshots ? 1 : 0)
         rangekeeper_ingest_unchanged(UnsafeMutableRawPointer(ingestion))
         try Self.checked("add a table file to", path) { error in
             file.withCString { name in
@@ -147,7 +191,9 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     }
 
     /// All records of the file get the same place in RocksDB's order, where the deletion of a range spares them.
-    private func writeTable(_ writes: FrozenWrites, _ file: String) throws(DatabaseError) {
+    private func writeTable(
+        _ records: some ChangeCursor, _ deleted: [KeyRange], _ file: String
+    ) throws(DatabaseError) {
         let files: OpaquePointer = rocksdb_envoptions_create()
         defer { rocksdb_envoptions_destroy(files) }
         rangekeeper_write_with(UnsafeMutableRawPointer(files), UnsafeRawPointer(settings))
@@ -155,13 +201,12 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         defer { rocksdb_sstfilewriter_destroy(table) }
         try Self.checked("write to", path) { error in
             rocksdb_sstfilewriter_open(table, file, &error)
-            for range in writes.deleted.ranges where error == nil {
+            for range in deleted where error == nil {
                 range.withBounds { from, to in
                     rocksdb_sstfilewriter_delete_range(
                         table, from.characters, from.count, to.characters, to.count, &error)
                 }
             }
-            let records = RecentCursor([writes], from: UnsafeRawBufferPointer(start: nil, count: 0))
             while records.isValid, error == nil {
                 let key = records.key
                 if let value = records.value {

@@ -65,6 +65,9 @@ public struct EmptySpans: Sendable {
         }
     }
 
+    /// There may be records anywhere in the range now.
+    public mutating func forget(_ range: KeyRange) { spans.removeAll { $0.overlaps(range) } }
+
     private func place(of key: UnsafeRawBufferPointer) -> Int? {
         let next = spans.firstPlace { $0.start.withUnsafeBytes { compareBytes($0, key) } > 0 }
         return next > 0 && spans[next - 1].contains(key) ? next - 1 : nil

@@ -9,6 +9,8 @@ public final class MemoryEngine: StorageEngine {
     private struct State: Sendable {
         var live = SortedMap()
         var durable = SortedMap()
+        /// What `live` has above `durable`.
+        var unflushed: [EngineBatch] = []
         var unflushedBytes = 0
     }
 
@@ -24,15 +26,28 @@ public final class MemoryEngine: StorageEngine {
     public func apply(_ batch: EngineBatch) throws(DatabaseError) {
         state.withLock { state in
             state.unflushedBytes += batch.byteCount
-            batch.forEachOperation { operation in
-                switch operation {
-                case .put(let key, let value): state.live.put(key, value)
-                case .delete(let key): state.live.remove(key)
-                case .deleteRange(let from, let to): state.live.removeRange(from: from, to: to)
-                }
-            }
+            state.unflushed.append(batch)
+            state.live.apply(batch)
         }
     }
+
+    public func ingest(
+        _ slice: Slice, permit: IngestPermit, replaces: Slice.Replaces?
+    ) throws(DatabaseError) -> Bool {
+        try slice.validate()
+        return try state.withLock { (state) throws(DatabaseError) -> Bool in
+            guard !permit.isRevoked else { return false }
+            var slice = slice
+            if let replaces {
+                slice = try slice.merged(with: MemorySnapshot(state.durable), replaces: replaces)
+            }
+            state.durable.apply(slice)
+            state.live = state.unflushed.reduce(into: state.durable) { $0.apply($1) }
+            return true
+        }
+    }
+
+    public func didIngest(_ slice: Slice) {}
 
     public func get<R>(
         _ key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer?) -> R
@@ -59,6 +74,7 @@ public final class MemoryEngine: StorageEngine {
     public func checkpoint() throws(DatabaseError) {
         state.withLock { state in
             state.durable = state.live
+            state.unflushed = []
             state.unflushedBytes = 0
         }
     }
@@ -67,6 +83,7 @@ public final class MemoryEngine: StorageEngine {
     public func crash() {
         state.withLock { state in
             state.live = state.durable
+            state.unflushed = []
             state.unflushedBytes = 0
         }
     }
@@ -90,6 +107,31 @@ public final class MemoryEngine: StorageEngine {
     public func close() {}
 
     private func view() -> SortedMap { state.withLock { $0.live } }
+}
+
+extension SortedMap {
+    fileprivate mutating func apply(_ batch: EngineBatch) {
+        batch.forEachOperation { operation in
+            switch operation {
+            case .put(let key, let value): put(key, value)
+            case .delete(let key): remove(key)
+            case .deleteRange(let from, let to): removeRange(from: from, to: to)
+            }
+        }
+    }
+
+    fileprivate mutating func apply(_ slice: Slice) {
+        for range in slice.cleared {
+            range.start.withUnsafeBytes { from in
+                range.end!.withUnsafeBytes { removeRange(from: from, to: $0) }
+            }
+        }
+        let records = SliceCursor(slice)
+        while records.isValid {
+            if let value = records.value { put(records.key, value) } else { remove(records.key) }
+            records.next()
+        }
+    }
 }
 
 private final class MemorySnapshot: EngineSnapshot {

@@ -58,7 +58,25 @@ public protocol StorageEngine: EngineReader {
     /// takes.
     func checkpoint() throws(DatabaseError)
 
-    /// A consistent view of now, readable by any thread until released.
+    /// Writes a slice durably into the store, below the batches that no checkpoint has written yet. Without `replaces`
+    /// its records replace all stored ones. False: the permit was revoked, and nothing was written.
+    ///
+    /// Not atomic: a crash or an error may leave a prefix of the slice, and until `didIngest` a read may find either
+    /// version of a record. A lack of room is a fault that passes; an invalid slice is `.malformed`. Blocks, in turn with
+    /// checkpoints; for any thread but the owner's.
+    func ingest(
+        _ slice: Slice, permit: IngestPermit, replaces: Slice.Replaces?
+    ) throws(DatabaseError) -> Bool
+
+    /// Drops what is cached of the slice's ranges. For the owner, after each `ingest`, also a cancelled or failed one.
+    func didIngest(_ slice: Slice)
+
+    /// About how many bytes of files each range takes: compressed, with obsolete versions, and without the batches that no
+    /// checkpoint has written. The ranges have ends. Nil if the engine cannot tell. Reads no records; for any thread.
+    func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]?
+
+    /// A consistent view of now, readable by any thread until released. Slices that are ingested into empty ranges may
+    /// appear in it, but only until a checkpoint has written a later batch.
     func snapshot() throws(DatabaseError) -> any EngineSnapshot
 
     /// Gives back the disk space of keys whose deletion a checkpoint has written, as far as the engine can. The ranges
@@ -128,6 +146,8 @@ public struct EngineStatistics: Hashable, Sendable {
     public var liveBytes: UInt64 = 0
     /// Bytes of its files.
     public var diskBytes: UInt64 = 0
+    /// How much more it can store, if it is near a limit other than the file system's.
+    public var roomBytes = UInt64.max
     /// What a scrub reads.
     public var scrubBytes: UInt64 = 0
     /// Memory held for buffers, caches and indexes.
@@ -160,6 +180,7 @@ public struct EngineStatistics: Hashable, Sendable {
     public mutating func add(_ other: EngineStatistics) {
         liveBytes += other.liveBytes
         diskBytes += other.diskBytes
+        roomBytes = min(roomBytes, other.roomBytes)
         scrubBytes += other.scrubBytes
         memoryBytes += other.memoryBytes
         unflushedBytes += other.unflushedBytes
@@ -180,6 +201,7 @@ extension StorageEngine {
     public var readAheadCount: Int { 0 }
     public func readAhead(_ wanted: WantedKeys) -> Int { 0 }
     public func quickReader() -> (any QuickReader)? { nil }
+    public func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]? { nil }
 
     /// There may be nothing that is given back without room.
     public func discard(

@@ -50,6 +50,12 @@ public protocol BaseStore: BaseReader {
     /// owner does not wait for room.
     func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError)
 
+    /// Does the slow work before `write` that need not keep checkpoints waiting.
+    func prepare(for slice: Slice) throws(DatabaseError)
+
+    /// Makes a valid slice durable; after an error, a prefix of it. Does not wait for room.
+    func write(_ slice: Slice) throws(DatabaseError)
+
     /// A checkpoint has written so many bytes of keys and values, or none. On its thread.
     func didCheckpoint(bytes: Int) throws(DatabaseError)
 
@@ -63,10 +69,16 @@ public protocol BaseStore: BaseReader {
     var obstacle: WriteStallReason? { get }
 
     /// As those of `StorageEngine`.
+    func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]?
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError)
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError)
     func scrub(_ pace: any ScrubPace) throws(DatabaseError) -> Bool
     var statistics: EngineStatistics { get }
     func endWaiting()
     func close()
+}
+
+extension BaseStore {
+    public func prepare(for slice: Slice) throws(DatabaseError) {}
+    public func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]? { nil }
 }

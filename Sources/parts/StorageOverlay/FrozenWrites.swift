@@ -1,6 +1,7 @@
 // Recent writes as they were at one moment, in the order of their keys.
 
 import KVBase
+import StorageAPI
 
 /// For any thread. Keeps the memory of its records.
 public struct FrozenWrites: Sendable {
@@ -14,7 +15,7 @@ public struct FrozenWrites: Sendable {
 
 /// Walks forward over the newest change of each key in some layers of recent writes. What it lends is valid as
 /// long as it is held.
-public final class RecentCursor {
+public final class RecentCursor: ChangeCursor {
     /// The rest of a run.
     private struct Head {
         var key: UnsafeRawBufferPointer

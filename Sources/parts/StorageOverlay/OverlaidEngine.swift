@@ -26,7 +26,8 @@ public struct OverlayBounds: Sendable {
 }
 
 /// Threads: `apply`, `get`, `scan`, `readAhead` and `snapshot` belong to the owner, who alone uses `emptySpans`, `cache`,
-/// `ahead` and `view`, but for `QuickReader`s; `checkpoint` may run on another thread beside them, `reclaim` and `discard` on a third.
+/// `ahead` and `view`, but for `QuickReader`s; `checkpoint` may run on another thread beside them, `reclaim` and `discard` on a third,
+/// `ingest` on a fourth.
 open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private struct Layers {
         var recent = RecentLayers()
@@ -45,7 +46,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     private let base: any BaseStore
     private let bounds: OverlayBounds
     private let layers = Mutex(Layers())
-    /// Held for a whole checkpoint: there is one at a time.
+    /// Held for a whole checkpoint or ingestion: there is one at a time.
     private let checkpointing = Mutex(())
     private var emptySpans = EmptySpans()
     private let cache: RecordCache?
@@ -171,6 +172,56 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
 
     public final func endWaiting() { base.endWaiting() }
 
+    // MARK: Ingesting
+
+    public final func ingest(
+        _ slice: Slice, permit: IngestPermit, replaces: Slice.Replaces?
+    ) throws(DatabaseError) -> Bool {
+        try slice.validate()
+        if !permit.isRevoked { try base.prepare(for: slice) }
+        while !permit.isRevoked {
+            // The lock's holder may wait for room indefinitely, and the slice would take what it waits for.
+            guard !lacksRoom else {
+                throw DatabaseError(
+                    StorageFault.full, "cannot ingest records while a checkpoint lacks resources")
+            }
+            let isWritten = try checkpointing.withLockIfAvailable {
+                (_) throws(DatabaseError) -> Bool in
+                guard !permit.isRevoked else { return false }
+                try write(slice, replaces: replaces)
+                return true
+            }
+            if let isWritten { return isWritten }
+            usleep(Self.pauseMicroseconds)
+        }
+        return false
+    }
+
+    /// Under `checkpointing`: the store must not change between the merge and the write.
+    private func write(_ slice: Slice, replaces: Slice.Replaces?) throws(DatabaseError) {
+        if let failure = layers.withLock({ $0.failure }) { throw failure }
+        var slice = slice
+        if let replaces {
+            let stored = OverlaidSnapshot([], try base.state())
+            defer { stored.release() }
+            slice = try slice.merged(with: stored, replaces: replaces)
+        }
+        do throws(DatabaseError) {
+            try base.write(slice)
+        } catch {
+            if error.fault?.isPassing != true { layers.withLock { $0.failure = error } }
+            throw error
+        }
+    }
+
+    public final func didIngest(_ slice: Slice) {
+        ahead?.endRound()
+        for range in slice.cleared { cache?.forget(range) }
+        guard let span = slice.span else { return }
+        cache?.forget(span)
+        emptySpans.forget(span)
+    }
+
     // MARK: Reading
 
     // Every read takes the writes before it begins to see a state of the store: a checkpoint in between only moves
@@ -272,6 +323,10 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     }
 
     // MARK: Space and sizes
+
+    public final func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]? {
+        base.estimatedBytes(in: ranges)
+    }
 
     public final func reclaim(_ ranges: [KeyRange]) throws(DatabaseError) {
         try base.reclaim(ranges)

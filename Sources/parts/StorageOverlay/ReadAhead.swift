@@ -99,7 +99,8 @@ final class ReadAhead {
         helpers.withdrawAll()
     }
 
-    private func endRound() {
+    /// Drops what was found.
+    func endRound() {
         guard let (round, threads) = last.take() else { return }
         round.end()
         pace.didShare(among: threads, longestLookUp: longest)

@@ -22,6 +22,10 @@ public struct RecentSize: Hashable, Sendable {
     public var byteCount = 0
     /// In use, with what was replaced.
     public var memoryBytes = 0
+
+    public init(keys: Int = 0, byteCount: Int = 0, memoryBytes: Int = 0) {
+        (self.keys, self.byteCount, self.memoryBytes) = (keys, byteCount, memoryBytes)
+    }
 }
 
 /// A key with its place in any `RecentWrites`.

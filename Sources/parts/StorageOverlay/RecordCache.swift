@@ -9,7 +9,7 @@ import Synchronization
 /// Records lie one behind the other in a ring, so that the oldest give way and nothing is ever freed. An index of small
 /// buckets leads to them; a full bucket forgets its oldest. So keys that meet cost look-ups in the store, and no more.
 ///
-/// Invariant: what it has of a key is what the engine has, for it hears of every batch. The engine's owner alone uses
+/// Invariant: what it has of a key is what the engine has, for it hears of every batch and slice. The engine's owner alone uses
 /// it, but for `usage` and quick readers.
 final class RecordCache {
     private struct Slot {
@@ -155,14 +155,16 @@ final class RecordCache {
             switch operation {
             case .put(let key, let value): replace(key, by: isLent ? nil : value)
             case .delete(let key): replace(key, by: nil)
-            case .deleteRange(let from, let to): forget(from: from, to: to)
+            case .deleteRange(let from, let to):
+                forget(KeyRange(start: Bytes(from), end: Bytes(to)))
             }
         }
     }
 
-    private func forget(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {
+    /// The records of the range were deleted or replaced.
+    func forget(_ range: KeyRange) {
         if deletedAt.last ?? 0 <= tail { (deleted, deletedAt) = (DeletedRanges(), []) }
-        deleted.insert(KeyRange(start: Bytes(from), end: Bytes(to)), order: UInt32(deletedAt.count))
+        deleted.insert(range, order: UInt32(deletedAt.count))
         deletedAt.append(head)
         guard deletedAt.count > Self.deletionsMax || deleted.memoryBytes > Self.deletedBytesMax
         else { return }

@@ -20,6 +20,15 @@ final class FullEngine: StorageEngine {
         try engine.apply(batch)
     }
 
+    func ingest(
+        _ slice: Slice, permit: IngestPermit, replaces: Slice.Replaces?
+    ) throws(DatabaseError) -> Bool {
+        if isFull { throw DatabaseError(StorageFault.full, "no space left on device") }
+        return try engine.ingest(slice, permit: permit, replaces: replaces)
+    }
+
+    func didIngest(_ slice: Slice) { engine.didIngest(slice) }
+
     func get<R>(
         _ key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer?) -> R
     ) throws(DatabaseError) -> R {

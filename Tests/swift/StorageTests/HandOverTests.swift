@@ -190,7 +190,10 @@ private final class GatedStore: BaseStore {
 
     let gate = Mutex(State())
 
-    func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError) {
+    func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError) { try write() }
+    func write(_ slice: Slice) throws(DatabaseError) { try write() }
+
+    private func write() throws(DatabaseError) {
         let (failure, count, onWrite) = gate.withLock { state in
             if state.failure == nil { state.writes += 1 }
             return (state.failure, state.writes, state.onWrite)

@@ -403,6 +403,7 @@ private final class SlowStore: SlowReader, BaseStore, @unchecked Sendable {
         try store.write(writes, waitsForRoom: waitsForRoom)
     }
 
+    func write(_ slice: Slice) throws(DatabaseError) { try store.write(slice) }
     func state() throws(DatabaseError) -> any BaseState { try store.state() }
     func isFull(_ writes: RecentSize, behind earlier: [RecentSize]) -> Bool { false }
     var obstacle: WriteStallReason? { nil }
