@@ -89,6 +89,7 @@ extension GroupReplica {
             isServing: isLeader && core.canPropose,
             members: isLeader && isLed ? memberReports() : [])
         if let failure, disk.failure == nil { report.failure = failure.message }
+        if node.level >= .sixth { report.shortage = fills.shortage }
         return report
     }
 

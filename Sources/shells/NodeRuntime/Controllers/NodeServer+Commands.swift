@@ -59,6 +59,12 @@ extension NodeServer {
         case .shard(let group, let command): propose(.shard(command), in: group, waiter)
         case .holdCopy(let group, let shard):
             holdCopy(of: shard, in: group, waiter)
+        case .holdFill(let group, let member):
+            guard let replica = replicas[group], !replica.isFailed, replica.isLeader else {
+                return finishCommand(waiter, error: DatabaseError(.notLeader, "not the leader"))
+            }
+            replica.fills.hold(for: member)
+            finishCommand(waiter, error: nil)
         case .createLearner(let group, let placement):
             create(group, placement, Membership.empty, waiter)
         case .addLearner(let group, let placement):
