@@ -9,6 +9,7 @@ import ShardCore
 /// Requests per frame, operations per entry and entries per engine batch are the quotients of
 /// neighbouring counters. Every instrument is safe on every thread and takes no lock.
 struct NodeMetrics: Sendable {
+    let backgroundIO: BackgroundIOMetrics
     let requestFrames: Counter
     let gets: Counter
     let lists: Counter
@@ -64,6 +65,7 @@ struct NodeMetrics: Sendable {
     private let slow: [Counter]
 
     init(_ registry: MetricsRegistry) {
+        backgroundIO = BackgroundIOMetrics(registry)
         requestFrames = registry.counter(
             "kvnode_request_frames_total", "Frames of requests received from routers.")
         requests = RequestKind.allCases.flatMap { kind in

@@ -30,6 +30,7 @@ final class Disk {
     let lister: WorkerThread
     var widePages = 0
     let transferThreads: TransferThreads
+    let scheduler: DiskScheduler
     let probes: DiskProbes
     let scrub: DiskScrub
     /// By the loop's clock; the origin while that is not settled.
@@ -118,6 +119,7 @@ final class Disk {
         transferThreads = try TransferThreads(disk: index)
         probes = try DiskProbes(disk: index)
         scrub = try DiskScrub(disk: index, directory: path, bytesPerSecond: scrubBytesPerSecond)
+        scheduler = DiskScheduler(metrics: metrics.backgroundIO.register(disk: path))
         self.recovered = recovered
         measure()
     }
@@ -161,6 +163,7 @@ final class Disk {
 
     /// Connects the log's writer thread to the loop.
     func attach(_ loop: EventLoop) {
+        scheduler.attach(loop)
         let mailbox = loop.makeMailbox(capacity: 1 << 16) {
             [unowned self] (results: [Result<UInt64, DatabaseError>]) in
             for result in results { didPersist(result) }
@@ -427,6 +430,7 @@ final class Disk {
     func close() {
         isClosing.set()
         for engine in allEngines { engine.endWaiting() }
+        scheduler.close()
         scrub.close()
         surveyor.finish()
         lister.close()

@@ -127,7 +127,7 @@ final class NodeServer: LoopService {
         load = LoadMeter(seed: UInt64.random(in: 0 ... .max), now: loop.now)
         tableLoads = TableLoads(now: loop.now)
         times = RequestTimes(slowAfter: settings.slowRequest)
-        keepers = RangeKeepers(bytesPerSecond: settings.copyBytesPerSecond)
+        keepers = RangeKeepers()
         self.log = log
         self.metrics = metrics
         self.status = status
@@ -169,6 +169,7 @@ final class NodeServer: LoopService {
         hello = { [unowned self] expected in self.hello(expects: expected) }
         for disk in disks {
             disk.attach(loop)
+            disk.scheduler.setLimit(settings.copyBytesPerSecond)
             disk.didFail = { [unowned self] in diskFailed($0) }
         }
         for lost in lostDisks {
@@ -219,7 +220,10 @@ final class NodeServer: LoopService {
             [unowned self] in remindRouters()
         }
         loop.schedule(after: LatencyWindow.slice, repeating: LatencyWindow.slice) {
-            [unowned self] in times.advance(to: now)
+            [unowned self] in
+            if disks.contains(where: \.scheduler.disturbsClients) { times.noteDisturbance(at: now) }
+            times.advance(to: now)
+            for disk in disks { disk.scheduler.advance(strain: times.strain) }
         }
         loop.schedule(after: .seconds(1), repeating: .seconds(1)) { [unowned self] in
             everySecond()

@@ -92,7 +92,8 @@ final class PullServer {
             return fail(error)
         }
         openPulls += 1
-        let bytesMax = min(max(1, bytesMax), PullRequest.bytesMax)
+        let allowed = query.kind == .shard ? disk.scheduler.servedBytesMax(.move) : Int.max
+        let bytesMax = min(max(1, bytesMax), allowed, PullRequest.bytesMax)
         node.surveys.fetch(on: disk.transferThreads.reader) {
             Result { () throws(DatabaseError) in try Self.read(source, bytesMax, stream) }
         } then: { [unowned self] (result: Result<(Pulled, Int), DatabaseError>) in
