@@ -31,6 +31,9 @@ public struct ReadTime: Sendable {
         present = max(group, Moment(milliseconds: clock / 1_000_000))
     }
 
+    /// By the group's time or the leader's clock.
+    func hasPassed(_ deadline: Moment) -> Bool { present > deadline }
+
     public func standing(of value: StoredValue) -> Standing {
         value.isOver(at: group) ? .over : value.isOver(at: present) ? .ending : .there
     }

@@ -14,15 +14,15 @@ public struct MiddleKey: Sendable {
     /// Of all marks: long ones are fewer.
     private static let markBytesMax = 4 << 20
     /// Keys that have more in common make no cut, so that a report stays small.
-    private static let keyBytesMax = 64 << 10
+    static let keyBytesMax = 64 << 10
 
-    private struct Mark: Sendable {
+    struct Mark: Sendable {
         var cut: Bytes
         var below: UInt64
     }
 
     private let partitioning: Partitioning
-    private var marks: [Mark] = []
+    private(set) var marks: [Mark] = []
     private var markBytes = 0
     private var stride: UInt64 = 1
     private var nextMark: UInt64 = 1
@@ -30,8 +30,8 @@ public struct MiddleKey: Sendable {
     private var left: Bytes?
     private var total: UInt64 = 0
     /// The key of the newest record, and its bytes.
-    private var last: Bytes = []
-    private var lastBytes: UInt64 = 0
+    private(set) var last: Bytes = []
+    private(set) var lastBytes: UInt64 = 0
 
     public init(_ partitioning: Partitioning) { self.partitioning = partitioning }
 
@@ -48,13 +48,13 @@ public struct MiddleKey: Sendable {
     }
 
     /// The cut that is nearest to the half; nil when there is none.
-    public var key: Bytes? {
-        var best: Mark?
-        for mark in marks {
-            if let known = best, distance(known) <= distance(mark) { continue }
-            best = mark
+    public var key: Bytes? { Self.middle(of: marks, total: total)?.cut }
+
+    static func middle(of marks: [Mark], total: UInt64) -> Mark? {
+        func distance(_ mark: Mark) -> UInt64 {
+            max(2 * mark.below, total) - min(2 * mark.below, total)
         }
-        return best?.cut
+        return marks.min { distance($0) < distance($1) }
     }
 
     /// Where the bytes lie.
@@ -88,9 +88,5 @@ public struct MiddleKey: Sendable {
         }
         marks = kept
         markBytes = kept.reduce(0) { $0 + $1.cut.count }
-    }
-
-    private func distance(_ mark: Mark) -> UInt64 {
-        max(2 * mark.below, total) - min(2 * mark.below, total)
     }
 }

@@ -1,0 +1,71 @@
+// What a scan found in a range of keys. Tallies of adjacent ranges add up.
+
+import KVBase
+import ShardCore
+import ValueCore
+
+struct RangeTally: Sendable {
+    /// Cuts are kept at about so many equal shares of the bytes.
+    private static let shares: UInt64 = 16
+
+    /// Keys, values and record overhead, tombstones included.
+    var bytes: UInt64 = 0
+    /// Without tombstones; expired records count until they are removed.
+    var records: UInt64 = 0
+    /// The earliest of any record or field.
+    var deadline = Moment.never
+    var hasDamagedRecord = false
+    /// The lowest and highest routed key, truncated to `MiddleKey.keyBytesMax`. Meaningless without bytes.
+    var first: Bytes = []
+    var last: Bytes = []
+    /// Of the record with the highest key.
+    var lastBytes: UInt64 = 0
+    /// Where the shard may be split, in key order.
+    var cuts: [MiddleKey.Mark] = []
+
+    /// Memory held by keys.
+    var keyBytes: Int { cuts.reduce(first.count + last.count) { $0 + $1.cut.count } }
+
+    /// Adds the range that follows this one.
+    mutating func append(_ next: RangeTally, _ partitioning: Partitioning, withCuts: Bool = true) {
+        guard next.bytes > 0 else { return }
+        if bytes == 0 {
+            first = next.first
+        } else if withCuts, RoutedCut.isPossible(last, next.first, partitioning) {
+            let cut = RoutedCut.key(between: last, next.first, partitioning)
+            cuts.append(MiddleKey.Mark(cut: cut, below: bytes))
+        }
+        if withCuts {
+            for mark in next.cuts {
+                cuts.append(MiddleKey.Mark(cut: mark.cut, below: bytes + mark.below))
+            }
+        }
+        bytes += next.bytes
+        records += next.records
+        deadline = min(deadline, next.deadline)
+        hasDamagedRecord = hasDamagedRecord || next.hasDamagedRecord
+        (last, lastBytes) = (next.last, next.lastBytes)
+    }
+
+    /// Keeps the first cut of each share and the one nearest to the middle, so `report` stays the same.
+    mutating func thinCuts() {
+        guard cuts.count > Self.shares else { return }
+        let middle = MiddleKey.middle(of: cuts, total: bytes)?.below
+        var share: UInt64 = 0
+        var kept: [MiddleKey.Mark] = []
+        for mark in cuts {
+            let reached = mark.below * Self.shares / bytes
+            if reached > share || mark.below == middle { kept.append(mark) }
+            share = reached
+        }
+        cuts = kept
+    }
+
+    func report(of shard: Shard) -> ShardReport {
+        ShardReport(
+            shard: shard.id, epoch: shard.epoch, bytes: bytes, records: records,
+            middle: MiddleKey.middle(of: cuts, total: bytes)?.cut,
+            spread: KeySpread(
+                cuts.lazy.map { ($0.cut, $0.below) }, greatest: last, own: lastBytes, of: bytes))
+    }
+}

@@ -1,0 +1,78 @@
+// Reads one segment of a shard into tallies.
+
+import KVBase
+import ShardCore
+import ValueCore
+
+/// Issued by `StoreSizes`, fed on any thread from an engine view taken before the next batch, and handed back.
+/// It may stop early: the rest of the segment then becomes a segment of its own.
+public struct SegmentScan: Sendable {
+    struct Piece: Sendable {
+        var start: Bytes
+        var tally = RangeTally()
+    }
+
+    /// Storage keys.
+    public let range: KeyRange
+    public let shard: ShardID
+    /// The storage key from which nothing was read; nil if the scan reached the end of `range`.
+    public private(set) var stop: Bytes?
+    public private(set) var bytesRead = 0
+    /// False while it is under way, and after a read error.
+    public private(set) var isFinished = false
+
+    /// The store's version when the scan was issued.
+    let version: UInt64
+    private(set) var pieces: [Piece] = []
+    private let partitioning: Partitioning
+    private let pieceBytes: Int
+    private var open: Piece
+    private var middle: MiddleKey
+
+    init(_ range: KeyRange, of owned: OwnedShard, version: UInt64, pieceBytes: Int) {
+        self.range = range
+        self.version = version
+        self.pieceBytes = pieceBytes
+        shard = owned.shard.id
+        partitioning = owned.partitioning
+        open = Piece(start: range.start)
+        middle = MiddleKey(owned.partitioning)
+    }
+
+    /// `record`: nil if it is damaged. `bytes`: of key and value.
+    public mutating func add(_ key: UnsafeRawBufferPointer, _ record: StoredRecord?, bytes: Int) {
+        if open.tally.bytes >= pieceBytes {
+            closePiece()
+            open = Piece(start: Bytes(key))
+        }
+        let routedKey = UnsafeRawBufferPointer(rebasing: key[StorageLayout.keyPrefixByteCount...])
+        if open.tally.bytes == 0 {
+            open.tally.first = Bytes(routedKey.prefix(MiddleKey.keyBytesMax))
+        }
+        bytesRead += bytes
+        open.tally.bytes += UInt64(bytes)
+        middle.add(routedKey, bytes: UInt64(bytes))
+        if record?.isTombstone != true { open.tally.records += 1 }
+        if let deadline = try? record?.value.firstDeadline() {
+            open.tally.deadline = min(open.tally.deadline, deadline)
+        } else {
+            open.tally.hasDamagedRecord = true
+        }
+    }
+
+    /// `stop`: above the start of `range` and above every key that was added.
+    public mutating func finish(before stop: Bytes?) {
+        closePiece()
+        self.stop = stop.flatMap { range.contains($0) ? $0 : nil }
+        isFinished = true
+    }
+
+    private mutating func closePiece() {
+        open.tally.cuts = middle.marks
+        open.tally.last = middle.last
+        open.tally.lastBytes = middle.lastBytes
+        open.tally.thinCuts()
+        pieces.append(open)
+        middle = MiddleKey(partitioning)
+    }
+}

@@ -1,0 +1,180 @@
+// The segments of one shard: adjacent key ranges, each with what its last scan found.
+
+import KVBase
+import ShardCore
+import ValueCore
+
+struct Segment: Sendable {
+    /// A storage key. The segment ends where the next one starts.
+    var start: Bytes
+    /// The store's version at the last write to it, or later.
+    var changedAt: UInt64
+    /// Unless it is stale, `tally` is what a scan would find now.
+    var isStale = true
+    /// False until its first scan.
+    var isCounted = false
+    var tally = RangeTally()
+    /// What an unfinished scan has left of the earlier figures. Negative once it has found more than those.
+    var leftover = (bytes: 0, records: 0)
+    /// Since its last scan.
+    var writes = 0
+    var writtenBytes = 0
+
+    /// As far as known.
+    var bytes: Int { Int(tally.bytes) + leftover.bytes }
+    var records: Int { Int(tally.records) + leftover.records }
+}
+
+/// Invariant: the segments cover `range` without gaps, in key order.
+struct ShardSegments: Sendable {
+    /// An estimate multiplies a segment by at most so much: more writes than that go to few hot keys.
+    private static let growthMax = 4.0
+
+    /// Storage keys.
+    let range: KeyRange
+    private let partitioning: Partitioning
+    private(set) var all: [Segment] = []
+
+    /// Takes over the segments of `former`, in key order, that lie wholly within the range.
+    init(_ range: KeyRange, _ partitioning: Partitioning, former: [ShardSegments], version: UInt64)
+    {
+        self.range = range
+        self.partitioning = partitioning
+        var covered = range.start
+        let end = range.end ?? []
+        for shard in former {
+            for (index, segment) in shard.all.enumerated()
+            where range.contains(segment.start) && compareBytes(shard.end(of: index), end) <= 0 {
+                if covered != segment.start {
+                    all.append(Segment(start: covered, changedAt: version))
+                }
+                all.append(segment)
+                covered = shard.end(of: index)
+            }
+        }
+        if covered != end { all.append(Segment(start: covered, changedAt: version)) }
+    }
+
+    func end(of index: Int) -> Bytes {
+        index + 1 < all.count ? all[index + 1].start : range.end ?? []
+    }
+
+    func keys(of index: Int) -> KeyRange { KeyRange(start: all[index].start, end: end(of: index)) }
+
+    /// The segment that holds the key, or the nearest one.
+    func index(of key: UnsafeRawBufferPointer) -> Int {
+        var (low, high) = (0, all.count)
+        while high - low > 1 {
+            let middle = (low + high) / 2
+            let isBelow = all[middle].start.withUnsafeBytes { compareBytes(key, $0) < 0 }
+            if isBelow { high = middle } else { low = middle }
+        }
+        return low
+    }
+
+    /// The segments from the one that holds the key.
+    func indices(from key: Bytes) -> Range<Int> {
+        key.withUnsafeBytes { index(of: $0) }..<all.count
+    }
+
+    // MARK: Changes
+
+    mutating func noteWrite(to key: UnsafeRawBufferPointer, bytes: Int, version: UInt64) {
+        func note(_ segment: inout Segment) {
+            (segment.isStale, segment.changedAt) = (true, version)
+            segment.writes += 1
+            segment.writtenBytes += bytes
+        }
+        let index = self.index(of: key)
+        note(&all[index])
+    }
+
+    mutating func invalidate(_ changed: KeyRange, version: UInt64) {
+        for index in indices(from: changed.start) {
+            guard keys(of: index).overlaps(changed) else { break }
+            all[index] = Segment(start: all[index].start, changedAt: version)
+        }
+    }
+
+    /// Replaces a segment by what the scan found, and returns how the writes to it have changed its size. Ignores a
+    /// scan whose range is no longer one segment.
+    mutating func record(_ scan: SegmentScan, segmentBytes: Int, bytesPerKeyByte: Int) -> GrowthRate
+        .Sample?
+    {
+        let index = indices(from: scan.range.start).lowerBound
+        guard scan.isFinished, keys(of: index) == scan.range else { return nil }
+        var rest = all[index]
+        let isStale = rest.changedAt > scan.version
+        // A later scan was faster.
+        if isStale, !rest.isStale { return nil }
+        var found = scan.pieces.map {
+            Segment(
+                start: $0.start, changedAt: rest.changedAt, isStale: isStale, isCounted: true,
+                tally: $0.tally)
+        }
+        let records = found.reduce(0) { $0 + $1.records }
+        rest.leftover = (rest.bytes - scan.bytesRead, rest.records - records)
+        if let stop = scan.stop {
+            (rest.start, rest.isStale) = (stop, true)
+            rest.tally = RangeTally(deadline: rest.tally.deadline)
+            found.append(rest)
+        }
+        all.replaceSubrange(index...index, with: found)
+        // A stale segment behind the pieces is left alone: another scan may be reading it.
+        var last = index + scan.pieces.count
+        if last == all.count || all[last].isStale { last -= 1 }
+        for right in stride(from: last, through: max(1, index), by: -1) {
+            joinIfSmall(right, segmentBytes: segmentBytes, bytesPerKeyByte: bytesPerKeyByte)
+        }
+        guard scan.stop == nil, rest.isCounted, rest.writes > 0 else { return nil }
+        return GrowthRate.Sample(
+            bytes: Double(-rest.leftover.bytes) / Double(rest.writes),
+            records: Double(-rest.leftover.records) / Double(rest.writes))
+    }
+
+    /// Joins a segment to the one before it.
+    private mutating func joinIfSmall(_ index: Int, segmentBytes: Int, bytesPerKeyByte: Int) {
+        var left = all[index - 1]
+        let right = all[index]
+        let keyBytes = left.tally.keyBytes + right.start.count
+        guard left.isCounted, left.isStale == right.isStale, left.leftover == (0, 0),
+            left.bytes + right.bytes < max(2 * segmentBytes, keyBytes * bytesPerKeyByte)
+        else { return }
+        left.tally.append(right.tally, partitioning)
+        left.tally.thinCuts()
+        left.changedAt = max(left.changedAt, right.changedAt)
+        all[index - 1] = left
+        all.remove(at: index)
+    }
+
+    // MARK: Figures
+
+    var deadline: Moment { all.reduce(.never) { min($0, $1.tally.deadline) } }
+
+    /// Nil until every segment is counted. `growth`: applied to the writes that no scan has seen yet.
+    func report(of shard: Shard, growth: GrowthRate.Sample?) -> ShardReport? {
+        guard all.allSatisfy(\.isCounted) else { return nil }
+        func estimate(_ known: Int, _ writes: Int, _ perWrite: Double?) -> UInt64 {
+            let estimate = Double(known) + Double(writes) * (perWrite ?? 0)
+            return UInt64(max(0, min(estimate, Double(known) * Self.growthMax)).rounded())
+        }
+        var report = sum.report(of: shard)
+        report.bytes = all.reduce(0) { $0 + estimate($1.bytes, $1.writes, growth?.bytes) }
+        report.records = all.reduce(0) { $0 + estimate($1.records, $1.writes, growth?.records) }
+        return report
+    }
+
+    /// With the cuts around the quartiles. A HASH table has few cuts, and the nearest may be anywhere.
+    private var sum: RangeTally {
+        let total = all.reduce(0) { $0 + $1.tally.bytes }
+        var sum = RangeTally()
+        var previousStart: UInt64 = 0
+        for segment in all where segment.tally.bytes > 0 {
+            let end = sum.bytes + segment.tally.bytes
+            let isNear = previousStart * KeySpread.parts / total != end * KeySpread.parts / total
+            previousStart = sum.bytes
+            sum.append(segment.tally, partitioning, withCuts: isNear || partitioning != .range)
+        }
+        return sum
+    }
+}

@@ -1,0 +1,316 @@
+// The sizes of a replica's shards, kept up to date by reading only what was written to.
+
+import KVBase
+import ShardCore
+import ValueCore
+
+/// Decides what the survey and counts have to read. All keys are storage keys. Empty, and free of cost, until `track`
+/// is first called, which only a leader does.
+public struct StoreSizes: Sendable {
+    /// News for the controller.
+    public struct Finding: Sendable {
+        public var report: ShardReport
+        /// The shard holds expired records or fields.
+        public var needsSweep: Bool
+    }
+
+    /// A part of an exact count.
+    public enum CountStep: Sendable {
+        case known(records: UInt64)
+        case scan(SegmentScan, expectedBytes: Int)
+    }
+
+    /// One walk of the survey over the stale segments of a shard, in key order.
+    private struct Pass: Sendable {
+        /// Nil at the end.
+        var cursor: Bytes?
+        var ticks = 0
+        /// The last scan was out of order.
+        var didJump = false
+    }
+
+    private struct Entry: Sendable {
+        var owned: OwnedShard
+        var segments: ShardSegments
+        var needsPass = true
+        var pass: Pass?
+        /// As of the last pass.
+        var deadline = Moment.never
+    }
+
+    /// Reading a record takes about as long as reading so many more bytes.
+    private static let recordCost = 256
+    /// Bounds the work of one step on the event loop.
+    private static let shardsPerStep = 256
+    /// A longer pass reports estimates at this interval.
+    private static let estimateTicks = 3
+
+    private let segmentBytesMin: Int
+    private let bytesPerKeyByte: Int
+    /// In key order.
+    private var entries: [Entry] = []
+    private var tracksCurrentShards = false
+    /// Rises with every change.
+    private var version: UInt64 = 0
+    private var versionAtTick: UInt64 = 0
+    /// Nothing changed between the last two ticks.
+    private var wasQuiet = true
+    private var time = Moment(milliseconds: 0)
+    private var knownBytes = 0
+    /// The entry that was served last.
+    private var turn = 0
+    /// For look-up only.
+    private var growth: [TableID: GrowthRate] = [:]
+    private var findings: [Finding] = []
+
+    /// `bytesPerKeyByte`: segments are joined until they have so many bytes for each byte of keys in memory.
+    public init(segmentBytesMin: Int = 1 << 20, bytesPerKeyByte: Int = 64) {
+        self.segmentBytesMin = segmentBytesMin
+        self.bytesPerKeyByte = bytesPerKeyByte
+    }
+
+    public var isEmpty: Bool { entries.isEmpty }
+    public var segmentCount: Int { entries.reduce(0) { $0 + $1.segments.all.count } }
+
+    /// Size and number of segments both grow with the square root of the data: 1 MiB up to 256 MiB, 64 MiB at 1 TiB.
+    private var segmentBytes: Int {
+        let scaled = (Double(knownBytes) * Double(segmentBytesMin) / 256).squareRoot()
+        return max(segmentBytesMin, Int(scaled))
+    }
+
+    // MARK: Changes
+
+    /// A put or a delete.
+    public mutating func noteWrite(to key: UnsafeRawBufferPointer, bytes: Int) {
+        guard let index = index(of: key) else { return }
+        version += 1
+        entries[index].needsPass = true
+        entries[index].segments.noteWrite(to: key, bytes: bytes, version: version)
+    }
+
+    /// Anything in the range may have changed.
+    public mutating func invalidate(_ range: KeyRange) {
+        version += 1
+        for index in indices(overlapping: range) {
+            entries[index].needsPass = true
+            entries[index].segments.invalidate(range, version: version)
+        }
+    }
+
+    /// The next `track` has to look at the shards.
+    public mutating func noteChangedShards() { tracksCurrentShards = false }
+
+    /// Adopts the store's shards, and keeps what is known of their keys. To be called before anything is asked.
+    /// Importing shards are left out: their records arrive outside of batches.
+    public mutating func track(_ state: GroupState, in store: StoreID) {
+        guard !tracksCurrentShards else { return }
+        tracksCurrentShards = true
+        version += 1
+        var tracked: [Entry] = []
+        for owned in state.shards.elements where !owned.isImporting {
+            let range = StorageLayout.range(store, owned.shard.table, owned.shard.range)
+            let former = entries[indices(overlapping: range)]
+            if var same = former.first, same.segments.range == range {
+                (same.owned, same.needsPass) = (owned, true)
+                if owned.phase != .owned { same.pass = nil }
+                tracked.append(same)
+            } else {
+                let segments = ShardSegments(
+                    range, owned.partitioning, former: former.map(\.segments), version: version)
+                tracked.append(Entry(owned: owned, segments: segments))
+            }
+        }
+        entries = tracked.sorted {
+            compareBytes($0.segments.range.start, $1.segments.range.start) < 0
+        }
+        growth = [:]
+    }
+
+    /// Takes a scan back, whatever has happened since it was issued.
+    public mutating func record(_ scan: SegmentScan) {
+        guard let index = scan.range.start.withUnsafeBytes({ self.index(of: $0) }) else { return }
+        let size = segmentBytes
+        let sample = entries[index].segments.record(
+            scan, segmentBytes: size, bytesPerKeyByte: bytesPerKeyByte)
+        if let sample { growth[entries[index].owned.shard.table, default: .init()].add(sample) }
+        if scan.stop != nil { entries[index].needsPass = true }
+    }
+
+    // MARK: The survey
+
+    public var isSurveying: Bool { entries.contains { $0.pass != nil } }
+
+    /// Called once a second. Begins a pass over each owned shard that has changed or holds something expired.
+    public mutating func tick(at time: Moment) {
+        self.time = time
+        (wasQuiet, versionAtTick) = (version == versionAtTick, version)
+        for index in entries.indices where entries[index].owned.phase == .owned {
+            if let ticks = entries[index].pass?.ticks {
+                entries[index].pass?.ticks = ticks + 1
+                if (ticks + 1) % Self.estimateTicks == 0 { report(index, needsSweep: false) }
+            } else if entries[index].needsPass || entries[index].deadline < time {
+                entries[index].needsPass = false
+                entries[index].pass = Pass(cursor: entries[index].segments.range.start)
+            }
+        }
+        guard isSurveying else { return }
+        knownBytes = entries.reduce(0) { $1.segments.all.reduce($0) { $0 + max(0, $1.bytes) } }
+    }
+
+    /// The scans of one step, a segment of each shard in turn; ends the passes that have none left. Nil when there is
+    /// nothing to do before the next tick.
+    ///
+    /// Under steady writes a survey would never rest. So while the store is written to, reading known data again is
+    /// paid from `allowance`, in bytes. Reading new data is free.
+    public mutating func nextScans(bytesMax: Int, allowance: inout Int) -> [SegmentScan]? {
+        let isQuiet = wasQuiet && version == versionAtTick
+        var scans: [SegmentScan] = []
+        var (room, served) = (bytesMax, 0)
+        let first = turn + 1
+        for offset in entries.indices {
+            guard room > 0, served < Self.shardsPerStep else { break }
+            let index = (first + offset) % entries.count
+            guard let pass = entries[index].pass else { continue }
+            guard let (next, isJump) = nextSegment(of: entries[index].segments, pass) else {
+                endPass(index)
+                served += 1
+                continue
+            }
+            let segment = entries[index].segments.all[next]
+            if !isQuiet, segment.bytes > 0 {
+                guard allowance > 0 else { continue }
+                let cost = segment.bytes + max(0, segment.records) * Self.recordCost
+                allowance -= cost / max(1, segment.bytes / bytesMax)
+                turn = index
+            } else if allowance > 0 {
+                turn = index
+            }
+            entries[index].pass?.didJump = isJump
+            scans.append(scan(entries[index].segments.keys(of: next), of: index))
+            room -= max(0, segment.bytes)
+            served += 1
+        }
+        return served > 0 ? scans : nil
+    }
+
+    /// Takes back a scan of `nextScans` that was attempted. A read error ends the pass without a report.
+    public mutating func didSurvey(_ scan: SegmentScan) {
+        record(scan)
+        guard let index = scan.range.start.withUnsafeBytes({ self.index(of: $0) }) else { return }
+        if !scan.isFinished {
+            entries[index].pass = nil
+            entries[index].needsPass = true
+        } else if entries[index].pass?.didJump == false {
+            let range = entries[index].segments.range
+            entries[index].pass?.cursor = (scan.stop ?? scan.range.end).flatMap {
+                range.contains($0) ? $0 : nil
+            }
+        }
+    }
+
+    public mutating func takeFindings() -> [Finding] { exchange(&findings, with: []) }
+
+    /// In a long pass every other scan goes to the segment with the most bytes written, if it may have doubled:
+    /// estimates do not see growth in one place.
+    private func nextSegment(of segments: ShardSegments, _ pass: Pass) -> (Int, isJump: Bool)? {
+        let all = segments.all
+        guard let cursor = pass.cursor,
+            let next = segments.indices(from: cursor).first(where: { all[$0].isStale })
+        else { return nil }
+        guard pass.ticks > 0, !pass.didJump,
+            let busiest = all.indices.max(by: { all[$0].writtenBytes < all[$1].writtenBytes }),
+            all[busiest].writtenBytes > max(segmentBytes, 2 * all[next].writtenBytes)
+        else { return (next, false) }
+        return (busiest, true)
+    }
+
+    private mutating func endPass(_ index: Int) {
+        let segments = entries[index].segments
+        entries[index].deadline = segments.deadline
+        report(index, needsSweep: entries[index].deadline < time)
+        entries[index].needsPass = segments.all.contains(where: \.isStale)
+        entries[index].pass = nil
+    }
+
+    private mutating func report(_ index: Int, needsSweep: Bool) {
+        let entry = entries[index]
+        let isLong = (entry.pass?.ticks ?? 0) >= Self.estimateTicks
+        let rate = isLong ? growth[entry.owned.shard.table]?.median : nil
+        guard let report = entry.segments.report(of: entry.owned.shard, growth: rate) else {
+            return
+        }
+        findings.append(Finding(report: report, needsSweep: needsSweep))
+    }
+
+    // MARK: Counts and expiry
+
+    /// Calls `body` with what an exact count takes from `start` to the end of its shard. Returns the key at which the
+    /// step begins that `body` declined; nil if it took all. Precondition: a tracked shard holds `start`.
+    public func planCount(from start: Bytes, at time: ReadTime, _ body: (CountStep) -> Bool)
+        -> Bytes?
+    {
+        guard let index = start.withUnsafeBytes({ self.index(of: $0) }) else {
+            preconditionFailure("count of a shard that is not tracked")
+        }
+        let segments = entries[index].segments
+        for place in segments.indices(from: start) {
+            let segment = segments.all[place]
+            let isWhole = compareBytes(start, segment.start) <= 0
+            let keys = KeyRange(
+                start: isWhole ? segment.start : start, end: segments.end(of: place))
+            let isKnown =
+                isWhole && !segment.isStale && !segment.tally.hasDamagedRecord
+                && !time.hasPassed(segment.tally.deadline)
+            let step: CountStep =
+                isKnown
+                ? .known(records: segment.tally.records)
+                : .scan(scan(keys, of: index), expectedBytes: max(0, segment.bytes))
+            guard body(step) else { return keys.start }
+        }
+        return nil
+    }
+
+    /// The first run of segments, from `start` to the end of its shard, in which a scan found a deadline before `time`.
+    public func firstExpiredRange(from start: Bytes, at time: Moment) -> KeyRange? {
+        guard let index = start.withUnsafeBytes({ self.index(of: $0) }) else { return nil }
+        let segments = entries[index].segments
+        let run = segments.indices(from: start)
+            .drop { segments.all[$0].tally.deadline >= time }
+            .prefix { segments.all[$0].tally.deadline < time }
+        guard let first = run.first, let last = run.last else { return nil }
+        let from = segments.all[first].start
+        return KeyRange(
+            start: compareBytes(from, start) < 0 ? start : from, end: segments.end(of: last))
+    }
+
+    // MARK: Look-up
+
+    private func scan(_ keys: KeyRange, of index: Int) -> SegmentScan {
+        SegmentScan(keys, of: entries[index].owned, version: version, pieceBytes: segmentBytes)
+    }
+
+    /// How many entries start at or below the key.
+    private func rank(of key: UnsafeRawBufferPointer) -> Int {
+        var (low, high) = (0, entries.count)
+        while low < high {
+            let middle = (low + high) / 2
+            let order = entries[middle].segments.range.start.withUnsafeBytes {
+                compareBytes(key, $0)
+            }
+            if order < 0 { high = middle } else { low = middle + 1 }
+        }
+        return low
+    }
+
+    private func index(of key: UnsafeRawBufferPointer) -> Int? {
+        let index = rank(of: key) - 1
+        return index >= 0 && entries[index].segments.range.contains(key) ? index : nil
+    }
+
+    private func indices(overlapping range: KeyRange) -> Range<Int> {
+        let first = range.start.withUnsafeBytes { index(of: $0) ?? rank(of: $0) }
+        var end = range.end?.withUnsafeBytes { rank(of: $0) } ?? entries.count
+        if end > 0, entries[end - 1].segments.range.start == range.end { end -= 1 }
+        return first..<max(first, end)
+    }
+}

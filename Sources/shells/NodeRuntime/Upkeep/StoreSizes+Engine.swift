@@ -1,0 +1,54 @@
+// Connects `StoreSizes` to an engine: batches mark segments, and scans read them.
+
+import KVBase
+import NodeCore
+import ShardCore
+import StorageAPI
+
+extension StoreSizes {
+    /// Called with every batch that the engine has taken.
+    mutating func note(_ changes: EngineChanges) {
+        if changes.changedState { noteChangedShards() }
+        guard !isEmpty else { return }
+        changes.batch.forEachOperation { operation in
+            switch operation {
+            case .put(let key, let value): noteWrite(to: key, bytes: key.count + value.count)
+            case .delete(let key): noteWrite(to: key, bytes: key.count)
+            case .deleteRange(let from, let to):
+                invalidate(KeyRange(start: Bytes(from), end: Bytes(to)))
+            }
+        }
+        guard changes.changedState else { return }
+        // Snapshots and imports bring records that no batch names.
+        if changes.entersCatalog { invalidate(.all) }
+        for owned in changes.contents.state.shards.elements where owned.isImporting {
+            invalidate(
+                StorageLayout.range(changes.contents.id, owned.shard.table, owned.shard.range))
+        }
+    }
+}
+
+extension SegmentScan {
+    /// Passing over a deleted record takes about as long as reading so many bytes.
+    private static let deletedRecordBytes = 128
+
+    /// Reads about `bytesMax`, which is above zero. `visit` sees each storage key and its record, nil if damaged.
+    mutating func read(
+        _ view: any EngineReader, bytesMax: Int,
+        visit: (UnsafeRawBufferPointer, StoredRecord?) -> Void = { _, _ in }
+    ) throws(DatabaseError) {
+        var next: Bytes?
+        let deletedMax = max(ListMerge.deletedMax, bytesMax / Self.deletedRecordBytes)
+        let passed = try view.scan(range, passing: deletedMax) { key, value in
+            guard bytesRead < bytesMax else {
+                next = Bytes(key)
+                return false
+            }
+            let record = StoredRecord(value)
+            add(key, record, bytes: key.count + value.count)
+            visit(key, record)
+            return true
+        }
+        finish(before: next ?? passed.map { $0 + [0] })
+    }
+}
