@@ -1,0 +1,50 @@
+"""A planned leader change answers the writes that wait for every replica."""
+
+import contextlib
+import threading
+import time
+
+import pytest
+from conftest import _running, wait_for
+from mixed_levels import Kind, MixedLevels
+from test_node_commands import do
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    yield from _running(tmp_path / "cluster")
+
+
+@contextlib.contextmanager
+def slowed(cluster, node):
+    """The node answers up to 40 ms late, which is no failure."""
+    done = threading.Event()
+
+    def stutter():
+        while not done.wait(0.005):
+            cluster.pause(node)
+            time.sleep(0.04)
+            cluster.resume(node)
+
+    thread = threading.Thread(target=stutter)
+    thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thread.join()
+
+
+@pytest.mark.extended
+@pytest.mark.timing
+def test_leader_transfers_leave_no_write_in_doubt(cluster):
+    cluster.wait_until_risen()
+    with MixedLevels(cluster, {"orders": Kind("", writes=("ACKS ALL",))}, seed=1, threads=12, pause=0) as clients:
+        wait_for(lambda: clients.succeeded() > 50, what="writes")
+        group = cluster.group_of("orders")
+        other, slow = (one["node"] for one in group["replicas"] if one["node"] != group["leader"])
+        with slowed(cluster, slow):
+            for target in [other, group["leader"]] * 3:
+                do(cluster, "transfer", group["id"], target, "--wait")
+    assert not clients.errors
+    clients.check()
