@@ -61,6 +61,8 @@ public struct Effects: Sendable {
     public var membershipOutcomes: [(token: UInt64, error: DatabaseError?)] = []
     /// Followers whose next entry is compacted away: stream a snapshot, then `snapshotSent`.
     public var snapshotsNeeded: [ReplicaID] = []
+    /// Empty unless the replica was given an `Event.spill`.
+    public var spills: [SpillTask] = []
     /// Role, term or known leader changed.
     public var roleChanged = false
     /// Leaderships of this replica that began or ended, in order.
@@ -72,6 +74,7 @@ public struct Effects: Sendable {
     @inlinable public var hasOutcomes: Bool {
         proposalsRefused || roleChanged || !readsReady.isEmpty || !readsRefused.isEmpty
             || !membershipOutcomes.isEmpty || !snapshotsNeeded.isEmpty || !leadershipChanges.isEmpty
+            || !spills.isEmpty
     }
 
     public mutating func removeAll() {
@@ -86,6 +89,7 @@ public struct Effects: Sendable {
         proposalsRefused = false
         membershipOutcomes.removeAll(keepingCapacity: true)
         snapshotsNeeded.removeAll(keepingCapacity: true)
+        spills.removeAll()
         roleChanged = false
         leadershipChanges.removeAll(keepingCapacity: true)
     }

@@ -49,6 +49,13 @@ public enum Event: Sendable {
     case snapshotAdvanced(to: ReplicaID, index: LogIndex)
     /// The shell gave up (or finished) sending a snapshot to this replica.
     case snapshotSent(to: ReplicaID, position: LogPosition, succeeded: Bool)
+    /// At a leader: this follower cannot use the log. It appears in `snapshotsNeeded`, unless it awaits one already.
+    case snapshotRequested(by: ReplicaID)
+    /// The engine was emptied to make room for a snapshot, after the shell durably stored the end of the log as `owed`.
+    /// The log is emptied too; term, vote and promises stay.
+    case recordsDropped(Membership)
+    /// About the entries that are kept in files.
+    case spill(SpillEvent)
 }
 
 /// Names one `persist` effect; rises by one with each.

@@ -121,8 +121,8 @@ struct Leadership: Sendable {
     }
 
     mutating func sendAppends(
-        to place: Int, of log: EntryLog, commit: LogIndex, applied: LogIndex, tuning: Tuning,
-        now: Instant, into effects: inout Effects
+        to place: Int, of log: EntryLog, _ spilled: SpilledLog, commit: LogIndex,
+        applied: LogIndex, tuning: Tuning, now: Instant, into effects: inout Effects
     ) {
         let state = followers[place].state
         if state == .snapshot || (state == .probe && followers[place].isProbing) { return }
@@ -132,10 +132,11 @@ struct Leadership: Sendable {
             if state == .replicate {
                 guard next <= log.lastIndex, followers[place].mayGetMore(tuning) else { return }
             }
-            guard let previousTerm = log.term(at: next.previous()) else {
-                followers[place].awaitSnapshot(of: applied)
-                effects.snapshotsNeeded.append(replica)
-                return
+            guard
+                let previousTerm = log.term(at: next.previous())
+                    ?? spilled.term(at: next.previous())
+            else {
+                return requireSnapshot(for: place, applied: applied, into: &effects)
             }
             let previous = LogPosition(index: next.previous(), term: previousTerm)
             if state == .probe {
@@ -145,15 +146,40 @@ struct Leadership: Sendable {
                     (replica, .append(term: term, previous: previous, entries: [], commit: commit)))
                 return
             }
+            guard next > log.compacted.index else {
+                return requestRead(for: place, from: spilled, tuning: tuning, into: &effects)
+            }
             let entries = slice(of: log, from: next, tuning: tuning)
             let last = next.advanced(by: entries.count - 1)
-            followers[place].next = last.next()
-            followers[place].inFlight.append((last, log.payloadBytes(from: next, through: last)))
-            followers[place].activeAt = now
+            followers[place].didSend(
+                through: last, bytes: log.payloadBytes(from: next, through: last), now: now)
             effects.messages.append(
                 (replica, .append(term: term, previous: previous, entries: entries, commit: commit))
             )
         }
+    }
+
+    mutating func requireSnapshot(for place: Int, applied: LogIndex, into effects: inout Effects) {
+        guard followers[place].state != .snapshot else { return }
+        followers[place].awaitSnapshot(of: applied)
+        effects.snapshotsNeeded.append(followers[place].member.replica)
+    }
+
+    /// Follows appends that have long been unanswered with an empty one. The follower refuses it if they were lost.
+    /// If its disk is only slow, nothing is sent twice.
+    mutating func checkDelivery(
+        to place: Int, of log: EntryLog, _ spilled: SpilledLog, commit: LogIndex, tuning: Tuning,
+        now: Instant, into effects: inout Effects
+    ) {
+        guard let last = followers[place].inFlight.last?.last,
+            now - followers[place].activeAt > tuning.heartbeatInterval * 4,
+            let lastTerm = log.term(at: last) ?? spilled.term(at: last)
+        else { return }
+        followers[place].activeAt = now
+        let check = Message.append(
+            term: term, previous: LogPosition(index: last, term: lastTerm), entries: [],
+            commit: commit)
+        effects.messages.append((followers[place].member.replica, check))
     }
 
     private mutating func slice(
@@ -169,5 +195,73 @@ struct Leadership: Sendable {
             from: first, countMax: tuning.appendEntriesMax, bytesMax: tuning.appendBytesMax)
         sharedSlice = (first, first.advanced(by: entries.count - 1), entries)
         return entries
+    }
+
+    // MARK: Spilled entries
+
+    mutating func presumeMatches(_ index: LogIndex) {
+        for place in followers.indices { followers[place].presumedMatch = index }
+    }
+
+    /// Tells followers, and returns, the index above which entries are needed. Members that need entries at or below
+    /// `oldest` do not count: they will get a snapshot.
+    mutating func announceFloor(
+        oldest: LogIndex, commit: LogIndex, tuning: Tuning, now: Instant,
+        into effects: inout Effects
+    ) -> LogIndex {
+        var floor = commit
+        for follower in followers where follower.needsAbove >= max(oldest, LogIndex(1)) {
+            floor = min(floor, follower.needsAbove)
+        }
+        for place in followers.indices {
+            if let last = followers[place].announced, last.floor == floor,
+                now - last.at < tuning.retainInterval
+            {
+                continue
+            }
+            followers[place].announced = (floor, now)
+            effects.messages.append(
+                (followers[place].member.replica, .retain(term: term, above: floor)))
+        }
+        return floor
+    }
+
+    private mutating func requestRead(
+        for place: Int, from spilled: SpilledLog, tuning: Tuning, into effects: inout Effects
+    ) {
+        let next = followers[place].next
+        guard followers[place].reading == nil, let segment = spilled.segment(holding: next)
+        else { return }
+        followers[place].reading = next
+        let read = SpillRead(
+            follower: followers[place].member.replica, segment: segment, first: next,
+            countMax: tuning.appendEntriesMax, bytesMax: tuning.appendBytesMax)
+        effects.spills.append(.read(read))
+    }
+
+    /// Sends what was read, unless the follower needs something else by now.
+    mutating func finish(
+        _ read: SpillRead, with entries: [LogEntry], commit: LogIndex, now: Instant,
+        into effects: inout Effects
+    ) {
+        guard let place = place(of: read.follower), followers[place].reading == read.first
+        else { return }
+        followers[place].reading = nil
+        guard followers[place].state == .replicate, followers[place].next == read.first,
+            let last = entries.last
+        else { return }
+        var previous = read.segment.previous
+        if previous.index != read.first.previous() {
+            previous = LogPosition(index: read.first.previous(), term: read.segment.last.term)
+        }
+        followers[place].didSend(
+            through: last.index, bytes: entries.reduce(0) { $0 + $1.payload.count }, now: now)
+        let append = Message.append(
+            term: term, previous: previous, entries: entries, commit: commit)
+        effects.messages.append((read.follower, append))
+    }
+
+    mutating func abandonSpillReads() {
+        for place in followers.indices { followers[place].reading = nil }
     }
 }

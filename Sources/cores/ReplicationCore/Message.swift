@@ -32,13 +32,15 @@ public enum Message: Hashable, Sendable {
     case timeoutNow(term: Term)
     /// A snapshot as of `position` is complete and durable at the sender, a follower.
     case snapshotInstalled(term: Term, position: LogPosition)
+    /// From the leader: a member may still need the entries above this committed index, and none needs the others.
+    case retain(term: Term, above: LogIndex)
 
     public var term: Term {
         switch self {
         case .voteRequest(let term, _, _, _), .voteResponse(let term, _, _, _),
             .append(let term, _, _, _), .appendResponse(let term, _, _, _),
             .heartbeat(let term, _, _, _, _, _), .heartbeatResponse(let term, _, _, _, _, _),
-            .timeoutNow(let term), .snapshotInstalled(let term, _):
+            .timeoutNow(let term), .snapshotInstalled(let term, _), .retain(let term, _):
             return term
         }
     }

@@ -36,6 +36,12 @@ public struct FollowerProgress: Sendable {
     /// While a snapshot is on its way, and until the follower has caught up behind it: entries above it are
     /// kept for this follower. nil: no more are kept for it than for any other.
     private(set) var keptFrom: LogIndex?
+    /// What it had at least when this leadership began, according to earlier leaders. Only decides what is retained.
+    var presumedMatch = LogIndex.none
+    /// The first of the spilled entries that are being read for it.
+    var reading: LogIndex?
+    /// The last `Message.retain` that it was sent.
+    var announced: (floor: LogIndex, at: Instant)?
     /// Its own clock, as it said with its last answer to a heartbeat (`StateAge`).
     var stamp: UInt64?
     /// The newest quorum-read round that came back in an accepted heartbeat.
@@ -45,6 +51,15 @@ public struct FollowerProgress: Sendable {
         self.member = member
         self.next = next
         self.activeAt = now
+    }
+
+    /// It will ask for the entries above this; `.none` for a new replica that has not begun a snapshot.
+    var needsAbove: LogIndex { max(match, presumedMatch, keptFrom ?? .none) }
+
+    mutating func didSend(through last: LogIndex, bytes: Int, now: Instant) {
+        next = last.next()
+        inFlight.append((last, bytes))
+        activeAt = now
     }
 
     func mayGetMore(_ tuning: Tuning) -> Bool {
@@ -78,6 +93,8 @@ public struct FollowerProgress: Sendable {
 
     mutating func replicate() {
         state = .replicate
+        // It may have restarted.
+        announced = nil
         next = match.next()
         isProbing = false
         inFlight.removeAll(keepingCapacity: true)
@@ -117,15 +134,20 @@ public struct FollowerProgress: Sendable {
     }
 
     /// Refused an append, and agrees with `log` at `hint` at the furthest. Whether to ask it again at once.
-    mutating func refused(_ hint: LogPosition, of log: EntryLog, now: Instant) -> Bool {
+    mutating func refused(
+        _ hint: LogPosition, of log: EntryLog, _ spilled: SpilledLog, now: Instant
+    ) -> Bool {
         guard state != .snapshot, hint.index < next else { return false }
-        let common = log.lastPosition(atMost: hint.index, term: hint.term)
-        // When the logs part below the compaction point only a snapshot helps.
+        var common = log.lastPosition(atMost: hint.index, term: hint.term)
+        if common.index > hint.index || common.term > hint.term {
+            common = spilled.lastPosition(atMost: hint.index, term: hint.term) ?? common
+        }
+        // When the logs part below the oldest entry that is kept, only a snapshot helps.
         let isKnown = common.index <= hint.index && common.term <= hint.term
         let before = next
         // A refusal that comes late costs a probe; a disk that lost what it had acknowledged must
         // get it again.
-        let start = isKnown ? common.index.next() : min(hint.index, log.compacted.index)
+        let start = isKnown ? common.index.next() : min(hint.index, spilled.start(with: log))
         retreated(below: start)
         probe(from: start)
         if next < before { return true }

@@ -128,6 +128,7 @@ extension Replica {
                 // comes after may have been acknowledged and must stay.
             } else {
                 log.reset(to: position)
+                retention.didShorten(log, into: &effects)
                 durability.reset(to: position)
                 memberships.reset(index: position.index, membership: membership)
             }
@@ -146,8 +147,10 @@ extension Replica {
     }
 
     /// Drops what the engine holds durably and no follower is likely to ask for.
-    mutating func compact(upTo index: LogIndex, now: Instant) {
+    mutating func compact(upTo index: LogIndex, now: Instant, into effects: inout Effects) {
         let limit = min(index, min(applied, durability.index))
+        updateRetention(now: now, into: &effects)
+        retention.willCompact(log, upTo: limit, tuning: tuning, into: &effects)
         guard limit > log.compacted.index else { return }
         // What every member holds can go at once; of the rest as much as the bound allows stays.
         var floor = log.compacted.index
@@ -170,6 +173,7 @@ extension Replica {
         }
         log.compact(through: floor)
         memberships.compact(through: floor)
+        retention.didShorten(log, into: &effects)
     }
 
     /// The lowest index above which followers that get a snapshot will ask for entries; nil when no

@@ -14,6 +14,7 @@ extension Replica {
         nomination = nil
         leadership = Leadership(of: id, in: term, log: log, commit: commit, now: now)
         leadership?.follow(memberships.current, next: log.lastIndex.next(), now: now)
+        leadership?.presumeMatches(retention.start(with: log))
         let previous = log.last
         let first = appendOwn(kind: .noop, payload: [])
         sendHeartbeats(now: now, into: &effects)
@@ -64,6 +65,7 @@ extension Replica {
         tickTransfer(now: now, into: &effects)
         if let due = leadership?.heartbeatDue, now >= due {
             sendHeartbeats(now: now, into: &effects)
+            updateRetention(now: now, into: &effects)
         }
     }
 
@@ -94,6 +96,12 @@ extension Replica {
         leadership?.acknowledged(sentAt, by: place, memberships.current)
         if leadership?.followers[place].acknowledged(round: round) ?? false {
             advanceReads(now: now, into: &effects)
+        }
+        if retention.isEnabled {
+            let commit = answerable
+            leadership?.checkDelivery(
+                to: place, of: log, retention.spilled, commit: commit, tuning: tuning, now: now,
+                into: &effects)
         }
         leadership?.followers[place].heard(
             match: match, last: log.lastIndex, interval: tuning.heartbeatInterval, now: now)
@@ -158,8 +166,8 @@ extension Replica {
     ) {
         let commit = answerable
         leadership?.sendAppends(
-            to: place, of: log, commit: commit, applied: applied, tuning: tuning, now: now,
-            into: &effects)
+            to: place, of: log, retention.spilled, commit: commit, applied: applied, tuning: tuning,
+            now: now, into: &effects)
     }
 
     mutating func receiveAppendResponse(
@@ -177,8 +185,35 @@ extension Replica {
             guard let place = leadership?.place(of: from) else { return }
             sendAppends(to: place, now: now, into: &effects)
             maybeHandOver(now: now, into: &effects)
-        } else if leadership?.followers[place].refused(hint, of: log, now: now) ?? false {
+        } else if leadership?.followers[place].refused(hint, of: log, retention.spilled, now: now)
+            ?? false
+        {
             sendAppends(to: place, now: now, into: &effects)
+        }
+    }
+
+    // MARK: Spilled entries
+
+    mutating func updateRetention(now: Instant, into effects: inout Effects) {
+        guard retention.isEnabled else { return }
+        let (oldest, commit) = (retention.spilled.start(with: log), answerable)
+        let floor = leadership?.announceFloor(
+            oldest: oldest, commit: commit, tuning: tuning, now: now, into: &effects)
+        if let floor { retention.setFloor(floor, into: &effects) }
+    }
+
+    mutating func handle(_ event: SpillEvent, now: Instant, into effects: inout Effects) {
+        switch event {
+        case .recovered(let segments): retention.recover(segments, log: log, into: &effects)
+        case .limit(let bytes): retention.limit(to: bytes, into: &effects)
+        case .read(let read, let entries):
+            let commit = answerable
+            leadership?.finish(read, with: entries, commit: commit, now: now, into: &effects)
+            guard let place = leadership?.place(of: read.follower) else { return }
+            sendAppends(to: place, now: now, into: &effects)
+        case .failed:
+            retention.discardFiles(into: &effects)
+            leadership?.abandonSpillReads()
         }
     }
 

@@ -12,6 +12,21 @@ extension Replica {
     /// Whom this replica votes for has a log at least as complete as this.
     var electionFloor: LogPosition { owesEntries ? owed ?? log.last : log.last }
 
+    /// What a restart with an empty engine does (`Restart.engineBehind`), in place.
+    mutating func dropLog(keeping membership: Membership, now: Instant, into effects: inout Effects)
+    {
+        owed = electionFloor
+        nomination = nil
+        let known = leader == id ? ReplicaID.none : leader
+        becomeFollower(term: term, leader: known, because: .unfit, now: now, into: &effects)
+        log.reset(to: LogPosition())
+        retention.didShorten(log, into: &effects)
+        durability.reset(to: LogPosition())
+        memberships.reset(index: .none, membership: membership)
+        (commit, applied, delivered, matched) = (.none, .none, .none, .none)
+        stateAge = StateAge(seed: jitter.next(), now: now)
+    }
+
     /// For as long as a controller has to nominate somebody.
     mutating func awaitReminder(now: Instant) {
         reminderDue = now + tuning.fallbackElectionTimeout

@@ -35,6 +35,7 @@ public struct Replica: Sendable {
     var stateAge: StateAge
     var jitter: SeededRandom
     var durability: Durability
+    public internal(set) var retention = Retention()
     /// `RestoredState.owed`. A reminder may raise it, and the shell stores it then.
     public internal(set) var owed: LogPosition?
     /// Until then it takes no part in elections, unless the reminder comes before.
@@ -173,7 +174,7 @@ public struct Replica: Sendable {
                 maybeHandOver(now: now, into: &effects)
             }
         case .compact(let index):
-            compact(upTo: index, now: now)
+            compact(upTo: index, now: now, into: &effects)
         case .snapshotInstalled(let position, let membership, let from):
             installSnapshot(
                 position: position, membership: membership, from: from, now: now, into: &effects)
@@ -184,6 +185,13 @@ public struct Replica: Sendable {
             leadership?.followers[place].snapshotAdvanced(to: index)
         case .snapshotSent(let replica, let position, let succeeded):
             snapshotSent(to: replica, position: position, succeeded: succeeded)
+        case .snapshotRequested(let replica):
+            guard let place = leadership?.place(of: replica) else { break }
+            leadership?.requireSnapshot(for: place, applied: applied, into: &effects)
+        case .recordsDropped(let membership):
+            dropLog(keeping: membership, now: now, into: &effects)
+        case .spill(let event):
+            handle(event, now: now, into: &effects)
         }
         updateRole(now: now, into: &effects)
         flush(into: &effects)
@@ -228,6 +236,8 @@ public struct Replica: Sendable {
         case .snapshotInstalled(let term, let position):
             receiveSnapshotInstalled(
                 term: term, position: position, from: from, now: now, into: &effects)
+        case .retain(let term, let floor):
+            if term == hardState.term, from == leader { retention.setFloor(floor, into: &effects) }
         }
     }
 

@@ -42,6 +42,10 @@ public struct Tuning: Hashable, Sendable {
     public var restoreBytesMax = 256 << 20
     /// Nothing more is kept so for a follower that is silent for longer.
     public var restorePatience: Nanoseconds = .seconds(10)
+    /// A file of spilled entries is closed at this size. Above zero.
+    public var spillSegmentBytes = 16 << 20
+    /// An unchanged `Message.retain` is repeated at this interval, in case it was lost.
+    public var retainInterval: Nanoseconds = .seconds(2)
     /// Payload bytes appended and not yet committed beyond which proposals are refused.
     public var uncommittedBytesMax = 64 << 20
     /// A learner may become a voter when it is at most this many entries behind.

@@ -77,6 +77,24 @@ func check(
     if code != 0 { throw storageError(what, path(), errno: code) }
 }
 
+/// The names in a directory, in no order.
+func fileNames(in path: String) throws(DatabaseError) -> [String] {
+    guard let directory = opendir(path) else {
+        throw storageError("open directory", path, errno: errno)
+    }
+    defer { closedir(directory) }
+    var names: [String] = []
+    errno = 0
+    while let item = readdir(directory) {
+        let name = withUnsafePointer(to: &item.pointee.d_name) {
+            $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
+        }
+        names.append(name)
+    }
+    if errno != 0 { throw storageError("list", path, errno: errno) }
+    return names
+}
+
 /// Reads a whole open file, or its first `limit` bytes. The caller frees the buffer. `progress` hears
 /// of each piece.
 func readFile(

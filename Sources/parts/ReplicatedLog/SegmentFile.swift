@@ -27,24 +27,15 @@ struct SegmentDirectory: Sendable {
     func numbers() throws(DatabaseError) -> [UInt64] { try scan().numbers }
 
     private func scan() throws(DatabaseError) -> (numbers: [UInt64], unfinished: [String]) {
-        guard let directory = opendir(path) else {
-            throw storageError("open directory", path, errno: errno)
-        }
-        defer { closedir(directory) }
         var numbers: [UInt64] = []
         var unfinished: [String] = []
-        errno = 0
-        while let item = readdir(directory) {
-            let name = withUnsafePointer(to: &item.pointee.d_name) {
-                $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
-            }
+        for name in try fileNames(in: path) {
             if let number = LogFormat.segmentNumber(name) {
                 numbers.append(number)
             } else if name.hasSuffix(".log.tmp") {
                 unfinished.append(name)
             }
         }
-        if errno != 0 { throw storageError("list", path, errno: errno) }
         return (numbers.sorted(), unfinished)
     }
 

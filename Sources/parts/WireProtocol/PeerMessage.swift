@@ -98,6 +98,11 @@ extension Message {
             writer.write(UInt8(8))
             writer.write(term)
             writer.write(position)
+        case .retain(let term, let floor):
+            // Only sent once level 6 is in force.
+            writer.write(UInt8(13))
+            writer.write(term)
+            writer.write(floor)
         }
     }
 
@@ -142,6 +147,7 @@ extension Message {
                 stamp: kind == 10 ? try reader.readUInt64() : nil)
         case 7: self = .timeoutNow(term: term)
         case 8: self = .snapshotInstalled(term: term, position: try reader.readPosition())
+        case 13: self = .retain(term: term, above: try reader.readIndex())
         default: throw DatabaseError(.malformed, "replication message of kind \(kind)")
         }
     }

@@ -37,6 +37,9 @@ struct TraceDigest {
             add(sentAt.nanoseconds)
             add(round)
             add(match.rawValue)
+        case .retain(_, let floor):
+            add(13)
+            add(floor.rawValue)
         case .timeoutNow:
             add(7)
         case .snapshotInstalled(_, let position):

@@ -217,6 +217,7 @@ final class ScriptedCluster {
         case .heartbeat: return nil
         case .heartbeatResponse(let term, let accepted, _, _, _, _):
             return accepted ? nil : "heartbeat refused, term \(term)"
+        case .retain(let term, let floor): return "retain above \(floor), term \(term)"
         case .timeoutNow(let term): return "campaign now, term \(term)"
         case .snapshotInstalled(let term, let position):
             return "snapshot installed, term \(term), \(place(position))"

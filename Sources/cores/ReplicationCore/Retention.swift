@@ -1,0 +1,70 @@
+// Decides which committed entries outlive a checkpoint because a member lacks them, and where they are kept.
+// See docs/internals/catch-up.md.
+
+import KVBase
+
+public struct Retention: Sendable {
+    /// Nil: spilling is not in use.
+    public private(set) var bytesMax: Int?
+    /// Set by the last `Event.compact`: the entries above it were not spilled, and should stay in the durable log.
+    public private(set) var logHold: LogPosition?
+    /// No member that the log can bring up to date needs entries up to here. `.none` until a leader says so.
+    private(set) var floor = LogIndex.none
+    private(set) var spilled = SpilledLog()
+    private var lastCheckpoint = LogIndex.none
+
+    public var spilledBytes: Int { spilled.byteCount }
+    var isEnabled: Bool { bytesMax != nil }
+
+    /// Entries above it are kept. Never the first entry, so that an empty replica gets a snapshot instead of the
+    /// group's history.
+    func start(with log: EntryLog) -> LogIndex {
+        max(floor, spilled.base ?? log.compacted.index, LogIndex(1))
+    }
+
+    mutating func setFloor(_ index: LogIndex, into effects: inout Effects) {
+        floor = index
+        spilled.remove(through: index, into: &effects.spills)
+    }
+
+    mutating func recover(_ segments: [SpillSegment], log: EntryLog, into effects: inout Effects) {
+        spilled.recover(segments, log: log, into: &effects.spills)
+    }
+
+    mutating func limit(to bytes: Int, into effects: inout Effects) {
+        bytesMax = bytes
+        spilled.shrink(to: bytes, into: &effects.spills)
+    }
+
+    mutating func discardFiles(into effects: inout Effects) {
+        spilled.removeAll(into: &effects.spills)
+    }
+
+    /// The engine is durable up to `checkpoint`, and `log` is about to be compacted.
+    mutating func willCompact(
+        _ log: EntryLog, upTo checkpoint: LogIndex, tuning: Tuning, into effects: inout Effects
+    ) {
+        defer { lastCheckpoint = checkpoint }
+        logHold = nil
+        let start = spilled.end ?? self.start(with: log)
+        guard let bytesMax, bytesMax > 0, start < checkpoint, let term = log.term(at: start)
+        else { return }
+        let previous = LogPosition(index: start, term: term)
+        // Under load some member is always slightly behind. Memory and the durable log cover that until the next
+        // checkpoint, so a healthy group writes nothing twice.
+        if spilled.end == nil, start >= lastCheckpoint,
+            log.payloadBytes(from: start.next(), through: checkpoint) <= tuning.retainedBytesMax
+        {
+            logHold = previous
+            return
+        }
+        spilled.append(
+            log.slice(from: start.next(), through: checkpoint), after: previous, bytesMax: bytesMax,
+            segmentBytes: tuning.spillSegmentBytes, into: &effects.spills)
+    }
+
+    /// `log` was compacted or replaced.
+    mutating func didShorten(_ log: EntryLog, into effects: inout Effects) {
+        spilled.removeIfDetached(from: log, into: &effects.spills)
+    }
+}

@@ -1,0 +1,180 @@
+// Writes, reads and removes the log entries that the replicas of one disk keep for members that are behind.
+
+import EventLoop
+import KVBase
+import Metrics
+import NodeCore
+import ReplicatedLog
+import ReplicationCore
+import ShardCore
+import StorageAPI
+import SystemdSupport
+import Threads
+
+/// Owned by the event loop. The files are a cache: an error costs a snapshot, and never fails the disk.
+final class LogSpills {
+    private typealias Owner = SpillFiles.Owner
+
+    /// Entries wait in memory for the thread. If it falls further behind, they are dropped.
+    private static let queuedBytesMax = 512 << 20
+
+    private let files: SpillFiles
+    private let thread: WorkerThread
+    private let metrics: NodeMetrics
+    private var completions: Completions?
+    /// Bytes of the replicas that have files.
+    private var kept: [Owner: Int] = [:]
+    private var keptBytes = 0
+    private var queuedBytes = 0
+
+    init(disk: Int, path: String, metrics: NodeMetrics) throws(DatabaseError) {
+        files = SpillFiles(directory: "\(path)/spill")
+        thread = try WorkerThread(name: "disk\(disk)-spill")
+        self.metrics = metrics
+    }
+
+    /// Hands the files of the previous process to their replicas. Blocking; before the first checkpoint or message.
+    func start(on disk: Disk, of node: NodeServer) {
+        completions = Completions(node.loop) { _ in }
+        guard disk.failure == nil else { return }
+        files.removeUnfinished()
+        for (owner, segments) in files.list() {
+            if let replica = running(owner, in: node) {
+                replica.step(.spill(.recovered(segments)))
+                account(replica.core.retention.spilledBytes, to: owner)
+            } else {
+                thread.submit { [files] in files.removeAll(of: owner) }
+            }
+        }
+        enforceLimits(on: disk, of: node)
+    }
+
+    /// Call every second. Also deletes the files of replicas that were removed or have stopped.
+    func enforceLimits(on disk: Disk, of node: NodeServer) {
+        // At shutdown all replicas stop, and the next process needs their files.
+        guard !node.isStopping else { return }
+        // The largest gives way first.
+        for (owner, _) in kept.sorted(by: { $0.value > $1.value }) {
+            if let replica = running(owner, in: node) {
+                updateLimit(of: replica)
+            } else {
+                account(0, to: owner)
+                thread.submit { [files] in files.removeAll(of: owner) }
+            }
+        }
+        for replica in node.replicas.elements
+        where replica.disk === disk && replica.core.retention.bytesMax == nil {
+            updateLimit(of: replica)
+        }
+    }
+
+    /// The replica's engine is durable up to `checkpoint`. Compacts its log in memory, and releases the disk's log up
+    /// to `bound` once the entries that another member lacks are in files.
+    func compact(_ replica: GroupReplica, upTo checkpoint: LogIndex, releasing bound: LogPosition) {
+        updateLimit(of: replica)
+        replica.step(.compact(upTo: checkpoint))
+        var position = bound
+        if let hold = replica.core.retention.logHold, hold.index < bound.index { position = hold }
+        guard replica.core.retention.spilledBytes > 0 else {
+            return replica.disk.log.release(group: replica.group, upTo: position)
+        }
+        let store = replica.store.id
+        // The empty job ends after the writes that are queued.
+        completions?.run(on: thread) {
+        } then: { [position] in
+            guard !replica.isFailed, replica.store.id == store,
+                position.index <= replica.core.lastPosition.index
+            else { return }
+            replica.disk.log.release(group: replica.group, upTo: position)
+        }
+    }
+
+    /// Steps the replica only in later turns.
+    func perform(_ tasks: [SpillTask], of replica: GroupReplica) {
+        let owner = Owner(group: replica.group, replica: replica.id)
+        account(replica.core.retention.spilledBytes, to: owner)
+        for task in tasks {
+            switch task {
+            case .write(let entries, let segment, let former):
+                write(entries, to: segment, extending: former, of: replica, owner)
+            case .read(let request): read(request, of: replica, owner)
+            case .remove(let segment): thread.submit { [files] in files.remove(segment, of: owner) }
+            }
+        }
+    }
+
+    func close() {
+        thread.finish()
+        completions?.close()
+    }
+
+    private func write(
+        _ entries: [LogEntry], to segment: SpillSegment, extending former: SpillSegment?,
+        of replica: GroupReplica, _ owner: Owner
+    ) {
+        let bytes = segment.byteCount - (former?.byteCount ?? 0)
+        queuedBytes += bytes
+        completions?.fetch(on: thread) { [files] in
+            Result { () throws(DatabaseError) -> Void in
+                try files.write(entries, to: segment, extending: former, of: owner)
+            }
+        } then: { [unowned self] (result: Result<Void, DatabaseError>) in
+            queuedBytes -= bytes
+            if case .failure(let error) = result { discardFiles(of: replica, after: error) }
+        }
+    }
+
+    private func read(_ request: SpillRead, of replica: GroupReplica, _ owner: Owner) {
+        completions?.fetch(on: thread) { [files] in
+            Result { () throws(DatabaseError) -> [LogEntry] in try files.read(request, of: owner) }
+        } then: { [unowned self] (result: Result<[LogEntry], DatabaseError>) in
+            switch result {
+            case .success(let entries):
+                let bytes = entries.reduce(0) { $0 + $1.payload.count }
+                metrics.spillBytesRead.increment(by: UInt64(bytes))
+                replica.step(.spill(.read(request, entries)))
+            case .failure(let error) where error.fault?.isPassing == true:
+                replica.node.loop.schedule(after: .milliseconds(100)) { [weak replica] in
+                    replica?.step(.spill(.read(request, [])))
+                }
+            case .failure(let error): discardFiles(of: replica, after: error)
+            }
+        }
+    }
+
+    private func discardFiles(of replica: GroupReplica, after error: DatabaseError) {
+        if replica.core.retention.spilledBytes > 0 {
+            replica.node.log.warning(
+                "discarding spilled log entries: a follower that needs them will get a snapshot",
+                [LogField("group", replica.group), LogField("reason", error.message)])
+        }
+        replica.step(.spill(.failed))
+    }
+
+    private func updateLimit(of replica: GroupReplica) {
+        guard replica.isLed, replica.node.level >= .sixth else { return }
+        let (size, store) = (replica.disk.size, replica.store)
+        let budget = SpillBudget(
+            configured: queuedBytes > Self.queuedBytesMax ? 0 : replica.node.settings.spillBytes,
+            used: keptBytes, totalBytes: size.totalBytes, freeBytes: size.freeBytes)
+        let limit = budget.limit(kept: replica.core.retention.spilledBytes) {
+            store.engine.estimatedBytes(in: [StorageLayout.range(store.id)])?.first
+                ?? store.engine.statistics.diskBytes
+        }
+        if limit != replica.core.retention.bytesMax { replica.step(.spill(.limit(bytes: limit))) }
+    }
+
+    private func running(_ owner: Owner, in node: NodeServer) -> GroupReplica? {
+        guard let replica = node.replicas[owner.group], replica.id == owner.replica,
+            replica.disk.spills === self, !replica.isFailed
+        else { return nil }
+        return replica
+    }
+
+    private func account(_ bytes: Int, to owner: Owner) {
+        let change = bytes - (kept[owner] ?? 0)
+        kept[owner] = bytes > 0 ? bytes : nil
+        keptBytes += change
+        metrics.spilledBytes.add(Int64(change))
+    }
+}
