@@ -43,8 +43,13 @@ def test_a_node_is_filled_while_requests_go_on(lopsided):
     assert cluster.json("ops", "list")["operations"] == []
     with Workload(cluster, "table", keys=24) as workload:
         wait_for_progress(workload)
-        operation = json.loads(do(cluster, "rebalance", "--no-wait", "-o", "json"))["id"]
-        again = cluster.kvctl("rebalance")
+        # Otherwise the operation may end before the next command.
+        cluster.pause("node-4")
+        try:
+            operation = json.loads(do(cluster, "rebalance", "--no-wait", "-o", "json"))["id"]
+            again = cluster.kvctl("rebalance")
+        finally:
+            cluster.resume("node-4")
         assert again.returncode == 7 and f"kvctl ops cancel {operation}" in again.stderr
         wait_for(lambda: replicas(cluster)[3] > 0, 60, "the first replica on node-4")
         cluster.kill("controller-1")

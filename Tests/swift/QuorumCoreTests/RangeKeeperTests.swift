@@ -13,6 +13,7 @@ import Testing
         /// Its node can be reached, whether it answers or not.
         var isConnected = true
         var isFull = false
+        var refusesToCompare = false
 
         mutating func answer(_ request: QuorumRequest) -> QuorumAnswer.Content {
             guard request.epoch == core.epoch else { return .key(.notTaken) }
@@ -28,6 +29,7 @@ import Testing
                 let agreed = core.agreed
                 records = records.filter { !$0.value.isOver(at: agreed) }
                 return floors.map { .floors($0) } ?? .key(.notTaken)
+            case .compare where refusesToCompare: return .key(.notTaken)
             case .compare(let compared):
                 var parts = KeyParts(compared)
                 for key in sorted where compared.range.contains(key) {
@@ -307,6 +309,18 @@ import Testing
         world.run(seconds: 120)
         #expect(world.keeper.isFilled)
         #expect(world.records(5).count == 500)
+    }
+
+    /// As beside a long move on the same disk.
+    @Test func frequentRestsDoNotHideASilentOwner() {
+        let world = World()
+        world.hosts[ReplicaID(3)]!.refusesToCompare = true
+        for number in 0..<100 { world.write(key(number), [1], at: 10, on: [1]) }
+        for _ in 0..<40 {
+            world.keeper.restsUntil = world.now + .milliseconds(300)
+            world.run(seconds: 1)
+        }
+        #expect(world.records(2).count == 100 && world.keeper.silent == [ReplicaID(3)])
     }
 
     /// Clients go first: nothing is copied or mended before the pace allows it.

@@ -1,0 +1,209 @@
+import KVBase
+import Testing
+
+@testable import NodeCore
+
+private let mebibyte: UInt64 = 1 << 20
+
+@Suite struct IOPaceTests {
+    @Test func thePaceFallsToTheFloorAndRisesAgain() {
+        var pace = IOPace()
+        func adjust(_ strains: UInt32...) {
+            for strain in strains { pace.observe(strain: strain) }
+            pace.adjust(used: pace.rate)
+        }
+        pace.observe(strain: 50)
+        #expect(pace.rate == IOPace.cautious)
+        for _ in 0..<10 { adjust(50) }
+        for _ in 0..<10 where pace.rate > IOPace.floor {
+            let last = pace.rate
+            adjust(300)
+            #expect(pace.rate < last)
+        }
+        #expect(pace.rate == IOPace.floor)
+        // Just below the bound it stays; below that it rises a little at a time.
+        adjust(90)
+        #expect(pace.rate == IOPace.floor)
+        adjust(70)
+        #expect(pace.rate == 18 * mebibyte)
+        // One bad moment between two changes counts.
+        adjust(200, 10)
+        #expect(pace.rate == IOPace.floor)
+        adjust(0)
+        #expect(pace.rate == 4 * IOPace.floor)
+    }
+
+    @Test func anUnusedRateDoesNotGrowBesideClients() {
+        var pace = IOPace()
+        for _ in 0..<100 {
+            pace.observe(strain: 10)
+            pace.adjust(used: 0)
+        }
+        #expect(pace.rate == IOPace.cautious)
+        pace.adjust(used: 0)
+        #expect(pace.rate == IOBudget.unlimited)
+    }
+}
+
+@Suite struct IOBudgetTests {
+    private final class Disk {
+        var budget = IOBudget()
+        var now = Instant.origin + .seconds(100)
+
+        init(limit: UInt64 = IOBudget.unlimited) { budget.setLimit(limit) }
+
+        /// Each class uses every grant in full. Returns their bytes per second.
+        @discardableResult
+        func run(
+            _ kinds: [IOClass], seconds: UInt64 = 10, strain: UInt32 = 0, peer: PeerLoad? = nil,
+            serves: Bool = false
+        ) -> [UInt64] {
+            var totals = kinds.map { _ in UInt64(0) }
+            for step in 0..<seconds * 100 {
+                if step % 25 == 0 { budget.advance(strain: strain, now: now) }
+                for (index, kind) in kinds.enumerated() {
+                    guard let grant = budget.grant(kind, now: now) else { continue }
+                    if serves { budget.didServe(bytes: grant.bytes) }
+                    budget.charge(kind, bytes: grant.bytes, peer: peer, now: now)
+                    totals[index] += UInt64(grant.bytes)
+                }
+                now = now + .milliseconds(10)
+            }
+            return totals.map { $0 / seconds }
+        }
+
+        func grant(_ kind: IOClass) -> IOGrant? { budget.grant(kind, now: now) }
+    }
+
+    private func isNear(_ rate: UInt64, _ wanted: UInt64) -> Bool {
+        rate * 20 >= wanted * 19 && rate * 20 <= wanted * 21
+    }
+
+    @Test(arguments: [64 << 20, IOBudget.unlimited] as [UInt64])
+    func anIdleNodeIsCopiedAtFullSpeed(limit: UInt64) {
+        let disk = Disk(limit: limit)
+        for _ in 0..<5 {
+            #expect(disk.budget.rate(of: .move) == limit && !disk.budget.isThrottled(.move))
+            disk.run([.move], seconds: 1)
+        }
+    }
+
+    @Test(arguments: [false, true]) func strainAtEitherEndSlowsAMoveUntilItEnds(isRemote: Bool) {
+        let disk = Disk(limit: 64 * mebibyte)
+        func run(_ strain: UInt32) -> UInt64 {
+            let peer = PeerLoad(strain: isRemote ? strain : 0)
+            return disk.run([.move], strain: isRemote ? 0 : strain, peer: peer)[0]
+        }
+        _ = run(300)
+        #expect(isNear(run(300), IOPace.floor) && disk.budget.isThrottled(.move))
+        // A chunk on the event loop lasts less than 20 ms.
+        #expect(UInt64(IOGrant(rate: IOPace.floor).chunkBytes) < IOPace.floor / 50)
+        _ = run(10)
+        #expect(isNear(run(10), 64 * mebibyte) && !disk.budget.isThrottled(.move))
+    }
+
+    /// A gibibyte within 43 s, unless operators allow less; and they cannot allow next to nothing.
+    @Test(arguments: zip([16_384, 64, 10, 1] as [UInt64], [24, 24, 10, 8] as [UInt64]))
+    func aGroupIsNotKeptWaiting(limit: UInt64, least: UInt64) {
+        let disk = Disk(limit: limit * mebibyte)
+        for _ in 0..<10 {
+            disk.run(IOClass.allCases, seconds: 1, strain: 500)
+            #expect(disk.budget.rate(of: .repair) == least * mebibyte)
+        }
+    }
+
+    @Test func aLimitBelowTheFloorHolds() {
+        let disk = Disk(limit: 100_000)
+        for strain in [0, 100, 200] as [UInt32] {
+            #expect(isNear(disk.run([.move], strain: strain)[0], 100_000))
+            #expect(disk.budget.rate(of: .move) == 100_000 && !disk.budget.isThrottled(.move))
+        }
+        let before = disk.budget.readyAt(.move)
+        disk.budget.charge(.move, bytes: 50_000, peer: nil, now: disk.now)
+        #expect(disk.budget.readyAt(.move) - before == .milliseconds(500))
+    }
+
+    @Test func theLowerLimitOfBothEndsHolds() {
+        let disk = Disk(limit: 2 * mebibyte)
+        #expect(isNear(disk.run([.move], peer: PeerLoad(limit: mebibyte))[0], mebibyte))
+        #expect(isNear(disk.run([.move], peer: PeerLoad())[0], 2 * mebibyte))
+        #expect(disk.budget.servedBytesMax(.move) == 128 << 10)
+    }
+
+    @Test func copiesShareTheLimitAndRepairGetsMost() {
+        let disk = Disk(limit: 64 * mebibyte)
+        disk.run([.repair, .move, .backup])
+        let rates = disk.run([.repair, .move, .backup])
+        #expect(isNear(rates[0], 48 * mebibyte))
+        #expect(isNear(rates[1], 8 * mebibyte) && isNear(rates[2], 8 * mebibyte))
+        disk.run([.move], seconds: 2)
+        #expect(disk.budget.rate(of: .move) == 64 * mebibyte)
+    }
+
+    @Test(arguments: [0, 500] as [UInt32]) func repairGoesFirstAndNoClassStarves(strain: UInt32) {
+        let disk = Disk()
+        disk.run(IOClass.allCases, strain: strain)
+        let rates = disk.run(IOClass.allCases, strain: strain)
+        #expect(rates.allSatisfy { $0 > 100_000 })
+        #expect(rates[IOClass.repair.rawValue] > 3 * rates[IOClass.move.rawValue])
+    }
+
+    @Test func eachClassHasItsFloor() {
+        let disk = Disk()
+        disk.run([], strain: 500)
+        let floors = IOClass.allCases.map { disk.budget.rate(of: $0) >> 20 }
+        #expect(floors == [24, 64, 16, 1, 16])
+    }
+
+    @Test func aSlowMoveDelaysNoOtherClassAndANewLimitEndsItsWait() {
+        let disk = Disk(limit: 4 << 10)
+        disk.budget.charge(.move, bytes: 1 << 20, peer: nil, now: disk.now)
+        disk.run([])
+        disk.budget.setLimit(4 << 10)
+        #expect(disk.grant(.move) == nil)
+        #expect(disk.grant(.repair)?.bytes == 512 << 10)
+        #expect(disk.grant(.verify)?.bytes == 8 << 20)
+        #expect(disk.grant(.scan)?.bytes == 8 << 20)
+        disk.budget.setLimit(mebibyte)
+        #expect(disk.grant(.move)?.bytes == 64 << 10)
+    }
+
+    @Test func servingDoesNotSlowReceiving() {
+        let rates = Disk(limit: 8 * mebibyte).run([.move], serves: true)
+        #expect(isNear(rates[0], 8 * mebibyte))
+    }
+
+    @Test func unchargedGrantsAreSpacedAndLeakNothing() {
+        let disk = Disk(limit: 4 << 10)
+        #expect(disk.grant(.move)?.bytes == 16 << 10)
+        #expect(disk.grant(.move) == nil)
+        disk.now = disk.now + .milliseconds(63)
+        #expect(disk.grant(.move) != nil)
+        disk.budget.charge(.move, bytes: 0, peer: nil, now: disk.now)
+        #expect(disk.grant(.move) != nil)
+    }
+
+    @Test func latencyDuringACopyIsNoBaselineUnlessSlowingDownDoesNotHelp() {
+        let disk = Disk()
+        disk.run([.scan], strain: 10)
+        #expect(!disk.budget.disturbsClients)
+        disk.budget.didServe(bytes: 8 << 20)
+        #expect(disk.budget.disturbsClients)
+        disk.run([.move], seconds: 25, strain: 300)
+        #expect(disk.budget.disturbsClients)
+        disk.run([.move], strain: 300)
+        #expect(!disk.budget.disturbsClients)
+    }
+
+    @Test(arguments: [0, 1, .max] as [UInt64]) func anyPeerLimitButZeroIsUsable(limit: UInt64) {
+        let sent = PeerLoad(strain: .max, limit: limit)
+        var writer = ByteWriter()
+        sent.encode(into: &writer)
+        let received = writer.bytes.withUnsafeBytes { (buffer) -> PeerLoad? in
+            var reader = ByteReader(buffer)
+            return try? PeerLoad(from: &reader)
+        }
+        #expect(received == (limit == 0 ? nil : sent))
+        #expect(Disk().run([.move], peer: received)[0] > 0)
+    }
+}

@@ -1,0 +1,32 @@
+import KVBase
+import NodeCore
+import QuorumCore
+import Testing
+
+@Suite struct KeeperChoiceTests {
+    private let settled = QuorumPlacement(
+        epoch: Epoch(1), owners: [ReplicaID(1), ReplicaID(2), ReplicaID(3)],
+        substitutes: [ReplicaID(5)])
+
+    /// Those of `up` that take the role.
+    private func keepers(_ placement: QuorumPlacement, _ level: Level, up: [UInt32]) -> [UInt32] {
+        let replicas = up.map { ReplicaID($0) }
+        return up.filter { number in
+            placement.isKeeper(ReplicaID(number), at: level) { replicas.contains($0) }
+        }
+    }
+
+    @Test(arguments: [Level.fifth, .sixth]) func theFirstOwnerThatIsUpIsTheKeeper(level: Level) {
+        #expect(keepers(settled, level, up: [1, 2, 3, 4, 5]) == [1])
+        #expect(keepers(settled, level, up: [2, 3, 5]) == [2])
+        #expect(keepers(settled, level, up: [4, 5]).isEmpty)
+    }
+
+    @Test func ownersThatStayComeFirstFromTheSixthLevel() {
+        let filling = settled.filling(ReplicaID(4), for: ReplicaID(1))
+        #expect(keepers(filling, .fifth, up: [1, 2, 3, 4]) == [1])
+        #expect(keepers(filling, .sixth, up: [1, 2, 3, 4]) == [2])
+        #expect(keepers(filling, .sixth, up: [1, 4]) == [1])
+        #expect(keepers(filling, .sixth, up: [4]) == [4])
+    }
+}
