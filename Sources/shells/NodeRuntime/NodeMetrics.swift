@@ -29,6 +29,8 @@ struct NodeMetrics: Sendable {
     let snapshotsNotReceived: Counter
     let snapshotBytesSent: Counter
     let snapshotBytesReceived: Counter
+    let spilledBytes: Gauge
+    let spillBytesRead: Counter
     let groupQueueFull: Counter
     let copyQueueFull: Counter
     let engineChecksumFailures: Counter
@@ -135,6 +137,10 @@ struct NodeMetrics: Sendable {
         }
         snapshotBytesSent = snapshotBytes("sent")
         snapshotBytesReceived = snapshotBytes("received")
+        spilledBytes = registry.gauge(
+            "kvnode_log_spill_bytes", "Log entries kept on disk for replicas that are behind.")
+        spillBytesRead = registry.counter(
+            "kvnode_log_spill_read_bytes_total", "Spilled log entries read for followers.")
         func shed(_ reason: String) -> Counter {
             registry.counter(
                 "kvnode_requests_shed_total", "Requests refused because a queue was full.",

@@ -31,6 +31,7 @@ final class Disk {
     var widePages = 0
     let transferThreads: TransferThreads
     let scheduler: DiskScheduler
+    let spills: LogSpills
     let probes: DiskProbes
     let scrub: DiskScrub
     /// By the loop's clock; the origin while that is not settled.
@@ -117,6 +118,7 @@ final class Disk {
         surveyor = try WorkerThread(name: "disk\(index)-survey")
         lister = try WorkerThread(name: "disk\(index)-list")
         transferThreads = try TransferThreads(disk: index)
+        spills = try LogSpills(disk: index, path: path, metrics: metrics)
         probes = try DiskProbes(disk: index)
         scrub = try DiskScrub(disk: index, directory: path, bytesPerSecond: scrubBytesPerSecond)
         scheduler = DiskScheduler(metrics: metrics.backgroundIO.register(disk: path))
@@ -271,9 +273,9 @@ final class Disk {
                 guard position.index <= replica.core.lastPosition.index else { continue }
                 let needed = replica.isLed ? backedUp : nil
                 let bound = needed.map { $0[replica.group] ?? LogPosition() } ?? position
-                log.release(
-                    group: replica.group, upTo: bound.index < position.index ? bound : position)
-                replica.step(.compact(upTo: position.index))
+                spills.compact(
+                    replica, upTo: position.index,
+                    releasing: bound.index < position.index ? bound : position)
             }
             // The new segment needs a little room before the old ones go.
             if trimsLog, !FileSystemSize.lacks(1 << 20, at: path) {
@@ -435,6 +437,7 @@ final class Disk {
         surveyor.finish()
         lister.close()
         transferThreads.close()
+        spills.close()
         probes.close()
         worker.finish()
         reclaimer.finish()

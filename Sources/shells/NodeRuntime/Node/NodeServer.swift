@@ -211,6 +211,7 @@ final class NodeServer: LoopService {
         }
         // What recovery found to be amended in the log goes there first.
         for replica in replicas.elements { replica.step(.restarted) }
+        for disk in disks { disk.spills.start(on: disk, of: self) }
         publishStatus()
         startTicks()
         loop.schedule(after: Self.heartbeatInterval, repeating: Self.heartbeatInterval) {
@@ -295,6 +296,7 @@ final class NodeServer: LoopService {
     private func everySecond() {
         for disk in disks where disk.failure == nil {
             disk.measure()
+            disk.spills.enforceLimits(on: disk, of: self)
             disk.reclaimIfDue()
             disk.relieveTree()
             if let warning = disk.log.takeWarning() { log.warning(warning) }

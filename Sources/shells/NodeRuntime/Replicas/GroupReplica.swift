@@ -308,6 +308,7 @@ final class GroupReplica {
                 from: LogPosition(index: proposed.first, term: proposed.term), at: node.now)
         }
         guard effects.hasOutcomes else { return effects.removeAll() }
+        if !effects.spills.isEmpty { disk.spills.perform(effects.spills, of: self) }
         let refusedProposals = effects.proposalsRefused
         let ready = effects.readsReady
         let refused = effects.readsRefused
