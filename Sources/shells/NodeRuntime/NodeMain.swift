@@ -48,7 +48,11 @@ public enum NodeMain {
         Setting(
             "log.retain", .bytes(0...4 << 30), default: "16MiB",
             help: "Log bytes per group kept in memory for followers that lag; one that lags further"
-                + " gets a snapshot."),
+                + " is served from disk (log.spill)."),
+        Setting(
+            "log.spill", .bytes(0...1 << 50), default: "1TiB",
+            help: "Most log bytes kept on each disk for replicas that are behind, and never more"
+                + " than a tenth of the disk. Beyond it they get a snapshot; 0 keeps none."),
         Setting(
             "hints.max", .bytes(0...1 << 50), default: "10GiB",
             help:
@@ -155,6 +159,7 @@ extension NodeSettings {
         isSpare = settings.boolean("spare")
         (checkpointBytes, copyBytesPerSecond, slowRequest) = (0, 0, .zero)
         retainedBytes = settings.integer("log.retain")
+        spillBytes = settings.integer("log.spill")
         hintsBytes = UInt64(settings.integer("hints.max"))
         cacheBytes = settings.integer("cache")
         readThreads = settings.integer("read.threads")

@@ -25,6 +25,8 @@ struct NodeSettings: Sendable {
     var checkpointBytes: Int
     /// Entries kept in memory behind that point for followers that lag a little.
     var retainedBytes: Int
+    /// Most bytes of entries kept on each disk for replicas that are further behind.
+    var spillBytes: Int
     /// Of records that are kept for others.
     var hintsBytes: UInt64
     /// Memory for decompressed blocks of all LSM engines of the node together.
