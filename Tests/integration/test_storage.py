@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from conftest import _running, wait_for
+from test_metrics import value
 
 
 def table_bytes(*directories):
@@ -77,11 +78,18 @@ def test_follower_that_lags_far_gets_a_snapshot(small_log_cluster, engine):
     cluster.wait_until_equal()
 
 
-def test_snapshot_is_repeated_when_the_receiver_dies(small_log_cluster):
-    cluster = small_log_cluster
+@pytest.fixture
+def slow_snapshot_cluster(tmp_path):
+    """Like `small_log_cluster`, with snapshots slow enough to be interrupted."""
+    yield from _running(tmp_path / "cluster", "--disks", "2", "--groups", "4", environment={
+        "KVNODE_LOG_CHECKPOINT": "256KiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_LOG_SPILL": "0", "KVNODE_COPY_RATE": "8MiB"})
+
+
+def test_snapshot_is_repeated_when_the_receiver_dies(slow_snapshot_cluster):
+    cluster = slow_snapshot_cluster
     client = cluster.redis()
     client.execute_command("KV.CREATE", "t")
-    records = fill(client, "t", 12000, size=600)
+    records = fill(client, "t", 12000, size=2400)
     lagging = follower_of(cluster, "t")
     cluster.keep_away(lagging)
     records |= fill(client, "t", 4000, prefix="later")
@@ -99,10 +107,11 @@ def test_snapshot_is_repeated_when_the_receiver_dies(small_log_cluster):
 
 @pytest.mark.parametrize("engine", ["LSM", "BTREE"])
 @pytest.mark.extended_cases("BTREE", "LSM")
-def test_nothing_of_an_interrupted_snapshot_stays(small_log_cluster, engine):
+def test_nothing_of_an_interrupted_snapshot_stays(slow_snapshot_cluster, engine):
     """A record that came with a snapshot which was interrupted, and that was deleted before the next
     one, must not come back."""
-    cluster = small_log_cluster
+    cluster = slow_snapshot_cluster
+    cluster.wait_until_risen()
     client = cluster.redis(timeout=30)
     client.execute_command("KV.CREATE", "t", "ENGINE", engine)
     early = fill(client, "t", 40000, size=1200, prefix="a")
@@ -112,6 +121,8 @@ def test_nothing_of_an_interrupted_snapshot_stays(small_log_cluster, engine):
     log = cluster.directory / "logs" / f"{lagging}.log"
     cluster.start(lagging)
     wait_for(lambda: "receiving a snapshot" in log.read_text(), what="the start of a snapshot")
+    wait_for(lambda: value(cluster.daemons[lagging], "kvnode_background_bytes_total", **{"class": "repair"}) > 8 << 20,
+             what="the first slices")
     # An orderly end makes durable what came so far.
     cluster.kill(lagging, signal_number=signal.SIGTERM)
     assert "snapshot installed" not in log.read_text(), "the snapshot was too quick"
