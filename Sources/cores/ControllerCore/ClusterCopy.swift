@@ -61,8 +61,8 @@ public struct ClusterCopy: Hashable, Sendable {
                     && controller.isOfLed(record.key)
         }
         members = controller.members()
-        shardPace = controller.operations.shardPace
-        replicaPace = controller.operations.replicaPace
+        shardPace = controller.operations.rates.shard
+        replicaPace = controller.operations.rates.replica
     }
 
     // MARK: Bytes

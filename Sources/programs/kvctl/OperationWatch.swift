@@ -5,7 +5,8 @@ import OperatorClient
 
 /// Polls an operation until it has ended. Polling changes nothing, so the watcher may go at any time.
 struct OperationWatch {
-    private static let intervalMilliseconds = 200
+    /// The pause between polls grows by a millisecond each time, so that a short operation is not waited for long.
+    private static let intervalMilliseconds = 25...200
     /// A controller that restarts is waited for this long.
     private static let absenceSecondsMax = 60.0
     private static let barWidth = 20
@@ -26,6 +27,7 @@ struct OperationWatch {
         var lastWords = ""
         var lastCause = ""
         var absentSince: UInt64?
+        var interval = Self.intervalMilliseconds.lowerBound
         while true {
             let now = Deadline.now()
             do throws(Failure) {
@@ -61,7 +63,8 @@ struct OperationWatch {
                     Terminal.redrawMessage("operation \(id): waits for a controller")
                 }
             }
-            if signals.waitForStop(milliseconds: Self.intervalMilliseconds) {
+            interval = min(interval + 1, Self.intervalMilliseconds.upperBound)
+            if signals.waitForStop(milliseconds: interval) {
                 if Terminal.errorIsTTY { Terminal.redrawMessage("") }
                 throw Failure(
                     .interrupted, "operation \(id) goes on; to see its end: kvctl ops watch \(id)")

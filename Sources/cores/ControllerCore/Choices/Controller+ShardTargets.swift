@@ -88,6 +88,11 @@ extension Controller {
             guard let lack = places.lackOfRoom(at: place, for: bytes, room) else { continue }
             return "\(name(place.node)) has \(lack)"
         }
+        if room == .beyondReserve, let capacity = capacity(of: group.record.id),
+            !capacity.hasRoom(for: bytes)
+        {
+            return "it \(capacity.predicate)"
+        }
         return nil
     }
 

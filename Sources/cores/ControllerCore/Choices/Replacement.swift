@@ -52,7 +52,9 @@ extension Controller {
             if record.kind.bringsReplica {
                 let isComing = record.step != .swapping && record.step != .retracting
                 let bytes = isComing ? bytesToCopy(of: record.group) : 0
-                places.take(record.new, bytes: bytes - min(bytes, status.copied.bytes))
+                places.take(
+                    status.destination ?? record.new,
+                    bytes: bytes - min(bytes, status.copied.bytes), isReceiving: true)
             } else if let work = record.work, work.moving != .none, !work.isTurned,
                 [.forming, .splitting, .switching, .copying].contains(record.step)
             {
@@ -81,7 +83,7 @@ extension Controller {
         var wish = ReplicaPlaces.Wish(
             group: id, bytes: bytes, preference: preference,
             beside: group.stored.places.filter { $0.replica != old.replica }.map(\.node),
-            from: old.node, heir: heir ?? self.heir(of: old.node), only: only,
+            from: old.node, heir: heir ?? self.heir(of: old.node, avoiding: avoided), only: only,
             avoided: avoided, room: room)
         let (other, passed) = places.best(for: wish)
         let skipped = passed.filter { $0.node == only || nodes[$0.node]?.wasWiped != true }
@@ -132,18 +134,18 @@ extension Controller {
     }
 
     /// Whether the node that takes over is a spare, or stands in for the old one already.
-    func isStandIn(_ plan: Replacement) -> Bool {
+    func isStandIn(_ plan: Replacement, avoiding avoided: [NodeID] = []) -> Bool {
         nodes[plan.node]?.record.isSpare == true
-            || !plan.isAddition && plan.node == heir(of: plan.old.node)
+            || !plan.isAddition && plan.node == heir(of: plan.old.node, avoiding: avoided)
     }
 
     /// The former spare that last took over a replica of `node`.
-    private func heir(of node: NodeID) -> NodeID {
+    private func heir(of node: NodeID, avoiding avoided: [NodeID] = []) -> NodeID {
         let last = operations.elements.last {
             $0.record.kind == .replaceReplica && $0.record.old.node == node && $0.record.wasSpare
-                && ($0.record.step == .done || !$0.record.isFinished)
+                && $0.destination.map { !avoided.contains($0.node) } == true
         }
-        return last?.record.new.node ?? .none
+        return last?.destination?.node ?? .none
     }
 
     // MARK: Words

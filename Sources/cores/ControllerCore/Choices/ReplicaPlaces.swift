@@ -38,6 +38,8 @@ struct ReplicaPlaces: Sendable {
         var awaitedBytes: UInt64 = 0
         /// Those on their way included.
         var replicas = 0
+        /// An operation is filling a new replica there.
+        var isReceiving = false
 
         /// Once everything has arrived that is on its way.
         var roomBytes: UInt64? { freeBytes.map { $0 - min($0, awaitedBytes) } }
@@ -119,10 +121,11 @@ struct ReplicaPlaces: Sendable {
     // MARK: What is there
 
     /// A replica is there, or on its way with so many bytes.
-    mutating func take(_ place: Placement, bytes: UInt64 = 0) {
+    mutating func take(_ place: Placement, bytes: UInt64 = 0, isReceiving: Bool = false) {
         sites.update(place.node) { site in
             guard Int(place.disk) < site.disks.count else { return }
             site.disks[Int(place.disk)].replicas += 1
+            if isReceiving { site.disks[Int(place.disk)].isReceiving = true }
         }
         if bytes > 0 { expect(bytes, at: place) }
     }
@@ -263,9 +266,9 @@ struct ReplicaPlaces: Sendable {
 
     private struct Lack: Error { var reason: String }
 
-    /// Of the healthy disks with room the one that is least full and holds the fewest replicas.
+    /// Of the healthy disks with room the one that is least full and holds the fewest replicas; of equals, an idle one.
     private func disk(of site: Site, _ wish: Wish) -> Result<Int, Lack> {
-        var best: (rank: (Int, UInt64, Int), index: Int)?
+        var best: (rank: (Int, UInt64, Int, Int), index: Int)?
         var lack = "no healthy disk"
         for (index, disk) in site.disks.enumerated() where disk.isHealthy {
             guard hasRoom(disk, for: wish.bytes, wish.room) else {
@@ -273,7 +276,7 @@ struct ReplicaPlaces: Sendable {
                 continue
             }
             let isTight = !hasRoom(disk, for: wish.bytes, .beyondReserve)
-            let rank = (isTight ? 1 : 0, disk.fullness, disk.replicas)
+            let rank = (isTight ? 1 : 0, disk.fullness, disk.replicas, disk.isReceiving ? 1 : 0)
             if best.map({ rank < $0.rank }) ?? true { best = (rank, index) }
         }
         return best.map { .success($0.index) } ?? .failure(Lack(reason: lack))
@@ -309,6 +312,13 @@ struct ReplicaPlaces: Sendable {
     /// Free space for a copy of `bytes`: half as much again is for the snapshot that is compacted while it
     /// arrives.
     static func bytesNeeded(for bytes: UInt64) -> UInt64 { bytes + bytes / 2 + (256 << 20) }
+
+    /// The largest copy for which such a disk has room.
+    static func bytesFitting(onEmptyDiskOf total: UInt64, reservedPercent: UInt64) -> UInt64 {
+        min(
+            (total - min(total, bytesNeeded(for: 0))) / 3 * 2, total - total / 100 * reservedPercent
+        )
+    }
 
     private func reserve(of disk: Disk) -> UInt64 { disk.totalBytes / 100 * reservedPercent }
 }

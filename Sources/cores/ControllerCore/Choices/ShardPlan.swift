@@ -95,6 +95,8 @@ struct ShardProgress: Sendable {
     var verifyAgainAt: Instant = .origin
     /// How often digests were asked for.
     var verifications: UInt64 = 0
+    /// The verification was paused at some time.
+    var wasPaused = false
 }
 
 /// Parts of `switching` (fence, activate; finish where the fence came too late) and of `declining`

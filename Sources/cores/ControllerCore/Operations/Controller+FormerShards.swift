@@ -37,9 +37,10 @@ extension Controller {
         var underWay = 0
         for status in leftovers.former.elements {
             let id = status.record.operation
+            if status.moveEnd == nil { noteEnd(ofMove: id) }
             if !wanted.contains(id) {
                 guard isPast(status.record.since, by: runtime.time(.releaseAfter), now: now),
-                    underWay < runtime[.movesMax]
+                    underWay < runtime[.movesMax], !keepsForMember(id, now: now)
                 else {
                     // What nobody goes on with must not keep others from the same owner.
                     if status.provesOwner != nil { leftovers.update(id) { $0.restart() } }
@@ -71,6 +72,38 @@ extension Controller {
             leader, .shard(record.group, .release(record.shard, record.epoch)), .former(id))
         keep(sent, of: id, now: now)
         leftovers.update(id) { $0.isReleasing = true }
+    }
+
+    // MARK: Members that missed the move
+
+    /// In multiples of `release.after`: how long a copy stays for such a member.
+    private static let absenceFactor: UInt64 = 10
+
+    private mutating func noteEnd(ofMove id: OperationID) {
+        guard let target = operations[id]?.record.work?.target, let leader = serving(target),
+            let group = groups[target], let place = group.placementIndex(node: leader),
+            let index = group.reports[place]?.commit
+        else { return }
+        leftovers.update(id) { $0.moveEnd = (target, index) }
+    }
+
+    /// From level 6 on the log does not carry the moved records. A member that was away pulls them from the former
+    /// copy, and without that needs a copy of its whole group.
+    private mutating func keepsForMember(_ id: OperationID, now: Instant) -> Bool {
+        guard level >= .sixth, let status = leftovers.former[id], let end = status.moveEnd,
+            let group = groups[end.group], tables.isActive(status.record.table),
+            !status.isDisputed, runtime[.releaseAfter] > 0
+        else { return false }
+        let isOverdue = isPast(
+            status.record.since, by: runtime.time(.releaseAfter) * Self.absenceFactor, now: now)
+        for (place, report) in zip(group.record.placements, group.reports) {
+            guard report?.lastIndex ?? .none < end.index, let node = nodes[place.node],
+                !node.wasWiped, !isOverdue || node.isInMaintenance
+            else { continue }
+            note("\(node.record.name) missed the move, and needs it to catch up", ofFormer: id)
+            return true
+        }
+        return false
     }
 
     // MARK: The proof

@@ -191,13 +191,17 @@ extension Controller {
 
     // MARK: Driving
 
-    /// Starts the next part when the last one has ended.
+    /// Starts parts, and ends when the node holds nothing.
     mutating func pumpNode(
         _ status: OperationStatus, now: Instant, into effects: inout ControllerEffects
     ) {
         let record = status.record
         let parts = operations.open.filter { $0.record.parent == record.id }
-        guard parts.isEmpty, let node = nodes[record.old.node] else { return }
+        guard let node = nodes[record.old.node] else { return }
+        guard parts.isEmpty else {
+            guard !record.isCancelled, !record.isPaused else { return }
+            return startParts(of: status, node, beside: parts, now: now, into: &effects)
+        }
         if record.isCancelled {
             return finish(
                 OperationChange(record: record), as: .cancelled,
@@ -218,11 +222,21 @@ extension Controller {
                 OperationChange(record: record), as: .done,
                 "\(node.record.name) holds no replica any more", now: now, into: &effects)
         }
+        startParts(of: status, node, beside: [], now: now, into: &effects)
+    }
+
+    /// One part for each target disk, in the order of the plan.
+    private mutating func startParts(
+        of status: OperationStatus, _ node: NodeStatus, beside parts: [OperationStatus],
+        now: Instant, into effects: inout ControllerEffects
+    ) {
+        let record = status.record
         guard now >= status.sendAgainAt else { return }
         operations.update(record.id) { $0.sendAgainAt = now + settings.commandTimeout }
         var obstacle = ""
-        let places = places(now: now)
-        for group in node.groups {
+        var places = places(now: now)
+        var busy = parts.map(\.record.new)
+        search: for group in node.groups where busy.count < runtime[.replacementsMax] {
             guard operations.working(on: group) == nil, let known = groups[group],
                 let index = known.placementIndex(node: record.old.node)
             else {
@@ -248,12 +262,14 @@ extension Controller {
             {
             case .failure(let error): obstacle = error.message
             case .success(let plan):
-                operations.update(record.id) { $0.note = "" }
-                return start(
+                if busy.contains(where: plan.new.sharesDisk) { break search }
+                busy.append(plan.new)
+                places.take(plan.new, bytes: plan.bytes, isReceiving: true)
+                start(
                     plan, origin: record.origin, reason: "part of operation \(record.id)",
                     parent: record.id, now: now, into: &effects)
             }
         }
-        operations.update(record.id) { $0.note = obstacle }
+        operations.note(busy.isEmpty ? obstacle : "", of: record.id)
     }
 }

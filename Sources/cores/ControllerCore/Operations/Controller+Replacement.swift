@@ -56,8 +56,7 @@ extension Controller {
         }
         // A swap cannot be taken back, and repair waits for it: it does not rest.
         if record.step != .retracting, record.step != .swapping, operations.isHeldBack(record) {
-            operations.rest(record.id, now: now)
-            return
+            return hold(status, leader: view?.node, now: now)
         }
         if record.step != .retracting, record.step != .swapping, view != nil,
             record.origin == RuleName.repair.rawValue,
@@ -66,6 +65,7 @@ extension Controller {
             return abandon(record, reason, now: now, &effects)
         }
         if record.step != .retracting, let reason = failure(of: record.new) {
+            if awaitsReturn(status, now: now) { return }
             return retarget(record, reason, now: now, into: &effects)
         }
         switch record.step {
@@ -102,6 +102,62 @@ extension Controller {
             }
         default: break
         }
+    }
+
+    /// Stops the copy of a paused replacement, and the clocks that would give its node up.
+    private mutating func hold(_ status: OperationStatus, leader: NodeID?, now: Instant) {
+        let record = status.record
+        operations.rest(record.id, now: now)
+        operations.update(record.id) { $0.newReplica = NewReplicaWatch() }
+        guard level >= .sixth, record.step != .creating, let leader,
+            now >= status.progress.holdAgainAt
+        else { return }
+        _ = outbox.command(leader, .holdFill(record.group, record.new.replica), .hold)
+        let again = now + settings.commandTimeout
+        operations.update(record.id) { $0.progress.holdAgainAt = again }
+    }
+
+    /// Whether the new replica's node is down, and worth waiting for. Copies resume from level 6 on.
+    private mutating func awaitsReturn(_ status: OperationStatus, now: Instant) -> Bool {
+        let record = status.record
+        guard level >= .sixth, [.adding, .catchingUp].contains(record.step),
+            let node = nodes[record.new.node],
+            node.health == .down, !node.wasWiped
+        else { return false }
+        operations.rest(record.id, now: now)
+        // The search for an alternative looks at every node, so it is not repeated with each tick.
+        guard now >= status.sendAgainAt else { return true }
+        let alternative = try? choose(
+            record.group, replacing: record.old, preference(of: record),
+            avoiding: record.avoided + [record.new.node], in: places(now: now)
+        ).get()
+        var watch = status.newReplica
+        guard
+            let left = watch.patience(
+                copiedBytes: status.copied.bytes,
+                copyTime: copyTime(of: status, silence: now - node.lastHeard, now: now),
+                hasAlternative: alternative != nil, now: now)
+        else { return false }
+        let again = now + settings.commandTimeout
+        operations.update(record.id) { status in
+            status.newReplica = watch
+            status.sendAgainAt = again
+            status.note =
+                "\(node.record.name) is down; the copy resumes if it returns within "
+                + "\(left.count / 1_000_000_000) s"
+        }
+        return true
+    }
+
+    /// How long the copy ran before its node fell silent. The stored time covers what earlier controllers saw.
+    private func copyTime(of status: OperationStatus, silence: Nanoseconds, now: Instant)
+        -> Nanoseconds
+    {
+        guard status.record.step == .catchingUp else { return .zero }
+        let (start, present) = (status.record.changedAt + silence.count / 1_000_000, wallClock(now))
+        let stored = min(
+            present - min(present, start), NewReplicaWatch.patienceMax.count / 1_000_000)
+        return max(status.copied.runningTime, .milliseconds(stored))
     }
 
     /// Why a new replica will never be ready, or nil.
@@ -160,9 +216,7 @@ extension Controller {
             $0.record.kind.bringsReplica && $0.record.id < record.id
                 && !$0.isProposed && !isHeldUp($0)
         }.map(\.record)
-        if let other = before.first(where: {
-            ($0.new.node, $0.new.disk) == (record.new.node, record.new.disk)
-        }) {
+        if let other = before.first(where: { $0.new.sharesDisk(with: record.new) }) {
             return "waits for operation \(other.id), which brings a replica to the same disk"
         }
         return before.count < runtime[.replacementsMax]
@@ -182,6 +236,13 @@ extension Controller {
             operations.rest(record.id, now: now)
             return
         }
+        if nodes[record.new.node]?.isLive != true {
+            operations.copy(record.id, now: now) { $0.interrupt() }
+        }
+        let shortage = groups.newcomers[record.new.replica]?.shortage.map {
+            $0.description(of: record.group, on: name(record.new.node))
+        }
+        if let shortage { operations.note(shortage, of: record.id) }
         let reached = member.snapshotBytes ?? member.match.rawValue
         if reached != status.reached {
             operations.update(record.id) { status in
@@ -194,12 +255,18 @@ extension Controller {
         {
             let seconds = (now - status.reachedAt).count / 1_000_000_000
             return retarget(
-                record, "\(name(record.new.node)) received nothing for \(seconds) s", now: now,
+                record, shortage ?? "\(name(record.new.node)) received nothing for \(seconds) s",
+                now: now,
                 into: &effects)
         }
         let last = view.report.lastIndex.rawValue
         let lag = last - min(last, member.match.rawValue)
-        guard member.match != .none, lag <= Self.caughtUpEntries,
+        var keepsUp = false
+        operations.update(record.id) {
+            keepsUp = $0.newReplica.keepsUp(
+                match: member.match, leaderLast: view.report.lastIndex, now: now)
+        }
+        guard member.match != .none, lag <= Self.caughtUpEntries, keepsUp || level < .sixth,
             let own = groups.newcomers[record.new.replica], own.state == .active,
             nodes[record.new.node]?.isLive == true
         else { return }
@@ -224,11 +291,13 @@ extension Controller {
             member.snapshotBytes
             ?? bytes(of: record.group).share(min(last, member.match.rawValue), of: last)
         operations.copy(record.id, now: now) { $0.reach(reached, now: now) }
+        // A copy that resumes repeats its last slices.
+        let resumes = level >= .sixth
         operations.update(record.id) { status in
             let most = status.copied.bytes
             let sent = member.snapshotBytes ?? most
             status.note =
-                sent < most
+                sent < (resumes ? most / 2 : most)
                 ? "the copy has started again, and has \(UInt64(100).share(sent, of: most)) % of what it had"
                 : ""
         }

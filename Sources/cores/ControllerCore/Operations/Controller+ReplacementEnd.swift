@@ -100,7 +100,7 @@ extension Controller {
             let (retired, restored) = release(record, "its node failed: \(record.outcome)")
             var next = record
             next.step = .creating
-            next.wasSpare = isStandIn(plan)
+            next.wasSpare = isStandIn(plan, avoiding: record.avoided)
             next.new = Placement(
                 replica: IDAllocators.take(&ids.replica), node: plan.node, disk: plan.disk)
             groups.forget(newcomer: record.new.replica)
@@ -141,7 +141,7 @@ extension Controller {
         let isUsed = operations.open.contains {
             $0.record.id != record.id && $0.record.kind.bringsReplica
                 && !$0.isProposed
-                && $0.record.new.node == record.new.node
+                && $0.destination?.node == record.new.node
         }
         guard record.wasSpare, !isUsed, let node = nodes[record.new.node], node.groups.isEmpty
         else { return (retired, []) }

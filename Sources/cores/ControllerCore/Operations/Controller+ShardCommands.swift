@@ -117,6 +117,8 @@ extension Controller {
     /// A group has another leader, or it began to serve: operations that wait for it go on at once.
     mutating func touchMoves(of group: GroupID) {
         for status in operations.open {
+            // A new leader knows of no pause.
+            operations.update(status.record.id) { $0.progress.holdAgainAt = .origin }
             guard let work = status.record.work,
                 work.source == group || work.target == group
                     || shards[work.shard]?.group == group
@@ -143,4 +145,6 @@ extension Controller {
 extension Placement {
     /// For operations that replace no replica.
     static let nowhere = Placement(replica: .none, node: .none, disk: 0)
+
+    func sharesDisk(with other: Placement) -> Bool { node == other.node && disk == other.disk }
 }

@@ -96,6 +96,7 @@ extension Controller {
         let id = status.record.id
         let report = shards.copies[shard.id].flatMap { $0.epoch == shard.epoch ? $0 : nil }
         if operations.isHeldBack(status.record) {
+            operations.rest(id, now: now)
             guard now >= status.progress.holdAgainAt, let leader = serving(work.target) else {
                 return
             }
@@ -103,11 +104,11 @@ extension Controller {
             let again = now + settings.commandTimeout
             operations.update(id) { status in
                 status.progress.holdAgainAt = again
-                status.reachedAt = now
                 status.note = ""
             }
             return
         }
+        if serving(work.target) == nil { operations.copy(id, now: now) { $0.interrupt() } }
         if let report {
             if report.bytes != status.reached || report.isThrottled {
                 operations.update(id) { status in

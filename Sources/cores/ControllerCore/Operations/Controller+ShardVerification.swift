@@ -11,6 +11,7 @@ extension Controller {
     ) {
         let record = status.record
         guard !operations.isHeldBack(record) else {
+            operations.update(record.id) { $0.progress.wasPaused = true }
             return addLateDigests(to: record, shard, in: work.target, now: now, into: &effects)
         }
         guard status.isConfirmed else {
@@ -22,6 +23,10 @@ extension Controller {
         }
         switch compare(shard, in: work.target, above: status.progress.verifiedAbove ?? .none) {
         case .agree(let replicas, let digest):
+            // Only an undisturbed verification predicts the next one. A reversal verifies more than it copied.
+            if status.progress.verifications <= 1, !status.progress.wasPaused, !work.isTurned {
+                operations.didVerify(work.bytes, in: now - status.reachedAt)
+            }
             advance(
                 record, to: .finishing,
                 "\(replicas) replicas of group \(work.target) agree on \(digest.records) records",
@@ -76,7 +81,7 @@ extension Controller {
     /// The first wait for digests. To ask again ends those under way, so it grows with the shard.
     func digestPatience(for shard: Shard) -> Nanoseconds {
         let bytes = max(shards.reports[shard.id]?.bytes ?? 0, shards.copies[shard.id]?.bytes ?? 0)
-        return settings.digestPatience + .seconds(min(3_600, bytes / (32 << 20)))
+        return settings.digestPatience + .seconds(min(14_400, bytes / (8 << 20)))
     }
 
     enum Comparison {

@@ -375,7 +375,11 @@ extension Controller {
         guard let progress = operations[id]?.restore else { return }
         let copied = progress.underWay.elements.filter { $0.phase != .finishing }
             .reduce(progress.bytes) { $0 + (shards.copies[$1.shard]?.bytes ?? 0) }
-        operations.copy(id, now: now) { $0.reach(copied, now: now) }
+        let isPaused = operations[id]?.record.isPaused == true
+        operations.copy(id, now: now) { progress in
+            progress.reach(copied, now: now)
+            if isPaused { progress.interrupt() }
+        }
     }
 
     // MARK: Telling

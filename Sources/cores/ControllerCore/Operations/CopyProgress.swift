@@ -4,25 +4,40 @@ import KVBase
 
 /// Never goes back: a snapshot that is sent again, or a leader that counts anew, shows nothing before it
 /// has come further.
+///
+/// Bytes arrive in slices, so time is measured from one arrival to another. Pauses and outages are left out.
 public struct CopyProgress: Sendable {
-    private static let window = Nanoseconds.seconds(10)
-    /// Over less time a pace tells nothing.
-    private static let spanMin = Nanoseconds.milliseconds(900)
-    private static let markDistance = Nanoseconds.milliseconds(500)
+    private struct Span {
+        var time = Nanoseconds.zero
+        var bytes: UInt64 = 0
+    }
+
+    /// A copy that has not advanced for this long has no rate.
+    private static let silenceMax = Nanoseconds.seconds(10)
+    private static let spanMin = Nanoseconds.seconds(5)
 
     public private(set) var bytes: UInt64 = 0
     public private(set) var records: UInt64 = 0
+    /// For how long this controller has seen it run.
+    private(set) var runningTime = Nanoseconds.zero
     /// As the one that copies now counts them.
     private var counted = (bytes: UInt64(0), records: UInt64(0))
-    /// What was reached when, at least half a second apart; of the last ten seconds.
-    private var marks: [(at: Instant, bytes: UInt64)] = []
+    /// Nil before the first arrival, and after an interruption.
+    private var advancedAt: Instant?
+    /// The rate is that of both. They grow with the copy: seconds say little about the next hours.
+    private var older = Span()
+    private var newer = Span()
 
     /// So much is there.
     mutating func reach(_ reached: UInt64, now: Instant) {
-        bytes = max(bytes, reached)
-        if let last = marks.last, now - last.at < Self.markDistance { return }
-        marks.append((now, bytes))
-        while let first = marks.first, now - first.at > Self.window { marks.removeFirst() }
+        guard reached > bytes else { return }
+        defer { (bytes, advancedAt) = (reached, now) }
+        guard let advancedAt else { return }
+        if newer.time >= Self.spanMin, newer.time * 4 >= runningTime {
+            (older, newer) = (newer, Span())
+        }
+        runningTime = runningTime + (now - advancedAt)
+        newer = Span(time: newer.time + (now - advancedAt), bytes: newer.bytes + (reached - bytes))
     }
 
     /// A leader counts what it copied since it leads; one that took over goes on where the last one was.
@@ -34,11 +49,12 @@ public struct CopyProgress: Sendable {
         reach(self.bytes + more, now: now)
     }
 
-    /// Over the last ten seconds; nil while nothing was copied in them, or it was not watched long enough.
+    /// The time until the next arrival says nothing about the rate.
+    mutating func interrupt() { advancedAt = nil }
+
+    /// Nil while the copy stands still, or was not watched long enough.
     public func bytesPerSecond(now: Instant) -> UInt64? {
-        guard let first = marks.first(where: { now - $0.at <= Self.window }), bytes > first.bytes,
-            now - first.at >= Self.spanMin
-        else { return nil }
-        return max(1, (bytes - first.bytes) * 1_000 / ((now - first.at).count / 1_000_000))
+        guard let advancedAt, now - advancedAt <= Self.silenceMax else { return nil }
+        return CopyRates.rate(of: older.bytes + newer.bytes, in: older.time + newer.time)
     }
 }

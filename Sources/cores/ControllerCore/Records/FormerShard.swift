@@ -65,6 +65,8 @@ public struct FormerShardStatus: Sendable {
     public internal(set) var note = ""
     /// Replicas of the present owner were found to differ.
     public internal(set) var isDisputed = false
+    /// The group that took the shard, and an index of its log that is not before the end of the move.
+    var moveEnd: (group: GroupID, index: LogIndex)?
     /// The shards that have its keys now, when the proof began; nil before.
     var owners: [Shard]?
     /// So many of them, from the first on, were proven.

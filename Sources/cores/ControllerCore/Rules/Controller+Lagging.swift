@@ -30,6 +30,8 @@ public struct Lag: Hashable, Sendable {
     /// Bytes of the snapshot under way; how many were begun since it last followed closely.
     var snapshotBytes: UInt64?
     var snapshots = 0
+    /// Of a snapshot that is no longer reported, was not installed, and may resume.
+    fileprivate var interruptedBytes: UInt64?
     /// No progress since then.
     var since: Instant
     /// The newest moment of whose entries it is known to lack none; nil: none since this controller began.
@@ -101,6 +103,12 @@ extension Controller {
                 continue
             }
             lag.take(member, entries, bound: runtime[.lagEntries], now: now)
+            // It pulls the slices of a shard no faster than its leader does, so it comes closer only afterwards.
+            if lag.isMoving, entries > runtime[.lagEntries],
+                shards.copies.elements.contains(where: { shards[$0.shard]?.group == report.group })
+            {
+                lag.restart(now: now)
+            }
             if lag.declaredAt != nil, lag.isMoving, entries <= runtime[.lagEntries] / 2 {
                 forgetLag(of: member.replica, now: now, into: &effects)
                 lag.declaredAt = nil
@@ -134,7 +142,7 @@ extension Controller {
                 guard let lag = rules.lags[place.replica] else { continue }
                 guard isJudged(group, index) else {
                     // What ails it is another matter, or nobody leads: it is given time again.
-                    rules.lags.update(place.replica) { $0.since = now }
+                    rules.lags.update(place.replica) { $0.restart(now: now) }
                     continue
                 }
                 // Others may have fallen behind a little later.
@@ -203,21 +211,31 @@ extension Lag {
             (goal, goalAt) = (LogIndex(match.rawValue + entries), now)
         }
         isClose = Self.isClose(levelAt, now: now)
-        let before = snapshotBytes
+        let before = snapshotBytes ?? interruptedBytes
         snapshotBytes = member.snapshotBytes
+        interruptedBytes = isMoving ? nil : before
         if let bytes = snapshotBytes {
-            let isNew = before.map { bytes < $0 } ?? true
+            // One that resumes falls back by its last slices only.
+            let isNew = before.map { bytes < $0 / 2 } ?? true
             if isNew { snapshots += 1 }
-            if isNew || bytes > before ?? 0, snapshots <= Self.snapshotsMax { since = now }
+            if isNew || bytes > before ?? 0, snapshots <= Self.snapshotsMax { restart(now: now) }
         }
-        if isMoving, entries <= bound {
-            since = now
-            lowest = entries
+        guard isMoving else { return }
+        if entries <= bound {
+            restart(now: now)
             snapshots = 0
-        } else if isMoving, entries + max(1, lowest / 50) <= lowest {
+        } else if entries + max(1, lowest / 500) <= lowest {
+            restart(now: now)
+        } else if lowest <= bound {
+            // Back after an interruption: it has to come closer than it is now, not than it was before.
             lowest = entries
-            since = now
         }
+    }
+
+    /// Progress is measured from here.
+    fileprivate mutating func restart(now: Instant) {
+        since = now
+        lowest = entries
     }
 
     fileprivate static func isClose(_ levelAt: Instant?, now: Instant) -> Bool {

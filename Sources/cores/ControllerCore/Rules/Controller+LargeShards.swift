@@ -98,7 +98,9 @@ extension Controller {
             && group.kind == GroupKind(table)
         {
             let id = group.record.id
-            guard serving(id) != nil, shards.isCounted(id), !operations.isBusy(id) else { continue }
+            guard serving(id) != nil, shards.isCounted(id), !operations.isBusy(id),
+                capacity(of: id)?.hasRoom(for: half) != false
+            else { continue }
             let bytes = shards.bytes(in: id)
             if best.map({ bytes < $0.bytes }) ?? true { best = (bytes, id) }
         }

@@ -63,6 +63,8 @@ extension Controller {
             else { return nil }
             return "group \(record.group) serves \(Self.counted(rate)) requests/s now"
         case .largeShard:
+            if capacity(of: record.group)?.isLarge == true { return nil }
+            if record.kind == .move { return "group \(record.group) is small enough now" }
             guard let bytes = record.work.flatMap({ shards.reports[$0.shard]?.bytes }),
                 bytes <= runtime[.splitBytes] / 5 * 4
             else { return nil }

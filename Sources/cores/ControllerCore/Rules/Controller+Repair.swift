@@ -162,13 +162,13 @@ extension Controller {
     // MARK: What is under way
 
     /// Whether an operation on replicas gets no further now: an operator holds it, nobody leads its group,
-    /// or no node can take what it moves. Such a one keeps nobody waiting.
+    /// its new node is down, or no node can take what it moves. Such a one keeps nobody waiting.
     func isHeldUp(_ status: OperationStatus) -> Bool {
         let record = status.record
         if operations.isHeldBack(record) { return true }
         if record.kind.bringsReplica {
             guard let group = groups[record.group], !group.record.isLed else {
-                return leaderView(of: record) == nil
+                return leaderView(of: record) == nil || nodes[record.new.node]?.health == .down
             }
             return !serves(group)
         }
@@ -177,7 +177,7 @@ extension Controller {
     }
 
     /// Whether an operation that changes a group's members is taken back for a replica that is lost there: when
-    /// it is paused, or when it moves a good replica and is begun again later.
+    /// it is paused or waits for its new node, or when it moves a good replica and is begun again later.
     func givesWay(_ status: OperationStatus, to damage: Repair.Damage) -> Bool {
         let record = status.record
         guard damage.need == .lost, record.kind.bringsReplica, !record.isCancelled,
@@ -186,6 +186,7 @@ extension Controller {
         let isRepair = record.origin == RuleName.repair.rawValue
         // An operator who pauses a repair means it.
         if operations.isHeldBack(record) { return !isRepair || record.old != damage.old }
+        if nodes[record.new.node]?.health == .down, record.old != damage.old { return true }
         guard record.origin != OperationRecord.operatorOrigin || record.parent != .none,
             let group = groups[record.group],
             let index = group.placementIndex(replica: record.old.replica)

@@ -13,6 +13,7 @@ extension Controller {
         withdrawProposals(now: now, into: &effects)
         relieveHotGroups(now: now, into: &effects)
         splitLargeShards(now: now, into: &effects)
+        relieveLargeGroups(now: now, into: &effects)
         joinColdShards(now: now, into: &effects)
         evenOut(now: now, into: &effects)
         dissolveEmptyGroups(now: now, into: &effects)

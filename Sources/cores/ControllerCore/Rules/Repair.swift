@@ -220,7 +220,7 @@ struct Repair: Sendable {
         for status in operations where !status.isProposed && status.record.work == nil {
             working[status.record.group] = status
         }
-        var taken = open.map(\.record.new.node)
+        var taken = open.map(\.record.new)
         // Who takes over from whom by this look: one spare stands in for one node.
         var heirs: [NodeID: NodeID] = [:]
         // A group takes one change at a time.
@@ -274,11 +274,12 @@ struct Repair: Sendable {
                 }
                 // What is taken back leaves its place to others.
                 guard
-                    !taken.contains(plan.node) || running?.record.new.node == plan.node
+                    !taken.contains(where: plan.new.sharesDisk)
+                        || running?.record.new.node == plan.node
                         || mode == .propose
                 else { continue }
                 room -= 1
-                taken.append(plan.node)
+                taken.append(plan.new)
                 if plan.isSpare { heirs[damage.old.node] = plan.node }
                 if let running {
                     acts.append(.takeBack(running.record, reason: damage.reason))

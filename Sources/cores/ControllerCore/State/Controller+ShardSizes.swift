@@ -73,19 +73,15 @@ extension Controller {
 
     // MARK: How long copies take
 
-    /// About how many seconds the copy of a shard's records takes, at the pace of the newest copy that
-    /// was watched; nil when there was none.
+    public var copyRates: CopyRates { operations.rates }
+
+    /// About how many seconds it takes to copy and verify a shard's records; nil when no copy was timed.
     public func secondsToCopy(shardBytes: UInt64) -> UInt64? {
-        Self.seconds(shardBytes, at: operations.shardPace)
+        copyRates.seconds(toMove: shardBytes)
     }
 
-    /// Likewise of a group's records to a new replica.
-    public func secondsToCopy(replicaBytes: UInt64) -> UInt64? {
-        Self.seconds(replicaBytes, at: operations.replicaPace)
-    }
-
-    private static func seconds(_ bytes: UInt64, at pace: UInt64?) -> UInt64? {
-        if bytes == 0 { return 0 }
-        return pace.map { (bytes + $0 - 1) / $0 }
+    /// Likewise to fill the new replicas of these plans.
+    public func secondsToCopy(replicas plans: [Replacement]) -> UInt64? {
+        copyRates.seconds(toFill: plans, parallelMax: runtime[.replacementsMax])
     }
 }

@@ -142,6 +142,9 @@ extension Controller {
     mutating func newShards(
         of table: Table, _ ranges: [KeyRange], on eligible: [GroupID]
     ) throws(DatabaseError) -> [Shard] {
+        // A quorum table never moves a shard, so it needs all of its groups from the start.
+        let small = eligible.filter { table.quorum != nil || capacity(of: $0)?.isLarge != true }
+        let eligible = small.isEmpty ? eligible : small
         let assignment: [GroupID]
         switch table.partitioning {
         case .range:

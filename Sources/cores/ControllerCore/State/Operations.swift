@@ -12,6 +12,8 @@ public struct OperationStatus: Sendable {
     fileprivate(set) var isStored = false
     /// The step of that newer record.
     fileprivate var storing = OperationRecord.Step.forming
+    /// Its new replica.
+    fileprivate var storingNew: Placement?
     /// The newest command; 0 for none.
     var command: UInt64 = 0
     /// A command of this step may have been sent, by this controller or one before it.
@@ -27,6 +29,7 @@ public struct OperationStatus: Sendable {
     public internal(set) var reachedAt: Instant
     /// Of the step's copy, if it makes one.
     public fileprivate(set) var copied = CopyProgress()
+    var newReplica = NewReplicaWatch()
     /// Who waits until the record is stored.
     var requests: [RequestID] = []
     /// Cancellations that wait until nothing is on its way to the store.
@@ -50,6 +53,16 @@ public struct OperationStatus: Sendable {
         }
     }
 
+    /// Where it brings or brought a replica; nil if it has given up. A record that is being stored counts already:
+    /// the parts of one operation end, or choose another node, in the same step.
+    var destination: Placement? {
+        let step = isStoring ? storing : record.step
+        return step == .cancelled || step == .failed ? nil : storingNew ?? record.new
+    }
+
+    /// Of a restore: the bytes of the shards that are complete.
+    public var verifiedBytes: UInt64 { restore?.bytes ?? 0 }
+
     var isProposed: Bool { record.step == .proposed }
 
     /// Whether it takes all replicas off the node.
@@ -71,10 +84,7 @@ struct Operations: RecordKeeper, Sendable {
     private(set) var next: UInt32
     /// Want a look in this step.
     private var woken: [OperationID] = []
-    /// Bytes per second of the newest copy of a shard, and of a group to a new replica, that was watched
-    /// long enough; nil when none was.
-    private(set) var shardPace: UInt64?
-    private(set) var replicaPace: UInt64?
+    private(set) var rates = CopyRates()
 
     /// As the store has them.
     init(_ operations: [OperationRecord], next: UInt32, now: Instant) {
@@ -166,6 +176,7 @@ struct Operations: RecordKeeper, Sendable {
         update(record.id) { status in
             status.isStoring = true
             status.storing = record.step
+            status.storingNew = record.new
             // The outcome of a command of the same step still counts.
             if status.record.step != record.step {
                 ended =
@@ -203,6 +214,7 @@ struct Operations: RecordKeeper, Sendable {
             status.reached = 0
             status.reachedAt = now
             status.copied = CopyProgress()
+            status.newReplica = NewReplicaWatch()
             status.progress = ShardProgress()
             status.restore = nil
             status.marks = nil
@@ -222,7 +234,16 @@ struct Operations: RecordKeeper, Sendable {
     mutating func note(_ text: String, of id: OperationID) { update(id) { $0.note = text } }
 
     /// What held it up until now does not count against it.
-    mutating func rest(_ id: OperationID, now: Instant) { update(id) { $0.reachedAt = now } }
+    mutating func rest(_ id: OperationID, now: Instant) {
+        update(id) { status in
+            status.reachedAt = now
+            status.copied.interrupt()
+        }
+    }
+
+    mutating func didVerify(_ bytes: UInt64, in time: Nanoseconds) {
+        rates.didVerify(bytes, in: time)
+    }
 
     /// Something of its copy has arrived.
     mutating func copy(_ id: OperationID, now: Instant, _ body: (inout CopyProgress) -> Void) {
@@ -231,7 +252,7 @@ struct Operations: RecordKeeper, Sendable {
             guard status.record.restore == nil,
                 let pace = status.copied.bytesPerSecond(now: now)
             else { return }
-            if status.record.work == nil { replicaPace = pace } else { shardPace = pace }
+            if status.record.work == nil { rates.replica = pace } else { rates.shard = pace }
         }
     }
 

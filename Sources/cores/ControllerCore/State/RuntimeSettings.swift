@@ -10,7 +10,7 @@ public enum RuleName: String, CaseIterable, Sendable {
     case repair = "repair"
     /// Splits or moves shards of groups with too many requests.
     case hotShard = "split.hot"
-    /// Splits shards with too many bytes.
+    /// Splits shards with too many bytes, and moves shards out of groups with too many.
     case largeShard = "split.large"
     /// Joins what a split made and nobody needs any more.
     case coldShards = "merge.cold"
@@ -185,7 +185,8 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
             "replace replicas of nodes that stay down, of failed disks and that lag; add lacking ones; "
                 + "part those that share a zone needlessly"
         case .splitHot: "split or move shards of groups with more requests than split.rate"
-        case .splitLarge: "split shards with more bytes than split.bytes"
+        case .splitLarge:
+            "split shards with more bytes than split.bytes; keep groups small enough to be replaced"
         case .mergeCold: "merge shards that a split made and that nearly nobody uses"
         case .rebalance: "even out load and bytes of groups, and replicas of nodes"
         case .repairAfter: "how long a node is down before repair begins"

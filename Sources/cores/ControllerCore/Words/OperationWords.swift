@@ -1,5 +1,8 @@
 // Kinds and steps of operations in words for people; programs get the names of the cases.
 
+import KVBase
+import ShardCore
+
 /// Cases with a name for programs, their own, and words for people.
 public protocol Worded: CaseIterable {
     var words: String { get }
@@ -54,4 +57,11 @@ extension OperationRecord.Step: Worded {
 
     /// What follows `operation 17`: `is done`, `has failed`.
     public var predicate: String { self == .failed ? "has failed" : "is \(words)" }
+}
+
+extension SpaceShortage {
+    public func description(of group: GroupID, on node: String) -> String {
+        "the copy of group \(group) does not fit on \(node): it needs \(quantity(neededBytes)), "
+            + "and the disk has room for \(quantity(availableBytes))"
+    }
 }

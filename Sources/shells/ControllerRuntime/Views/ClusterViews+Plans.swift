@@ -137,7 +137,7 @@ extension ClusterViews {
             pause: isLeader
                 ? "some 10 ms, while the leader hands over to another of the group's nodes"
                 : "none",
-            bytes: bytes, seconds: controller.secondsToCopy(replicaBytes: bytes),
+            bytes: bytes, seconds: controller.secondsToCopy(replicas: plans),
             replacements: replacements(plans),
             groups: [], nodes: Array(nodes.elements), skipped: [])
     }

@@ -59,7 +59,7 @@ extension ClusterViews {
             var part: UInt64? = 0
             switch step {
             case .replica(let replacement, _):
-                part = controller.secondsToCopy(replicaBytes: replacement.bytes)
+                part = controller.secondsToCopy(replicas: [replacement])
             case .shard(let move, _):
                 part = move.bytes.flatMap { controller.secondsToCopy(shardBytes: $0) }
             case .leader: break

@@ -238,6 +238,7 @@ extension ClusterViews {
             add("RK031", "notice", "automatic repair is off", "kvctl config set repair auto")
         }
         findings += operationFindings() + dataBackupFindings() + leaderlessFindings()
+        findings += spaceFindings()
         findings += controller.patterns.compactMap(finding)
         if looksAhead, let split = FindingView.splitKeyspace(controller.keyspace.shards) {
             findings.append(split)
@@ -392,6 +393,9 @@ extension ClusterViews {
         guard !parts.isEmpty else { return nil }
         parts += group.reports.compactMap { $0?.failure }.filter { !$0.isEmpty }
         let canReplace = controller.canReplace(in: id)
+        let catchingUp =
+            group.reports.contains { $0?.shortage != nil }
+            ? "it lacks the disk space to catch up (RK015)" : "it is catching up: kvctl wait"
         let remedy =
             group.lacking > 0
             ? "start another node" + (canReplace ? ", or: kvctl replica add \(id)" : "")
@@ -404,7 +408,7 @@ extension ClusterViews {
                 return canReplace
                     ? "\(start), or: kvctl replace --group \(id) --replica \(Shell.quote(node))"
                     : "\(start): nobody can take over from it now, see: kvctl why group \(id)"
-            } ?? "it is catching up: kvctl wait"
+            } ?? catchingUp
         return FindingView(
             code: "RK011", severity: "warning",
             text: "group \(id) lacks a replica: " + parts.joined(separator: "; "),

@@ -29,8 +29,7 @@ struct OperationView: Encodable {
     var bytesDone: UInt64?
     var bytesTotal: UInt64?
     var recordsDone: UInt64?
-    /// Of the copy under way, over the last ten seconds, and until it has all at this pace; written as null while
-    /// unknown.
+    /// The recent rate of the copy under way, and the time until all is copied and verified; null while unknown.
     var bytesPerSecond = Nullable<UInt64>(nil)
     var secondsLeft = Nullable<UInt64>(nil)
     /// The copy rests because requests on the nodes involved take too long.
@@ -220,7 +219,9 @@ extension ClusterViews {
             view.bytesDone = status.copied.bytes
             view.bytesTotal = max(restore.bytes, status.copied.bytes)
             view.percent = percent(status.copied.bytes, of: view.bytesTotal ?? 0, below: 98)
-            addPace(of: status, to: &view)
+            addPace(
+                of: [status], verifying: restore.bytes - min(restore.bytes, status.verifiedBytes),
+                to: &view)
         case .naming, .writing: view.percent = 99
         default: break
         }
@@ -245,7 +246,7 @@ extension ClusterViews {
         view.bytesDone = record.step == .swapping ? total : status.copied.bytes
         view.percent =
             record.step == .swapping ? 99 : percent(status.copied.bytes, of: held, below: 100)
-        addPace(of: status, to: &view)
+        addPace(of: [status], to: &view)
         guard
             let leader = controller.groups[record.group]?.reports.compactMap({ $0 })
                 .filter({ $0.role == .leader }).max(by: { $0.term < $1.term }),
@@ -259,14 +260,16 @@ extension ClusterViews {
         total == 0 ? 0 : Int(min(Double(limit - 1), Double(done) / Double(total) * 100))
     }
 
-    /// How fast the copy of the step goes, and how long it takes still. A copy that is held has neither.
-    private func addPace(of copying: OperationStatus, to view: inout OperationView) {
-        guard !view.paused, !copying.record.isPaused, !copying.record.isFinished,
-            let pace = copying.copied.bytesPerSecond(now: now)
-        else { return }
+    /// How fast the copies go together, and how long the rest takes. A copy that is held has neither.
+    private func addPace(
+        of copies: [OperationStatus], verifying: UInt64 = 0, to view: inout OperationView
+    ) {
+        let pace = copies.reduce(0) { $0 + ($1.copied.bytesPerSecond(now: now) ?? 0) }
+        guard !view.paused, pace > 0 else { return }
         view.bytesPerSecond.value = pace
         guard let done = view.bytesDone, let total = view.bytesTotal, done < total else { return }
-        view.secondsLeft.value = (total - done + pace - 1) / pace
+        view.secondsLeft.value = controller.copyRates.seconds(
+            toCopy: total - done, at: pace, verify: verifying)
     }
 
     private func view(_ work: ShardWork) -> WorkView {
@@ -299,10 +302,13 @@ extension ClusterViews {
                 view.bytesTotal = max(work.bytes, copied.bytes)
             }
             view.percent = percent(copied.bytes, of: view.bytesTotal ?? 0, below: 98)
-            addPace(of: status, to: &view)
+            addPace(of: [status], verifying: view.bytesTotal ?? 0, to: &view)
         case .verifying, .finishing, .merging:
             view.bytesDone = work.bytes
             view.percent = record.step == .verifying ? 98 : 99
+            guard record.step == .verifying, !record.isPaused else { break }
+            view.secondsLeft.value = controller.copyRates.seconds(
+                toVerify: work.bytes, after: now - status.reachedAt)
         case .done: view.bytesDone = work.bytes
         default: view.bytesDone = 0
         }
@@ -321,9 +327,11 @@ extension ClusterViews {
         where group.record.placements.contains(where: { $0.node == record.old.node }) {
             total += controller.bytes(of: group.record.id)
         }
-        let running = parts.first { !$0.record.isFinished }
-        if let running {
+        let open = parts.filter { !$0.record.isFinished }
+        var longest: UInt64 = 0
+        for running in open {
             let part = self.view(running)
+            longest = max(longest, part.secondsLeft.value ?? 0)
             done += part.bytesDone ?? 0
             // It may have more than was counted.
             let held = controller.bytes(of: running.record.group)
@@ -332,12 +340,14 @@ extension ClusterViews {
                 view.note =
                     "operation \(running.record.id): group \(running.record.group), "
                     + running.record.step.words
+                    + (open.count > 1 ? ", and \(open.count - 1) more" : "")
             }
         }
         view.bytesDone = done
         view.bytesTotal = total
         view.percent = percent(done, of: total, below: 100)
-        if let running { addPace(of: running, to: &view) }
+        addPace(of: open, to: &view)
+        view.secondsLeft.value = view.secondsLeft.value.map { max($0, longest) }
     }
 
     /// Of a rebalance: steps that have ended, of all that were foreseen last.

@@ -1,0 +1,52 @@
+// How large a group may grow and still be replaced.
+
+import KVBase
+import ShardCore
+
+/// A replica lies on one disk, and a new one needs more room than its records take.
+public struct GroupCapacity: Sendable {
+    /// Smaller disks have next to no room for any new replica, so moving shards would not help.
+    private static let diskBytesMin = 2 * ReplicaPlaces.bytesNeeded(for: 0)
+
+    public let group: GroupID
+    /// Of the shards that it owns. Former copies go by themselves.
+    let bytes: UInt64
+    /// The most that an empty disk could take over, if it is like the largest of the group's own.
+    private let bytesMax: UInt64
+
+    init?(group: GroupID, bytes: UInt64, diskBytes: UInt64, reservedPercent: UInt64) {
+        guard diskBytes >= Self.diskBytesMin else { return nil }
+        self.group = group
+        self.bytes = bytes
+        bytesMax = ReplicaPlaces.bytesFitting(
+            onEmptyDiskOf: diskBytes, reservedPercent: reservedPercent)
+    }
+
+    /// Leaves time to move shards away while the group keeps growing.
+    func hasRoom(for more: UInt64) -> Bool { bytes + more <= bytesMax / 4 * 3 }
+
+    var isLarge: Bool { !hasRoom(for: 0) }
+
+    /// To follow the name of the group.
+    public var predicate: String {
+        "holds \(quantity(bytes)), and above \(quantity(bytesMax)) a new replica does not fit on a "
+            + "disk like its own"
+    }
+}
+
+extension Controller {
+    /// Nil while the sizes of its disks are not known.
+    func capacity(of id: GroupID) -> GroupCapacity? {
+        let disks = (groups[id]?.record.placements ?? []).compactMap { place in
+            nodes[place.node]?.disks.dropFirst(Int(place.disk)).first?.totalBytes
+        }
+        return GroupCapacity(
+            group: id, bytes: shards.bytes(in: id), diskBytes: disks.max() ?? 0,
+            reservedPercent: runtime[.disksReserved])
+    }
+
+    /// Groups that are too large to be replaced, or nearly so.
+    public var largeGroups: [GroupCapacity] {
+        groups.elements.compactMap { capacity(of: $0.record.id) }.filter(\.isLarge)
+    }
+}

@@ -1,0 +1,41 @@
+// How long a replacement waits for its new replica: to come back, and to catch up.
+
+import KVBase
+
+/// Kept for one step, and lost with the controller.
+struct NewReplicaWatch: Sendable {
+    /// Enough for a reboot.
+    private static let lastResortPatience = Nanoseconds.seconds(60)
+    static let patienceMax = Nanoseconds.seconds(86_400)
+    private static let goalAgeMax = Nanoseconds.seconds(2)
+
+    /// Ends with progress, not with the node's return: a node that keeps crashing must run out of time.
+    private var absence: (since: Instant, copyTime: Nanoseconds, copiedBytes: UInt64)?
+    private var goal: (index: LogIndex, at: Instant)?
+
+    /// How much longer to wait for a node that is down; nil to give it up. Waiting for as long as the copy took at
+    /// most doubles the time that is lost if the node stays away.
+    mutating func patience(
+        copiedBytes: UInt64, copyTime: Nanoseconds, hasAlternative: Bool, now: Instant
+    ) -> Nanoseconds? {
+        if absence?.copiedBytes != copiedBytes { absence = nil }
+        let known =
+            absence ?? (
+                since: now, copyTime: min(copyTime, Self.patienceMax), copiedBytes: copiedBytes
+            )
+        absence = known
+        let end =
+            known.since + max(known.copyTime, hasAlternative ? .zero : Self.lastResortPatience)
+        return now < end ? end - now : nil
+    }
+
+    /// Whether the replica has all that its leader had a moment ago. Counting entries is not enough: each may stand
+    /// for a slice of a moved shard that the replica still has to pull.
+    mutating func keepsUp(match: LogIndex, leaderLast: LogIndex, now: Instant) -> Bool {
+        if let goal, now - goal.at <= Self.goalAgeMax {
+            return match >= min(goal.index, leaderLast)
+        }
+        goal = (leaderLast, now)
+        return match >= leaderLast
+    }
+}

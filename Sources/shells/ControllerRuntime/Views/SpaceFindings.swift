@@ -1,0 +1,44 @@
+// Findings about copies that do not fit on a disk, now or soon.
+
+import ControllerCore
+import KVBase
+import ShardCore
+
+extension ClusterViews {
+    func spaceFindings() -> [FindingView] {
+        var findings: [FindingView] = []
+        func check(_ report: ReplicaReport?, on node: NodeID, or remedy: @autoclosure () -> String)
+        {
+            guard let report, let shortage = report.shortage, controller.nodes[node]?.isLive == true
+            else { return }
+            findings.append(
+                FindingView(
+                    code: "RK015", severity: "warning",
+                    text: shortage.description(of: report.group, on: nodeName(node)),
+                    advice: "free space there, or: " + remedy()))
+        }
+        for group in controller.groups.elements {
+            for (report, place) in zip(group.reports, group.record.placements) {
+                check(
+                    report, on: place.node,
+                    or: "kvctl replace --group \(group.record.id) --replica "
+                        + Shell.quote(nodeName(place.node)))
+            }
+        }
+        for record in openOperations.map(\.record) {
+            check(
+                controller.groups.newcomers[record.new.replica], on: record.new.node,
+                or: "kvctl ops cancel \(record.id)")
+        }
+        return findings
+            + controller.largeGroups.map { large in
+                FindingView(
+                    code: "RK034", severity: "notice",
+                    text: "group \(large.group) \(large.predicate)",
+                    advice: controller.groups[large.group]?.record.isLed == false
+                        ? "shards of quorum tables do not move: add a spare with a larger disk"
+                        : "split.large moves shards away if other disks have room, see: kvctl why group \(large.group)"
+                )
+            }
+    }
+}
