@@ -16,6 +16,7 @@
 #include <string>
 
 #include "files_opened.h"
+#include "split_key.h"
 
 thread_local uint64_t rangekeeper_files_opened = 0;
 
@@ -66,7 +67,8 @@ class Patience {
 
     /// What is being written is the output of a compaction.
     static bool compacts(const std::string &path) {
-        return is_table(path) && (runs_on("rocksdb:low") || runs_on("rocksdb:bottom"));
+        return is_table(path) && (rangekeeper_split_key != nullptr || runs_on("rocksdb:low") ||
+                                  runs_on("rocksdb:bottom"));
     }
 
     void compaction_failed() {

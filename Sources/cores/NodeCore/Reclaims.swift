@@ -18,12 +18,14 @@ public struct Reclaims: Sendable {
     private var hasUntried = false
     private var round: (work: Work, began: Instant, lacksRoom: Bool, isHandedOver: Bool)?
     private var pauseEnd = Instant.origin
+    private var isSaved = true
 
     public init() {}
 
     public mutating func add(_ range: KeyRange, of engine: EngineKind) {
         waiting[engine, default: []].append(range)
         hasUntried = true
+        isSaved = false
     }
 
     /// Begins a round with all that waits, if it is time for one. A disk that lacks room makes no pause, except before
@@ -44,11 +46,18 @@ public struct Reclaims: Sendable {
     public mutating func end(at now: Instant, failed: Set<EngineKind>) {
         guard let round else { return }
         self.round = nil
+        isSaved = false
         waiting.merge(round.work.filter { failed.contains($0.key) }, uniquingKeysWith: +)
         // The time of a round that waited for room says nothing of its work.
         let worked = round.lacksRoom ? .zero : now - round.began
         pauseEnd =
             now + (failed.isEmpty ? min(worked * Self.pauseFactor, Self.pauseMax) : Self.pauseMax)
+    }
+
+    /// All that a restart would have to reclaim; nil if that has not changed since the last call.
+    public mutating func takeUnsaved() -> Work? {
+        guard !exchange(&isSaved, with: true) else { return nil }
+        return waiting.merging(round?.work ?? [:], uniquingKeysWith: +)
     }
 
     /// What no thread has been given.

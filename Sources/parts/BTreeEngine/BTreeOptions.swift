@@ -22,7 +22,8 @@ public struct BTreeOptions: Sendable {
     /// With room for a file system that is enlarged while the tree is open. A process has about 127 TiB of address space
     /// for all of its disks, and some file systems report no bound.
     static func mapBytes(forFileSystemOf totalBytes: UInt64) -> Int {
-        let tebibytes = min((totalBytes >> 39 + 3) / 2, 64)
-        return Int(tebibytes) << 40
+        let spareBytesMin = 512 << 30
+        let tebibytes = (Int(min(totalBytes, 63 << 40)) + spareBytesMin) >> 40 + 1
+        return tebibytes << 40
     }
 }

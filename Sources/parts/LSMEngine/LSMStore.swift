@@ -122,8 +122,31 @@ final class LSMStore: BaseStore, @unchecked Sendable {
         try discardFiles(in: deleted, deletedBy: writes, after: ingest)
     }
 
-    func prepare(for slice: Slice) throws(DatabaseError) {
-        awaitCompaction(before: slice.byteCount)
+    /// A split of a file is not worth its syncs for a smaller slice.
+    private static let splitSliceBytesMin = 256 << 10
+    /// A file is split for a slice of a tenth of its size: about what a compaction rewrites for each byte that it moves.
+    private static let splitCostFactor = 10
+    private static let splitFreeBytesMin = 512 << 20
+
+    /// Opens a gap in the last level for a slice into an empty range, and so for the slices that follow it.
+    func prepare(for slice: Slice) {
+        let bytes = slice.byteCount
+        awaitCompaction(before: bytes)
+        guard bytes >= Self.splitSliceBytesMin, let span = slice.span, !hasOldSnapshot,
+            !FileSystemSize.lacks(Self.splitFreeBytesMin, at: path), !mayHaveRecords(in: span)
+        else { return }
+        patiently {
+            span.start.withUnsafeBytes { key in
+                rangekeeper_split_table(
+                    UnsafeMutableRawPointer(database), key.characters, key.count,
+                    UInt64(bytes * Self.splitCostFactor))
+            }
+        }
+    }
+
+    /// Holds while a snapshot from before the last checkpoint is open. Its reader may not expect slices in its ranges.
+    private var hasOldSnapshot: Bool {
+        hasSnapshot(before: rocksdb_get_latest_sequence_number(database))
     }
 
     func write(_ slice: Slice) throws(DatabaseError) {
@@ -132,7 +155,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
             let file = try makeTable(of: SliceCursor(slice), deleting: deleted, waitsForRoom: false)
         else { return }
         // Hiding a file takes a sequence number, and RocksDB rewrites each file of the last level that has one.
-        let hides = hasSnapshot(before: rocksdb_get_latest_sequence_number(database))
+        let hides = hasOldSnapshot
         try patiently { () throws(DatabaseError) in try take(file, hidesFromSnapshots: hides) }
     }
 

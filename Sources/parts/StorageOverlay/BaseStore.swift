@@ -51,7 +51,7 @@ public protocol BaseStore: BaseReader {
     func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError)
 
     /// Does the slow work before `write` that need not keep checkpoints waiting.
-    func prepare(for slice: Slice) throws(DatabaseError)
+    func prepare(for slice: Slice)
 
     /// Makes a valid slice durable; after an error, a prefix of it. Does not wait for room.
     func write(_ slice: Slice) throws(DatabaseError)
@@ -79,6 +79,6 @@ public protocol BaseStore: BaseReader {
 }
 
 extension BaseStore {
-    public func prepare(for slice: Slice) throws(DatabaseError) {}
+    public func prepare(for slice: Slice) {}
     public func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]? { nil }
 }

@@ -178,7 +178,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         _ slice: Slice, permit: IngestPermit, replaces: Slice.Replaces?
     ) throws(DatabaseError) -> Bool {
         try slice.validate()
-        if !permit.isRevoked { try base.prepare(for: slice) }
+        if !permit.isRevoked { base.prepare(for: slice) }
         while !permit.isRevoked {
             // The lock's holder may wait for room indefinitely, and the slice would take what it waits for.
             guard !lacksRoom else {

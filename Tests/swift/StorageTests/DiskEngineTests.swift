@@ -292,7 +292,7 @@ import Testing
         #expect(((1 << 20)...(9 << 17)).contains(engine.statistics.memoryBytes))
     }
 
-    @Test func fullMapIsATypedErrorAndReadsGoOn() throws {
+    @Test func fullMapIsALackOfRoomAndReadsGoOn() throws {
         let directory = TemporaryDirectory()
         var options = BTreeOptions()
         options.mapBytes = 1 << 20
@@ -303,9 +303,10 @@ import Testing
         }
         try engine.apply(batch)
         let first = #expect(throws: DatabaseError.self) { try engine.checkpoint() }
-        #expect(first?.code == .storageFailed)
+        #expect(first?.fault == .full)
         #expect(first?.message.contains("MDB_MAP_FULL") == true)
-        let second = #expect(throws: DatabaseError.self) { try engine.apply(batch) }
+        try engine.apply(batch)
+        let second = #expect(throws: DatabaseError.self) { try engine.checkpoint() }
         #expect(first == second)
         #expect(try engine.value(of: [199]) == Bytes(repeating: 199, count: 10_000))
         engine.close()

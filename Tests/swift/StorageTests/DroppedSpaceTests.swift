@@ -52,6 +52,8 @@ import Testing
     @Test func aNewTableFileWithinItsOwnDeletionStays() throws {
         let engine = try LSMEngine(path: directory.path + "/engine")
         defer { engine.close() }
+        // The deletion of an empty range would not be written.
+        try drop(from: engine, thenWrite: [[1, 4]])
         try drop(from: engine, thenWrite: [[1, 5]])
         #expect(try engine.records().map(\.key) == [[1, 5]])
     }

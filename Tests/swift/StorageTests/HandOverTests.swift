@@ -161,6 +161,23 @@ import Testing
         #expect(try engine.value(of: [100])?.count == 10_000)
     }
 
+    @Test func aSliceDoesNotWaitForRoomAndItsFailedSyncIsFinal() throws {
+        let store = GatedStore()
+        let engine = OverlaidEngine(above: store, OverlayBounds(bytesMax: 600_000))
+        let slice = Slice(prefix: [1], blocks: [RecordBlock([([1], [1])])])
+        store.gate.withLock { $0.lacksRoom = true }
+        let full = #expect(throws: DatabaseError.self) { try engine.ingest(slice) }
+        #expect(full?.fault == .full)
+        store.gate.withLock { $0.lacksRoom = false }
+        try engine.ingest(slice)
+        let broken = DatabaseError(.broken, "input/output error")
+        store.gate.withLock { $0.failure = broken }
+        #expect(throws: broken) { try engine.ingest(slice) }
+        store.gate.withLock { $0.failure = nil }
+        #expect(throws: broken) { try engine.ingest(slice) }
+        #expect(throws: broken) { try engine.apply(Self.batch(1)) }
+    }
+
     @Test func aFailureThatDoesNotPassIsFinal() throws {
         let store = GatedStore()
         let engine = OverlaidEngine(above: store, OverlayBounds(bytesMax: 600_000))

@@ -105,6 +105,14 @@ import Threads
         #expect(lookedUp > 200)
     }
 
+    @Test func aSliceInvalidatesWhatWasReadAhead() throws {
+        let (engine, store) = try open()
+        defer { engine.close() }
+        #expect(readAhead(0..<40, engine, store) > 0)
+        try engine.ingest(Slice(prefix: [], blocks: [RecordBlock([(Self.key(0), [2])])]))
+        #expect(try engine.value(of: Self.key(0)) == [2])
+    }
+
     @Test func aQuickReaderLeavesTheStoreAloneWhileKeysAreReadAhead() throws {
         let (engine, _) = try open(.btree)
         defer { engine.close() }

@@ -3,6 +3,7 @@
 #define RANGEKEEPER_TABLE_FILES_H
 
 #include <stddef.h>
+#include <stdint.h>
 
 #ifdef __cplusplus
 extern "C" {
@@ -19,6 +20,13 @@ void rangekeeper_ingest_unchanged(void *ingestion);
 /// As `rocksdb_delete_file_in_range`, but `to` is not part of the range. `database` is a `rocksdb_t`.
 void rangekeeper_delete_files_in_range(void *database, const char *from, size_t from_count,
                                        const char *to, size_t to_count, char **error);
+
+/// Enables `rangekeeper_split_table` for a database that is opened with `options`, a `rocksdb_options_t`.
+void rangekeeper_allow_table_splits(void *options);
+
+/// Rewrites the file of the last level that spans `key` as two files, on the calling thread. Does nothing if it is
+/// larger than `bytes_max`, or is being compacted. `database` is a `rocksdb_t`.
+void rangekeeper_split_table(void *database, const char *key, size_t key_count, uint64_t bytes_max);
 
 #ifdef __cplusplus
 }
