@@ -273,7 +273,8 @@ package.targets += tests([
     "FleetCoreTests": ["KVBase", "ShardCore", "ControllerCore", "FleetCore"],
     "ReplicatedLogTests": ["KVBase", "Checksum", "ReplicationCore", "ReplicatedLog", "TestKit"],
     "StorageTests": [
-        "KVBase", "Threads", "StorageAPI", "StorageOverlay", "LSMEngine", "BTreeEngine", "TestKit",
+        "KVBase", "Threads", "Checksum", "StorageAPI", "StorageOverlay", "LSMEngine", "BTreeEngine",
+        "TestKit",
     ],
     "WireProtocolTests": ["KVBase", "ReplicationCore", "ShardCore", "WireProtocol"],
     "RESPTests": ["KVBase", "RESP"],

@@ -123,6 +123,7 @@ final class Disk {
         scrub = try DiskScrub(disk: index, directory: path, bytesPerSecond: scrubBytesPerSecond)
         scheduler = DiskScheduler(metrics: metrics.backgroundIO.register(disk: path))
         self.recovered = recovered
+        reclaims = ReclaimFile(in: path).load()
         measure()
     }
 
@@ -326,6 +327,9 @@ final class Disk {
 
     /// Begins to give back what was deleted, off the loop, if it is time for that.
     func reclaimIfDue() {
+        if let pending = reclaims.takeUnsaved() {
+            worker.submit { [path] in ReclaimFile(in: path).save(pending) }
+        }
         let lacksRoom = lackOfSpareRoom != nil || lackOfRoom != nil
         guard let work = reclaims.begin(at: EventLoop.runningNow(), lacksRoom: lacksRoom) else {
             return
@@ -414,6 +418,7 @@ final class Disk {
             size.dataBytes += statistics.diskBytes
             engineFigures.add(statistics)
         }
+        size.freeBytes = min(size.freeBytes, engineFigures.roomBytes)
         keepReserve()
     }
 
@@ -445,8 +450,8 @@ final class Disk {
         if failure == nil {
             // Only to shorten the next start: the log has everything.
             for engine in allEngines { try? engine.checkpoint() }
-            // The next process would not know of these ranges.
-            for (kind, ranges) in reclaims.left { try? engine(kind).reclaim(ranges) }
+            let failed = reclaims.left.filter { (try? engine($0.key).reclaim($0.value)) == nil }
+            ReclaimFile(in: path).save(failed)
         }
         for engine in allEngines { engine.close() }
     }

@@ -92,6 +92,7 @@ final class PullServer {
             return fail(error)
         }
         openPulls += 1
+        let store = replica.store.id
         let allowed = query.kind == .shard ? disk.scheduler.servedBytesMax(.move) : Int.max
         let bytesMax = min(max(1, bytesMax), allowed, PullRequest.bytesMax)
         node.surveys.fetch(on: disk.transferThreads.reader) {
@@ -100,6 +101,9 @@ final class PullServer {
             openPulls -= 1
             switch result {
             case .failure(let error): fail(error)
+            // The files of an abandoned store are dropped even under open views, so records may be missing.
+            case .success where replica.isFailed || replica.store.id != store:
+                fail(DatabaseError(.unavailable, "the source's replica was removed or replaced"))
             case .success((var pulled, let bytes)):
                 disk.scheduler.didServe(bytes: bytes)
                 pulled.load = disk.scheduler.load
