@@ -412,7 +412,7 @@ def small_log_cluster(tmp_path):
     need a snapshot soon. Two data directories each."""
     yield from _running(
         tmp_path / "cluster", "--disks", "2", "--groups", "4",
-        environment={"KVNODE_LOG_CHECKPOINT": "256KiB", "KVNODE_LOG_RETAIN": "0"})
+        environment={"KVNODE_LOG_CHECKPOINT": "256KiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_LOG_SPILL": "0"})
 
 
 @pytest.fixture

@@ -32,7 +32,8 @@ def reconciliation(cluster):
 @pytest.fixture
 def cluster(tmp_path, request):
     flags = ("--data-backup-to", tmp_path / "backup") if getattr(request, "param", None) == "backed up" else ()
-    environment = {"KVCONTROLLERD_NODE_DOWN_AFTER": "2s", "KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_COPY_RATE": "1MiB"}
+    environment = {"KVCONTROLLERD_NODE_DOWN_AFTER": "2s", "KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0",
+                   "KVNODE_LOG_SPILL": "0", "KVNODE_COPY_RATE": "1MiB"}
     yield from _running(tmp_path / "cluster", "--nodes", "3", "--spares", "0", "--groups", "2", *flags, environment=environment)
 
 

@@ -12,7 +12,7 @@ SLOW_COPIES = {"KVNODE_LOG_CHECKPOINT": "4MiB", "KVNODE_LOG_RETAIN": "0", "KVNOD
 
 @pytest.fixture
 def cluster(tmp_path):
-    yield from _running(tmp_path / "cluster", "--groups", "1", environment=SLOW_COPIES)
+    yield from _running(tmp_path / "cluster", "--groups", "1", environment=SLOW_COPIES | {"KVNODE_LOG_SPILL": "0"})
 
 
 class Table:

@@ -35,6 +35,7 @@ final class SimulatedNode {
 
     // Survives a crash.
     var disk = StoredLog()
+    var spills = SimulatedSpills()
     var durableMachine: RegisterMachine
     /// Where the last snapshot stood that the engine took over.
     var snapshot: LogPosition?

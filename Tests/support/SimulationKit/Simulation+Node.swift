@@ -88,6 +88,7 @@ extension Simulation {
             let change = node.changes.remove(at: place).change
             if outcome.error == nil { try checkOutcome(change, node) }
         }
+        for task in effects.spills { enqueue(.task(task), node) }
         for replica in effects.snapshotsNeeded { sendSnapshot(from: node, to: replica) }
     }
 
@@ -289,7 +290,9 @@ extension Simulation {
         try step(node, .event(.compact(upTo: position.index)))
         guard let replica = node.replica else { return }
         node.log.compact(through: replica.compacted)
-        if node.disk.term(at: replica.compacted.index) == replica.compacted.term {
+        if options.spillBytesMax != nil {
+            enqueue(.release(replica.retention.logHold ?? position), node)
+        } else if node.disk.term(at: replica.compacted.index) == replica.compacted.term {
             node.disk.compact(through: replica.compacted)
         }
     }
@@ -297,6 +300,7 @@ extension Simulation {
     // MARK: Snapshots
 
     private func sendSnapshot(from node: SimulatedNode, to replica: ReplicaID) {
+        wasSnapshotNeeded = true
         let delay = (networkRandom.below(300) + 5) * 1_000_000
         heap.push(
             .snapshotArrives(

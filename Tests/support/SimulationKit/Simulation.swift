@@ -30,6 +30,7 @@ public struct SimulationReport: Sendable {
     public var transfers = 0
     /// Engines that were replaced by an older copy.
     public var putBacks = 0
+    public var spilledEntriesRead = 0
 }
 
 enum SimulationEvent {
@@ -39,6 +40,7 @@ enum SimulationEvent {
     case diskDone(Int, incarnation: UInt64)
     case apply(Int, incarnation: UInt64)
     case flush(Int, incarnation: UInt64)
+    case spillDone(Int, incarnation: UInt64)
     case client
     case fault
     case controller
@@ -69,6 +71,7 @@ public final class Simulation {
     var blocked: [[Bool]]
     var partitionNumber: UInt64 = 0
     var isHealing = false
+    var wasSnapshotNeeded = false
     var nextValue: UInt64 = 1
     var nextToken: UInt64 = 1
     /// Until the group has settled.
@@ -180,6 +183,8 @@ public final class Simulation {
             try applyNext(nodes[place], incarnation: incarnation)
         case .flush(let place, let incarnation):
             try finishFlush(nodes[place], incarnation: incarnation)
+        case .spillDone(let place, let incarnation):
+            try finishSpillJob(nodes[place], incarnation: incarnation)
         case .client:
             try runClient()
         case .fault:
@@ -231,6 +236,7 @@ public final class Simulation {
         node.start(
             group: group, tuning: options.tuning, seed: replicaRandom.next(), time: time,
             canary: options.canary)
+        recoverSpills(node)
         scheduleTimer(node)
     }
 

@@ -41,6 +41,10 @@ public struct SimulationOptions: Sendable {
     var putBacks = false
     /// Snapshots reach followers that have caught up meanwhile.
     var straySnapshots = false
+    /// Nil: replicas spill no entries, as in the metadata group.
+    var spillBytesMax: Int?
+    /// Files of spilled entries disappear.
+    var losesSpills = false
     var driftPartsPerMillionMax: UInt64 = 0
     var membershipChanges = false
     var transfers = false
@@ -95,6 +99,12 @@ public struct SimulationOptions: Sendable {
         // By the seed alone: those that failed once run as they did.
         putBacks = crashes && canary == nil && seed % 3 == 1
         straySnapshots = canary == nil && seed % 5 == 0
+        if canary == nil, seed % 4 == 2 {
+            spillBytesMax = pick([.max, .max, .max, 4_096])
+            losesSpills = random.chance(1, in: 4)
+            tuning.retainedBytesMax = pick([0, 512])
+            tuning.spillSegmentBytes = pick([1_024, 16_384])
+        }
         switch canary {
         case .wildClocks:
             driftPartsPerMillionMax = 600_000

@@ -45,6 +45,17 @@ struct ReplicationSimulationTests {
         #expect(followerReads > 1_000)
     }
 
+    /// Every fourth seed spills.
+    @Test func followersCatchUpFromSpilledEntries() {
+        var entries = 0
+        for seed in stride(from: UInt64(62), to: 300, by: 4) {
+            let report = Simulation.run(SimulationOptions(seed: seed, seconds: 10))
+            check(report)
+            entries += report.spilledEntriesRead
+        }
+        #expect(entries > 1_000)
+    }
+
     @Test func equalSeedsGiveEqualTraces() {
         for seed in 1...5 as ClosedRange<UInt64> {
             let first = Simulation.run(SimulationOptions(seed: seed, seconds: 5))

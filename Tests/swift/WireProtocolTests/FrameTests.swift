@@ -153,6 +153,7 @@ import WireProtocol
                 term: Term(3), commit: LogIndex(4), sentAt: .origin, round: 2, heard: 0,
                 isBrief: true),
             .timeoutNow(term: Term(3)),
+            .retain(term: Term(3), above: LogIndex(7)),
             .snapshotInstalled(term: Term(3), position: position),
         ]
         for message in messages {
