@@ -14,14 +14,14 @@ pytestmark = [pytest.mark.fault, pytest.mark.real_syncs]
 def cluster(tmp_path):
     """Keeps so little log that a new replica needs a snapshot, which takes about four seconds."""
     yield from _running(tmp_path / "cluster", "--groups", "1", environment={
-        "KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_COPY_RATE": "2MiB"})
+        "KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_COPY_RATE": "8MiB"})
 
 
 @pytest.mark.parametrize("victim", ["leader", "spare", "controller"])
 def test_killed_during_the_copy_of_a_replace(cluster, victim):
     generator, client = random.Random(1), cluster.redis()
     client.execute_command("KV.CREATE", "bulk")
-    bulk = {b"%03d" % number: generator.randbytes(64 << 10) for number in range(128)}
+    bulk = {b"%03d" % number: generator.randbytes(256 << 10) for number in range(128)}
     for key, value in bulk.items():
         client.hset("bulk", key, value)
     spare_log = cluster.directory / "logs/node-4.log"

@@ -127,7 +127,8 @@ def test_a_restore_fails_when_its_shards_may_be_lost(cluster):
 
     cluster.wait_until_risen()
     client = cluster.redis(timeout=30, decode_responses=True)
-    records = {f"k{number}": "v" for number in range(200)}
+    # At 1 MiB/s the last shards are restored seconds after the first.
+    records = {f"k{number}": "v" * 40_000 for number in range(200)}
     succeed(cluster, "table", "create", "t", "--partition", "hash", "--vranges", "64")
     client.hset("t", mapping=records)
     moment = text(int(time.time() * 1000))
