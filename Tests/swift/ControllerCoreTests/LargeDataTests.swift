@@ -1,0 +1,110 @@
+// What the controller does because data is large: copies in parallel, bounded groups, former copies kept for absent members.
+
+import KVBase
+import ShardCore
+import Testing
+
+@testable import ControllerCore
+@testable import ControllerKit
+
+@Suite(.simulation) struct LargeDataTests {
+    private typealias Base = ShardOperationTests
+
+    /// Four groups on three nodes. Spares have two disks, and the first one takes nothing in.
+    private func stalledSpare(spares: Int = 1) -> ClusterSimulation {
+        var options = Base.options(spares: spares)
+        options.settings.groupsInitial = 4
+        let simulation = ClusterSimulation(seed: 1, options)
+        simulation.run(for: .seconds(4))
+        simulation.nodes[3].isDeaf = true
+        return simulation
+    }
+
+    @Test(arguments: [true, false])
+    func eachDiskOfTheTargetReceivesOneGroup(isRepair: Bool) {
+        let simulation = stalledSpare()
+        if isRepair {
+            simulation.crash(node: 1)
+        } else {
+            simulation.operate(1, .replace(node: "node-2", group: nil, with: nil))
+        }
+        simulation.run(for: .seconds(14))
+        let parts = simulation.store.durable.operations.filter { $0.kind == .replaceReplica }
+        #expect(parts.map(\.step) == [.catchingUp, .catchingUp])
+        #expect(parts.map(\.new.disk) == [0, 1])
+        simulation.nodes[3].isDeaf = false
+        simulation.run(for: .seconds(6))
+        #expect(simulation.nodes[3].replicas.count == 4)
+        #expect(Set(Base.steps(simulation)) == [.done])
+    }
+
+    @Test(arguments: [4, 8, 1_000] as [UInt64])
+    func partsThatAreCancelledTogetherReturnTheSpare(after milliseconds: UInt64) {
+        let simulation = stalledSpare()
+        simulation.operate(1, .replace(node: "node-2", group: nil, with: nil))
+        simulation.run(for: .milliseconds(milliseconds))
+        simulation.operate(2, .cancel(OperationID(1)))
+        simulation.run(for: .seconds(3))
+        #expect(Base.steps(simulation) == [.cancelled, .cancelled, .cancelled])
+        #expect(simulation.store.durable.nodes.filter(\.isSpare).map(\.name) == ["node-4"])
+    }
+
+    @Test func partsThatLoseTheirSpareTakeTheSameOtherOne() {
+        let simulation = stalledSpare(spares: 3)
+        simulation.operate(1, .replace(node: "node-2", group: nil, with: "node-4"))
+        simulation.run(for: .seconds(1))
+        simulation.crash(node: 3)
+        simulation.run(for: .seconds(9))
+        #expect(simulation.nodes[4...].map(\.replicas.count).sorted() == [0, 2])
+    }
+
+    /// Disks of 1 TiB, and 600 GiB in the only shard of group 1.
+    private func largeGroup(mode: String) -> ClusterSimulation {
+        let simulation = Base.cluster(seed: 2)
+        simulation.operate(1, .configure(name: "split.bytes", value: "1TiB"))
+        simulation.operate(2, .configure(name: "split.large", value: mode))
+        for index in simulation.nodes.indices { simulation.nodes[index].freeBytes = 1_000 << 30 }
+        simulation.run(for: .seconds(1))
+        simulation.traffic = .even(60, bytes: 10 << 30)
+        simulation.run(for: .seconds(8))
+        return simulation
+    }
+
+    @Test func aLargeGroupGivesHalfAwayAndDoesNotGetItBack() throws {
+        let simulation = largeGroup(mode: "auto")
+        #expect(Base.steps(simulation) == [.done], "\(simulation.log.suffix(10))")
+        #expect(simulation.bytes(of: GroupID(1)) == 300 << 30)
+        #expect(simulation.controller?.largeGroups.isEmpty == true)
+        simulation.operate(3, .merge(ShardID(1)))
+        #expect(simulation.refusal(3).contains("above 682.5 GiB a new replica does not fit"))
+    }
+
+    @Test func aLargeGroupGetsNoNewTableAndAProposalWhileItIsLarge() {
+        let simulation = largeGroup(mode: "propose")
+        #expect(Base.steps(simulation) == [.proposed])
+        simulation.request(3, ControllerSimulationTests.create("u", splits: ["m"]))
+        simulation.traffic = .even(60, bytes: 1 << 30)
+        simulation.run(for: .seconds(3))
+        #expect(Base.shards(simulation).map(\.group.rawValue) == [1, 2, 2, 2])
+        #expect(Base.steps(simulation) == [.cancelled])
+    }
+
+    @Test(arguments: [true, false])
+    func aFormerCopyWaitsForAMemberThatMissedTheMove(hasMissed: Bool) throws {
+        var options = Base.options()
+        options.settings.releaseAfter = .seconds(2)
+        let simulation = Base.cluster(seed: 3, options)
+        simulation.controller?.rise = LevelRise(level: .sixth)
+        let leader = try #require(simulation.nodes.firstIndex { $0.leads[GroupID(2)] != nil })
+        if hasMissed { simulation.crash(node: leader) }
+        simulation.run(for: .seconds(2))
+        simulation.operate(1, .move(ShardID(1), to: .group(GroupID(2))))
+        simulation.run(for: .seconds(1))
+        #expect(Base.steps(simulation) == [.done])
+        simulation.crash(node: leader)
+        simulation.run(for: .seconds(15))
+        #expect(simulation.store.durable.former.count == (hasMissed ? 1 : 0))
+        simulation.run(for: .seconds(8))
+        #expect(simulation.store.durable.former.isEmpty)
+    }
+}

@@ -1,0 +1,239 @@
+// Copies that take long enough to be paused, interrupted and estimated.
+
+import KVBase
+import ShardCore
+import Testing
+
+@testable import ControllerCore
+@testable import ControllerKit
+
+/// Node 1 leads the only group, and nodes from 4 on are spares.
+private final class CopyBench {
+    let bench: ControllerBench
+    var silent: Set<UInt32> = []
+    var last: UInt64 = 10
+    /// Of the voter on node 3; nil when it has everything.
+    var follower: (match: UInt64, copied: UInt64?)?
+    var learner: (match: UInt64, copied: UInt64?) = (0, 0)
+    var shortage: SpaceShortage?
+    private let nodes: ClosedRange<UInt32>
+
+    init(spares: UInt32 = 1, level: Level = .sixth, replaces: Bool = true) throws {
+        bench = try ControllerBench.threeNodes { $0.repairs = false }
+        nodes = 1...3 + spares
+        for node in nodes.dropFirst(3) {
+            bench.register(
+                UInt64(node), ControllerBench.registration("node-\(node)", isSpare: true))
+        }
+        bench.controller.rise = LevelRise(level: level)
+        pass(1)
+        if replaces { ask(.replace(node: "node-3", group: GroupID(1), with: "node-4")) }
+        pass(1)
+    }
+
+    var operation: OperationStatus? { bench.controller.operations[OperationID(1)] }
+    var step: OperationRecord.Step? { operation?.record.step }
+
+    func ask(_ request: OperationRequest) {
+        bench.obey(bench.step(.operationRequest(RequestID(1), request)))
+    }
+
+    /// Returns the commands that were sent. `change` runs before each round of heartbeats, twice a second.
+    @discardableResult
+    func pass(_ seconds: Int, _ change: () -> Void = {}) -> [NodeCommand.Action] {
+        var effects: [ControllerEffect] = []
+        for _ in 0..<seconds * 2 {
+            change()
+            bench.now = bench.now + .milliseconds(500)
+            for node in nodes where !silent.contains(node) {
+                effects += bench.obey(bench.beat(UInt64(node), node: node, reports(of: node)))
+            }
+            effects += bench.obey(bench.step(.tick))
+        }
+        return effects.commands.map(\.action)
+    }
+
+    func copy(for seconds: Int) { pass(seconds) { learner.copied? += 1 << 20 } }
+
+    private func reports(of node: UInt32) -> [ReplicaReport] {
+        var report = ControllerBench.report(
+            replica: node, leads: node == 1, term: 1, last: (1, last))
+        let hasLearner = operation?.record.new.node == NodeID(4)
+        if node == 4 { report.shortage = shortage }
+        guard node == 1 else { return node < 4 || node == 4 && hasLearner ? [report] : [] }
+        var members: [(match: UInt64, copied: UInt64?)] = [(last, nil), (last, nil), (last, nil)]
+        if let follower { members[2] = follower }
+        if hasLearner { members.append(learner) }
+        report.members = members.enumerated().map { index, member in
+            MemberReport(
+                replica: ReplicaID(UInt32(index + 1)), role: index < 3 ? .voter : .learner,
+                match: LogIndex(member.match), snapshotBytes: member.copied)
+        }
+        return [report]
+    }
+}
+
+@Suite struct LongCopyTests {
+    @Test(arguments: [Level.fifth, .sixth])
+    func aPauseReachesTheLeaderAndDoesNotTimeOut(level: Level) throws {
+        let cluster = try CopyBench(level: level)
+        let hold = NodeCommand.Action.holdFill(GroupID(1), ReplicaID(4))
+        cluster.ask(.pause(OperationID(1)))
+        let holds = cluster.pass(60).count { $0 == hold }
+        #expect(holds == (level == .sixth ? 60 : 0))
+        cluster.ask(.resume(OperationID(1)))
+        #expect(!cluster.pass(20).contains(hold))
+        #expect(cluster.step == .catchingUp)
+    }
+
+    @Test func theOnlySpareMayReboot() throws {
+        let cluster = try CopyBench()
+        cluster.copy(for: 2)
+        for _ in 0..<2 {
+            cluster.silent = [4]
+            cluster.pass(55)
+            #expect(cluster.operation?.note.hasPrefix("node-4 is down; the copy resumes") == true)
+            cluster.silent = []
+            cluster.pass(5)
+            cluster.copy(for: 1)
+            #expect(cluster.step == .catchingUp && cluster.operation?.note == "")
+        }
+    }
+
+    @Test func aSpareThatKeepsCrashingIsGivenUp() throws {
+        let cluster = try CopyBench()
+        for _ in 0..<4 {
+            #expect(cluster.step == .catchingUp)
+            cluster.silent = [4]
+            cluster.pass(15)
+            cluster.silent = []
+            cluster.pass(5)
+        }
+        #expect(cluster.step == .failed)
+    }
+
+    @Test(arguments: [10, 100])
+    func anotherSpareIsTakenAfterAsLongAsTheCopyTook(seconds: Int) throws {
+        let cluster = try CopyBench(spares: 2)
+        cluster.copy(for: seconds)
+        cluster.silent = [4]
+        cluster.pass(seconds)
+        #expect(cluster.step == .catchingUp && cluster.operation?.record.new.node == NodeID(4))
+        cluster.pass(10)
+        #expect(cluster.operation?.record.new.node == NodeID(5))
+    }
+
+    @Test func aCopyThatDoesNotFitIsReported() throws {
+        let cluster = try CopyBench()
+        cluster.shortage = SpaceShortage(neededBytes: 3 << 30, availableBytes: 1 << 30)
+        cluster.pass(2)
+        let text =
+            "the copy of group 1 does not fit on node-4: it needs 3.0 GiB, and the disk has room for 1.0 GiB"
+        #expect(cluster.operation?.note == text)
+        cluster.pass(35)
+        #expect(cluster.step == .failed)
+        #expect(cluster.operation?.record.outcome.hasPrefix(text) == true)
+    }
+
+    /// A few entries may stand for gigabytes of a moved shard.
+    @Test func aLearnerThatLacksOldEntriesDoesNotVote() throws {
+        let cluster = try CopyBench()
+        cluster.learner = (5, nil)
+        cluster.pass(5)
+        #expect(cluster.step == .catchingUp)
+        cluster.pass(3) {
+            cluster.learner.match = cluster.last
+            cluster.last += 100
+        }
+        #expect(cluster.step == .swapping)
+    }
+
+    @Test(arguments: [true, false])
+    func aFollowerThatCatchesUpFromAfarDoesNotLag(wasDown: Bool) throws {
+        let cluster = try CopyBench(replaces: false)
+        cluster.follower = (10, nil)
+        cluster.silent = wasDown ? [3] : []
+        cluster.pass(20) { cluster.last += 5_000 }
+        cluster.silent = []
+        cluster.pass(120) {
+            cluster.last += 5_000
+            cluster.follower?.match += 5_020
+        }
+        #expect(cluster.bench.controller.lagging.isEmpty)
+    }
+
+    @Test func aSnapshotThatResumesCountsAsOne() throws {
+        let cluster = try CopyBench(replaces: false)
+        var copied: UInt64 = 0
+        for _ in 0..<6 {
+            cluster.pass(25) {
+                copied += 1 << 20
+                cluster.follower = (5, copied)
+            }
+            cluster.follower = (5, nil)
+            cluster.pass(2)
+            copied -= 8 << 20
+        }
+        #expect(cluster.bench.controller.lagging.isEmpty)
+    }
+
+    // MARK: Estimates
+
+    @Test func theRateIgnoresPausesAndTheTimeBetweenSlices() {
+        var progress = CopyProgress()
+        var now = Instant.origin
+        for slice: UInt64 in 1...20 {
+            if slice == 8 {
+                progress.interrupt()
+                #expect(progress.bytesPerSecond(now: now) == nil)
+                now = now + .seconds(7)
+            }
+            progress.reach(slice * 4_000, now: now)
+            now = now + .seconds(4)
+            #expect(progress.bytesPerSecond(now: now) == (slice == 1 ? nil : 1_000))
+        }
+    }
+
+    @Test func aBriefSlowdownHardlyChangesTheRateOfALongCopy() throws {
+        var progress = CopyProgress()
+        for second: UInt64 in 1...1_020 {
+            progress.reach(min(second, 1_000) * 1_000 + second, now: .origin + .seconds(second))
+        }
+        let rate = try #require(progress.bytesPerSecond(now: .origin + .seconds(1_020)))
+        #expect((900...1_000).contains(rate))
+    }
+
+    @Test func plansCountVerificationAndParallelDisks() {
+        var rates = CopyRates()
+        #expect(rates.seconds(toMove: 1 << 30) == nil)
+        (rates.shard, rates.replica) = (32 << 20, 32 << 20)
+        #expect(rates.seconds(toMove: 1 << 30) == 40)
+        rates.didVerify(64 << 20, in: .seconds(1))
+        rates.didVerify(1_000, in: .seconds(1))
+        #expect(rates.seconds(toMove: 1 << 30) == 48)
+        let disks: [UInt8] = [0, 1, 2, 0]
+        let plans = disks.map {
+            Replacement(
+                group: GroupID(1), old: .nowhere, node: NodeID(4), disk: $0, isSpare: true,
+                bytes: 1 << 30, freeBytes: nil, skipped: [])
+        }
+        #expect(rates.seconds(toFill: plans, parallelMax: 4) == 64)
+        #expect(rates.seconds(toFill: plans, parallelMax: 1) == 128)
+    }
+
+    @Test(arguments: [nil, BackupReport()])
+    func aShortageSurvivesTheWire(backup: BackupReport?) throws {
+        var report = ControllerBench.report(replica: 1, term: 1, last: (1, 1))
+        report.shortage = SpaceShortage(neededBytes: 2, availableBytes: 1)
+        let sent = NodeHeartbeat(
+            node: NodeID(1), incarnation: 1, sequence: 1, mapRevision: .none, loopDelay: .zero,
+            disks: [], replicas: [report], shards: [], silentFollowers: [], backup: backup)
+        var writer = ByteWriter()
+        sent.encode(into: &writer)
+        let received = try writer.bytes.withUnsafeBytes { bytes in
+            var reader = ByteReader(bytes)
+            return try NodeHeartbeat(from: &reader)
+        }
+        #expect(received == sent)
+    }
+}
