@@ -70,6 +70,7 @@ public struct GroupState: Sendable {
         case .createShard(let owned): try create(owned)
         case .dropShard(let shard): effect.garbage = try drop(shard)
         case .shard(let command): effect = try apply(command, sequencer: sequencer)
+        case .ingested(let range): effect = try apply(range.advance, sequencer: sequencer)
         }
         return effect
     }

@@ -10,12 +10,14 @@ public enum LogCommand: Hashable, Sendable {
     case createShard(OwnedShard)
     case dropShard(Shard)
     case shard(ShardCommand)
+    case ingested(IngestedRange)
 
     /// Codes in `OperationForm`, behind those of clients.
-    private enum Code: UInt8 {
+    enum Code: UInt8 {
         case createShard = 16
         case dropShard = 17
         case shard = 18
+        case ingested = 21
     }
 
     /// `count`: without the header.
@@ -26,6 +28,15 @@ public enum LogCommand: Hashable, Sendable {
                 .refused,
                 "a command of \(count) bytes, at most \(most) are taken at level "
                     + "\(level.rawValue) of the cluster")
+        }
+    }
+
+    private static func require(_ needed: Level, at level: Level) throws(DatabaseError) {
+        guard needed <= level else {
+            throw DatabaseError(
+                .refused,
+                "this needs level \(needed.rawValue) of the cluster, in force is "
+                    + "\(level.rawValue): see kvctl upgrade status")
         }
     }
 
@@ -44,14 +55,13 @@ public enum LogCommand: Hashable, Sendable {
             if shard.range.objection(at: level) != nil { shard.range = .all }
             OwnedShard(shard: shard, partitioning: .range).encode(into: &value)
         case .shard(let command):
-            guard command.level <= level else {
-                throw DatabaseError(
-                    .refused,
-                    "this needs level \(command.level.rawValue) of the cluster, in force is "
-                        + "\(level.rawValue): see kvctl upgrade status")
-            }
+            try Self.require(command.level, at: level)
             (code, id, epoch) = (.shard, command.shard, command.epoch)
             command.encode(into: &value)
+        case .ingested(let range):
+            try Self.require(.sixth, at: level)
+            (code, id, epoch) = (.ingested, range.shard, range.epoch)
+            range.encode(into: &value)
         }
         try Self.check(value.count, at: level)
         var writer = ByteWriter(reserving: OperationForm.headerByteCount + value.count)
@@ -71,6 +81,7 @@ public enum LogCommand: Hashable, Sendable {
         switch code {
         case .createShard: self = .createShard(try OwnedShard(from: &reader))
         case .dropShard: self = .dropShard(try OwnedShard(from: &reader).shard)
+        case .ingested: self = .ingested(try IngestedRange(from: &reader))
         case .shard: self = .shard(try ShardCommand(from: &reader))
         }
     }

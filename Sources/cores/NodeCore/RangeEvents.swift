@@ -28,7 +28,7 @@ extension RangeEvent {
         case .shard(.activate(_, _, let source, let floor)):
             kind = .activated(from: source, floor: floor)
         case .shard(.adopt): kind = .adopted
-        case .shard: return nil
+        case .shard, .ingested: return nil
         }
         self.init(
             index: index, sequencer: sequencer, table: held.shard.table, range: held.shard.range,
@@ -64,7 +64,7 @@ extension LogCommand {
         case .createShard, .dropShard, .shard(.fence), .shard(.activate), .shard(.release),
             .shard(.adopt):
             true
-        case .shard: false
+        case .shard, .ingested: false
         }
     }
 
@@ -74,6 +74,7 @@ extension LogCommand {
         case .createShard(let owned): owned.shard.id
         case .dropShard(let shard): shard.id
         case .shard(let command): command.shard
+        case .ingested(let range): range.shard
         }
     }
 }

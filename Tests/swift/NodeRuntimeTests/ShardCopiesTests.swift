@@ -7,7 +7,7 @@ import Testing
 
 struct ShardCopiesTests {
     @Test func allQuestionsToASilentReplicaMoveTheTurnOnce() {
-        var copies = ShardCopies(bytesPerSecond: 1 << 20)
+        var copies = ShardCopies()
         let later = Instant.origin + .seconds(1)
         for _ in 0..<3 { copies.passOverReplica(asked: .origin, now: later) }
         #expect(copies.turn == 1)

@@ -12,6 +12,8 @@ import Threads
 final class ArchiveReads {
     /// Each merges objects in memory.
     private static let readersMax = 4
+    /// A reader holds three chunks, unpacked.
+    private static let chunkBytesMax = 1 << 20
     /// When nobody asked for so long the shard rests, went, or is led elsewhere.
     private static let idleTime = Nanoseconds.seconds(5)
     /// After a failure, twice as long each time.
@@ -39,6 +41,8 @@ final class ArchiveReads {
         let thread: WorkerThread
         var work: Work?
         var isBusy = false
+        /// The pull that it is busy with.
+        var task: TransferTask?
 
         init(_ thread: WorkerThread) { self.thread = thread }
     }
@@ -59,7 +63,7 @@ final class ArchiveReads {
     }
 
     /// Has a chunk read, which then comes as the answer of another group does. To be asked again until it came: all readers
-    /// may have something to do.
+    /// may have something to do. For tables without a leader, and for all below level 6.
     func ask(
         _ records: ArchivedRecords, for owned: OwnedShard, of group: GroupID, from cursor: Bytes,
         bytesMax: UInt32, token: UInt64
@@ -88,6 +92,43 @@ final class ArchiveReads {
             case .failure(let error): wait(for: error, reader)
             }
         }
+    }
+
+    /// Reads the next records as blocks, and calls back with nil if that fails. Returns nil, without a callback, if no
+    /// reader is free or the last failure is too recent.
+    func pull(
+        _ records: ArchivedRecords, for owned: OwnedShard, of group: GroupID, from cursor: Bytes,
+        bytesMax: Int, then completion: @escaping (ShardBlocks?) -> Void
+    ) -> TransferTask? {
+        guard let reader = reader(for: owned, of: group, records), let work = reader.work else {
+            return nil
+        }
+        reader.work?.asked = node.now
+        guard !reader.isBusy, node.now >= work.notBefore else { return nil }
+        let (task, source, bytesMax) = (
+            TransferTask(), work.source, min(bytesMax, Self.chunkBytesMax)
+        )
+        (reader.isBusy, reader.task) = (true, task)
+        node.surveys.fetch(on: reader.thread) { () -> Result<ShardBlocks, DatabaseError>? in
+            source.read(from: cursor, bytesMax: bytesMax)
+            return source.take()?.map { ShardBlocks($0) }
+        } then: { [unowned self] (result: Result<ShardBlocks, DatabaseError>?) in
+            (reader.isBusy, reader.task) = (false, nil)
+            guard !task.isCancelled else { return }
+            reader.work?.asked = node.now
+            if case .failure(let error) = result { wait(for: error, reader) }
+            guard case .success(let pulled) = result else { return completion(nil) }
+            reader.work?.failures = 0
+            reader.work?.problem = ""
+            if pulled.summary.end == .end {
+                reader.work = nil
+                reader.thread.submit { source.close() }
+            } else {
+                reader.thread.submit { source.readAhead(bytesMax: bytesMax) }
+            }
+            completion(pulled)
+        }
+        return task
     }
 
     private func reader(
@@ -158,7 +199,9 @@ final class ArchiveReads {
     func tidy() {
         let now = node.now
         for reader in readers {
-            guard let work = reader.work, now - work.asked >= Self.idleTime else { continue }
+            guard let work = reader.work, now - work.asked >= Self.idleTime,
+                reader.task?.isCancelled ?? true
+            else { continue }
             work.source.giveUp()
             reader.thread.submit { [source = work.source] in source.close() }
             reader.work = nil

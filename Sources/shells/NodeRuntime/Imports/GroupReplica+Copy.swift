@@ -1,15 +1,11 @@
-// A shard on its way from another group or from a backup: the new owner's leader copies it, chunk by chunk, through
-// its own log. What an operation must know of a key that is not copied yet is fetched at once
-// (GroupReplica+Fetches.swift).
+// What the leader does for shards that it imports, however their records are copied: progress, pauses, and reads
+// from the former owner. `ShardTransfers` copies the records.
 
-import EventLoop
 import KVBase
-import Metrics
 import NodeCore
 import ReplicationCore
 import ShardCore
 import StorageAPI
-import SystemdSupport
 import WireProtocol
 
 extension GroupReplica {
@@ -27,71 +23,27 @@ extension GroupReplica {
 
     var mayCopy: Bool { isLeader && core.canPropose && !isFailed }
 
-    /// Asks for the next chunk of every shard that is being copied, and again where no answer came.
-    /// Called every tick and after every chunk.
+    /// Called every tick on the leader, and on every replica when a shard or a cursor has changed.
     func continueCopies() {
-        guard !store.imports.isEmpty || !copies.chunks.isEmpty, mayCopy, disk.lackOfRoom == nil
-        else { return }
-        let now = node.now
-        for id in store.imports {
-            guard let owned = store.state.shards[id],
-                case .importing(let source, _, let cursor) = owned.phase
-            else { continue }
-            if let place = copies.chunks.firstIndex(where: { $0.shard == id }) {
-                let chunk = copies.chunks[place]
-                // Applying one may take many turns.
-                let isSilent =
-                    now - chunk.asked >= ShardCopies.answerWait
-                    && (!chunk.isLogged || backlog.entries.isEmpty)
-                guard chunk.cursor != cursor || isSilent else { continue }
-                if chunk.cursor != cursor { account(for: chunk, of: owned) }
-                if isSilent, !chunk.isLogged, case .group = source {
-                    copies.passOverReplica(asked: chunk.asked, now: now)
-                }
-                copies.chunks.remove(at: place)
-            }
-            guard let cursor, now >= copies.accounts[id]?.heldUntil ?? .origin else { continue }
-            if case .archive = source, disk.lackOfSpareRoom != nil { continue }
-            guard now >= copies.notBefore else {
-                awaitPace(now)
-                continue
-            }
-            let token = node.random.next()
-            copies.chunks.append(
-                ShardCopies.Chunk(
-                    shard: owned.shard.id, cursor: cursor, token: token, asked: now))
-            switch source {
-            case .group(let former):
-                ask(
-                    ShardReadRequest(
-                        source: former, target: group, shard: owned.shard.id,
-                        epoch: owned.shard.epoch, token: token, from: cursor, to: nil,
-                        bytesMax: copies.pace.chunkBytes, isGentle: copies.pace.isSlowest))
-            case .archive(let records):
-                node.restores.ask(
-                    records, for: owned, of: group, from: cursor,
-                    bytesMax: copies.pace.chunkBytes, token: token)
-            }
+        if node.level < .sixth {
+            continueChunks()
+        } else {
+            copies.chunks.removeAll()
         }
+        shardTransfers.poll()
     }
 
-    /// Ticks are too far apart for a fast copy.
-    private func awaitPace(_ now: Instant) {
-        guard !copies.isTimerSet else { return }
-        copies.isTimerSet = true
-        node.loop.schedule(after: copies.notBefore - now) { [weak self] in
-            self?.copies.isTimerSet = false
-            self?.continueCopies()
-        }
-    }
-
-    /// The chunk is applied: the cursor stands behind it.
-    private func account(for chunk: ShardCopies.Chunk, of owned: OwnedShard) {
-        guard chunk.isLogged else { return }
+    /// The cursor has passed these records.
+    func countCopied(bytes: UInt64, records: UInt64, of owned: OwnedShard) {
+        guard isLeader else { return }
         var account = account(of: owned)
-        account.bytes += chunk.bytes
-        account.records += chunk.records
+        account.bytes += bytes
+        account.records += records
         copies.accounts.set(account, for: owned.shard.id)
+    }
+
+    func isCopyHeld(of shard: ShardID) -> Bool {
+        node.now < copies.accounts[shard]?.heldUntil ?? .origin
     }
 
     private func account(of owned: OwnedShard) -> ShardCopies.Account {
@@ -119,7 +71,8 @@ extension GroupReplica {
             let account = account(of: owned)
             var report = CopyReport(
                 shard: id, epoch: owned.shard.epoch, isWhole: cursor == nil,
-                bytes: account.bytes, records: account.records, isThrottled: copies.pace.isThrottled
+                bytes: account.bytes, records: account.records,
+                isThrottled: disk.scheduler.isThrottled(.move)
             )
             if cursor != nil, case .archive = source {
                 report.problem = disk.lackOfSpareRoom ?? node.restores.problem(of: id)
@@ -129,14 +82,14 @@ extension GroupReplica {
     }
 
     func ask(_ request: ShardReadRequest) {
-        guard let placements = node.cluster.map.groups[request.source]?.placements,
-            !placements.isEmpty
-        else { return }
-        let target = placements[copies.turn % placements.count].node
-        if target == node.cluster.node {
-            guard node.replica(request.source) != nil else {
-                return copies.passOverReplica(asked: node.now, now: node.now)
-            }
+        let own = node.cluster.node
+        let others = (node.cluster.map.groups[request.source]?.placements ?? []).filter {
+            $0.node != own
+        }
+        let isHere =
+            node.replica(request.source)?.isFenced(request.shard, for: request.epoch) == true
+        let target = isHere || others.isEmpty ? own : others[copies.turn % others.count].node
+        if target == own {
             return node.receive(ShardRead(request: request, asker: target, came: node.now))
         }
         node.peers.send(.shardRead, to: target) { request.encode(into: &$0) }
@@ -145,8 +98,8 @@ extension GroupReplica {
     func receive(_ answer: ShardRecords) {
         if let place = copies.chunks.firstIndex(where: { $0.token == answer.token }) {
             install(answer, place)
-        } else if let place = copies.fetches.firstIndex(where: { $0.token == answer.token }) {
-            resume(answer, place)
+        } else if let fetch = copies.fetches[answer.token] {
+            resume(fetch, with: answer)
         } else if let place = copies.pages.firstIndex(where: { $0.unanswered[answer.token] != nil })
         {
             receivePart(answer, place)
@@ -162,55 +115,6 @@ extension GroupReplica {
         // Asked again, of another replica, once this one counts as silent.
         copies.passOverReplica(asked: asked, now: node.now)
         return false
-    }
-
-    /// Logs a chunk: its records, then the command that moves the cursor behind them.
-    private func install(_ answer: ShardRecords, _ place: Int) {
-        var chunk = copies.chunks[place]
-        guard isSound(answer, asked: chunk.asked), !chunk.isLogged,
-            let owned = store.state.shards[chunk.shard],
-            case .importing(_, _, let cursor) = owned.phase, cursor == chunk.cursor
-        else { return }
-        let advance: Bytes
-        do throws(DatabaseError) {
-            let end = answer.to.map {
-                // As short as it can be: places in the copy are logged, and keys may be long.
-                RoutedCut.key(
-                    between: answer.records.last?.routedKey ?? chunk.cursor, $0, .range)
-            }
-            advance = try LogCommand.shard(
-                .advance(owned.shard.id, owned.shard.epoch, from: chunk.cursor, to: end)
-            ).encoded(for: group, at: node.level)
-        } catch {
-            node.log.warning(
-                "the copy of a shard waits",
-                [
-                    LogField("shard", chunk.shard), LogField("group", group),
-                    LogField("reason", error.message),
-                ])
-            return holdCopy(of: chunk.shard, for: .seconds(60))
-        }
-        do throws(DatabaseError) {
-            for record in answer.records { try enqueueImport(record, owned) }
-            try advance.withRawBytes { (bytes) throws(DatabaseError) in
-                try enqueue(bytes, keyHash: nil, waiter: .noOne)
-            }
-        } catch {
-            // Too much is waiting: the chunk comes again, and its records may come twice.
-            return
-        }
-        chunk.isLogged = true
-        chunk.bytes = answer.records.reduce(0) {
-            $0 + UInt64($1.routedKey.count + $1.body.count - 1)
-        }
-        chunk.records = UInt64(answer.records.count)
-        let now = node.now
-        copies.pace.observe(strain: max(answer.strain, node.times.strain), now: now)
-        if !copies.pace.isSlowest { node.times.noteDisturbance(at: node.now) }
-        copies.notBefore =
-            max(copies.notBefore, chunk.asked) + copies.pace.duration(bytes: chunk.bytes)
-        chunk.asked = now
-        copies.chunks[place] = chunk
     }
 
     func enqueueImport(
@@ -245,9 +149,11 @@ extension GroupReplica {
         abandonTransactions()
         let fetches = copies.fetches
         let pages = copies.pages
-        copies = ShardCopies(bytesPerSecond: node.settings.copyBytesPerSecond)
+        copies.grantRequest?.cancel()
+        copies = ShardCopies()
+        if isFailed { shardTransfers.reset() }
         for page in pages { answerNotLeader(page.waiter) }
-        for fetch in fetches {
+        for fetch in fetches.all {
             for (_, waiter) in fetch.operations { answerNotLeader(waiter) }
         }
     }

@@ -21,38 +21,35 @@ extension GroupReplica {
         guard !operation.flags.contains(.previousImported) else { return false }
         let key = store.key
         let routedKey = Bytes(key.routedKey)
-        let place = copies.fetches.firstIndex {
-            $0.shard == operation.shard && $0.routedKey == routedKey
-        }
+        let pending = copies.fetches.token(of: routedKey, in: operation.shard)
         var former = GroupID.none
-        if place == nil {
+        if pending == nil {
             guard case .importing(.group(let source), _, .some) = owned.phase else { return false }
             former = source
             guard operation.dependsOnPrevious,
                 !owned.isNewest(try store.version(of: key.bytes), key.routedKey)
             else { return false }
         }
-        guard copies.waitingOperations < ShardCopies.waitingOperationsMax else {
+        guard copies.fetches.operationCount < ShardCopies.waitingOperationsMax else {
             node.metrics.copyQueueFull.increment()
             throw DatabaseError(
                 .overloaded, "too many requests wait for shard \(operation.shard)")
         }
-        copies.waitingOperations += 1
-        if let place {
-            copies.fetches[place].operations.append((Bytes(operation.bytes), waiter))
+        if let pending {
+            copies.fetches.append(Bytes(operation.bytes), waiter, to: pending)
             return true
         }
         let now = node.now
-        let fetch = ShardCopies.Fetch(
+        let fetch = PendingFetches.Fetch(
             shard: owned.shard.id, epoch: owned.shard.epoch, routedKey: routedKey,
             token: node.random.next(), asked: now, deadline: now + ShardCopies.operationWait,
             operations: [(Bytes(operation.bytes), waiter)])
-        copies.fetches.append(fetch)
+        copies.fetches.insert(fetch)
         ask(fetch, of: former)
         return true
     }
 
-    private func ask(_ fetch: ShardCopies.Fetch, of source: GroupID) {
+    private func ask(_ fetch: PendingFetches.Fetch, of source: GroupID) {
         ask(
             ShardReadRequest(
                 of: fetch.routedKey, in: fetch.shard, fetch.epoch, from: source, to: group,
@@ -60,10 +57,12 @@ extension GroupReplica {
     }
 
     /// The former owner has spoken: its record is logged in front of the operations.
-    func resume(_ answer: ShardRecords, _ place: Int) {
-        guard isSound(answer, asked: copies.fetches[place].asked) else { return }
-        let fetch = copies.fetches.remove(at: place)
-        copies.waitingOperations -= fetch.operations.count
+    func resume(_ fetch: PendingFetches.Fetch, with answer: ShardRecords) {
+        guard isSound(answer, asked: fetch.asked) else {
+            // As a rule the replica has yet to apply the fence. The next tick asks again, not the timeout.
+            return copies.fetches.setAsked(fetch.token, to: .origin)
+        }
+        copies.fetches.remove(fetch.token)
         guard core.canPropose, let owned = try? store.state.owned(fetch.shard, fetch.epoch) else {
             for (_, waiter) in fetch.operations { answerNotLeader(waiter) }
             return
@@ -75,8 +74,12 @@ extension GroupReplica {
                     try store.version(of: key)?.sequencer ?? .zero
                 }
                 if own <= record.sequencer, read(fetch, of: key, from: record, owned) { return }
-                // What is postponed asks again and again.
-                if own < record.sequencer { try enqueueImport(record, owned) }
+                // Reads need the record on the leader only, and a postponed one asks again and again.
+                let isNeeded =
+                    fetch.hasWrite
+                    ? owned.mustLog(fetched: record.sequencer, own: own, of: fetch.routedKey)
+                    : own < record.sequencer
+                if isNeeded { try enqueueImport(record, owned) }
             }
         } catch {
             for (_, waiter) in fetch.operations { node.answer(waiter, error: error) }
@@ -96,7 +99,7 @@ extension GroupReplica {
     /// Answers when nothing but reads waits, no write of the key is under way, and the former owner's record is not
     /// about to end: nothing need be logged then. False when it is otherwise. Precondition: no newer one is here.
     private func read(
-        _ fetch: ShardCopies.Fetch, of key: Bytes, from record: ShardRecords.Record,
+        _ fetch: PendingFetches.Fetch, of key: Bytes, from record: ShardRecords.Record,
         _ owned: OwnedShard
     ) -> Bool {
         // A shard whose copy is finished keeps no tombstones: only its own records count then.
@@ -158,14 +161,8 @@ extension GroupReplica {
 
     func expireFetches(_ now: Instant) {
         guard !copies.fetches.isEmpty else { return }
-        var expired: [ShardCopies.Fetch] = []
-        copies.fetches.removeAll {
-            let isExpired = $0.deadline <= now
-            if isExpired { expired.append($0) }
-            return isExpired
-        }
-        for fetch in expired {
-            copies.waitingOperations -= fetch.operations.count
+        for fetch in copies.fetches.all where fetch.deadline <= now {
+            copies.fetches.remove(fetch.token)
             for (_, waiter) in fetch.operations {
                 node.answer(
                     waiter,
@@ -173,10 +170,8 @@ extension GroupReplica {
                         .unavailable, "the former group of shard \(fetch.shard) does not answer"))
             }
         }
-        for place in copies.fetches.indices
-        where now - copies.fetches[place].asked >= ShardCopies.answerWait {
-            let fetch = copies.fetches[place]
-            copies.fetches[place].asked = now
+        for fetch in copies.fetches.all where now - fetch.asked >= ShardCopies.answerWait {
+            copies.fetches.setAsked(fetch.token, to: now)
             copies.passOverReplica(asked: fetch.asked, now: now)
             guard case .importing(.group(let source), _, _) = store.state.shards[fetch.shard]?.phase
             else {

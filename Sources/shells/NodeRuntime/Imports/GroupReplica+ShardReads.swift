@@ -6,6 +6,14 @@ import ShardCore
 import StorageAPI
 
 extension GroupReplica {
+    /// Whether this replica can serve the group that imports the shard with `epoch`.
+    func isFenced(_ shard: ShardID, for epoch: Epoch) -> Bool {
+        guard !isFailed, !isInstallingSnapshot, let held = store.state.shards[shard],
+            case .fenced = held.phase
+        else { return false }
+        return held.shard.epoch.next() == epoch
+    }
+
     /// Answers from what lies behind the fence, and gives up where much was deleted. `passesAll`: it does
     /// not, for a node that would take an answer without records for the end of the shard.
     func answer(_ request: ShardReadRequest, passesAll: Bool = false) -> ShardRecords {
@@ -57,7 +65,14 @@ extension GroupReplica {
             return true
         }
         let stored = StorageLayout.range(store.id, held.shard.table, range)
-        if passesAll {
+        if range.end == range.start + [0] {
+            // A single key. A scan would bypass the filters and the record cache, and seek in every level.
+            try stored.start.withRawBytes { (key) throws(DatabaseError) in
+                try store.engine.get(key) { value in
+                    if let value { _ = take(key, value) }
+                }
+            }
+        } else if passesAll {
             try store.engine.scan(stored, take)
         } else if let stop = try store.engine.scan(stored, passing: ListMerge.deletedMax, take) {
             next = stop[prefix...] + [0]

@@ -29,9 +29,7 @@ extension NodeServer {
     }
 
     func receive(_ answer: ShardRecords) {
-        guard let replica = replicas[answer.target] else { return }
-        replica.receive(answer)
-        replica.continueCopies()
+        replicas[answer.target]?.receive(answer)
     }
 
     private func answerShardReadsLater() {
@@ -51,8 +49,11 @@ extension NodeServer {
     private func answer(_ read: ShardRead) {
         let request = read.request
         guard let replica = replicas[request.source] else { return }
-        if request.to == nil, !request.isGentle { times.noteDisturbance(at: now) }
         let answer = replica.answer(request, passesAll: read.passesAll)
+        if request.to == nil {
+            let bytes = answer.records.reduce(0) { $0 + $1.routedKey.count + $1.body.count }
+            replica.disk.scheduler.didServe(bytes: bytes)
+        }
         guard read.asker != cluster.node else { return selfAnswers.append(answer) }
         peers.send(.shardRecords, to: read.asker) { answer.encode(into: &$0) }
     }

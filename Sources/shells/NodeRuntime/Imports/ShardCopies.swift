@@ -15,6 +15,7 @@ struct ShardCopies {
     static let waitingOperationsMax = 10_000
     static let waitingPagesMax = 256
 
+    /// Only below level 6.
     struct Chunk {
         var shard: ShardID
         var cursor: Bytes
@@ -32,17 +33,6 @@ struct ShardCopies {
         var bytes: UInt64 = 0
         var records: UInt64 = 0
         var heldUntil = Instant.origin
-    }
-
-    /// Operations on one key, in their order, that wait for what the former owner holds of it.
-    struct Fetch {
-        var shard: ShardID
-        var epoch: Epoch
-        var routedKey: Bytes
-        var token: UInt64
-        var asked: Instant
-        var deadline: Instant
-        var operations: [(bytes: Bytes, waiter: Waiter)]
     }
 
     /// A page of a list, which waits for what the former owners hold of it.
@@ -77,20 +67,15 @@ struct ShardCopies {
     var chunks: [Chunk] = []
     var accounts = SortedRecords<ShardID, Account>()
     var pages: [Page] = []
-    var fetches: [Fetch] = []
-    var waitingOperations = 0
+    var fetches = PendingFetches()
     var transactions = WaitingTransactions(valueBytesMax: ReplicaStore.transactionWorkMax)
-    var pace: CopyPace
-    /// No chunk is asked for before: the copy gives way to requests.
-    var notBefore = Instant.origin
-    var isTimerSet = false
+    /// For the next chunk.
+    var grantRequest: IORequest?
     /// Which replica of the former owner to ask; moves on when one does not answer.
     private(set) var turn = 0
     private var turnBegan = Instant.origin
 
     var isIdle: Bool { chunks.isEmpty && pages.isEmpty && fetches.isEmpty && transactions.isEmpty }
-
-    init(bytesPerSecond: UInt64) { pace = CopyPace(limit: bytesPerSecond) }
 
     /// What was `asked` then got no answer. All questions to one replica count once, or the turn would come back to it.
     mutating func passOverReplica(asked: Instant, now: Instant) {

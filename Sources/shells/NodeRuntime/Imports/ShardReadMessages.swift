@@ -19,7 +19,7 @@ struct ShardReadRequest {
     var from: Bytes
     var to: Bytes?
     var bytesMax: UInt32
-    /// Of a copy at its slowest, which disturbs nobody.
+    /// Only earlier releases set or read it.
     var isGentle = false
 
     func encode(into writer: inout ByteWriter) {

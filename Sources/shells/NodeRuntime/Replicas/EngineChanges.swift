@@ -50,6 +50,8 @@ final class EngineChanges {
     var changedState = false
     var movedCursor = false
     var changedSweeps = false
+    /// Storage ranges whose records were ingested outside any batch, and which a cursor has now passed.
+    var ingested: [KeyRange] = []
     /// The catalog is to name the store.
     var entersCatalog = false
 
@@ -95,6 +97,7 @@ final class EngineChanges {
         settled.removeAll(keepingCapacity: true)
         previousBytes = 0
         commands.removeAll()
+        ingested.removeAll()
         (changedState, movedCursor, changedSweeps) = (false, false, false)
         (entersCatalog, asksForDigest) = (false, false)
         notesChanges = false

@@ -52,7 +52,17 @@ extension ReplicaStore {
         else { return }
         let hash = stableHash(key.bytes)
         let decision = try owned.decide(record) { () throws(DatabaseError) in
-            try versionInBatch(hash)
+            try changes.withRecord(of: key.bytes, hash: hash, in: engine) {
+                stored -> RecordVersion? in
+                guard let stored else { return nil }
+                // An identical record may stem from a slice. It is written again, because a copy of this replica
+                // that is in progress sees only batches.
+                let value = UnsafeRawBufferPointer(rebasing: stored.body.dropFirst())
+                let isIdentical =
+                    stored.sequencer == record.sequencer && stored.body.first == record.flags
+                    && compareBytes(value, record.value) == 0
+                return isIdentical ? nil : stored.version
+            }
         }
         changes.importing { carryOut(decision, record.value, hash, flags: record.flags) }
     }
@@ -157,6 +167,7 @@ extension ReplicaStore {
             absenceWatches.didCreate(hash)
             changes.put(key.bytes, hash: hash, decision.sequencer, value)
         case .putTombstone:
+            changes.contents.importHints.didWriteTombstone()
             let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
             changes.put(
                 key.bytes, hash: hash, decision.sequencer, nothing,
@@ -187,16 +198,38 @@ extension ReplicaStore {
 
     // MARK: Shards and members
 
+    /// Throws if `command` would move a cursor past a slice that the engine has lost, as it has when its files were
+    /// put back to an earlier state. The log cannot restore those records.
+    func checkIngested(_ command: LogCommand) throws(DatabaseError) {
+        guard case .ingested(let range) = command, let witness = range.witness,
+            let owned = changes.contents.state.shards.importing(range.shard, range.epoch),
+            owned.cursor == CopyPosition(range.from)
+        else { return }
+        let stored = StorageLayout.key(changes.contents.id, owned.shard.table, witness)
+        let isPresent = try stored.withRawBytes { (key) throws(DatabaseError) in
+            try changes.withRecord(of: key, hash: stableHash(key), in: engine) { $0 != nil }
+        }
+        guard isPresent else {
+            throw DatabaseError(
+                .malformed, "copied records of shard \(range.shard) are missing from the engine")
+        }
+    }
+
     /// A command that is refused changes nothing, here or on any other replica.
     func apply(_ command: LogCommand, _ sequencer: Sequencer, _ waiter: Waiter?) {
         let shardCount = changes.contents.state.shards.count
-        let before = changes.notesChanges ? changes.contents.state.shards[command.shardID] : nil
+        let before = changes.contents.state.shards[command.shardID]
         do throws(DatabaseError) {
             let effect = try changes.contents.state.apply(command, sequencer: sequencer)
-            if case .shard(.advance(_, _, _, .some)) = command {
-                changes.movedCursor = true
-            } else {
-                changes.changedState = true
+            switch command {
+            case .shard(.advance(_, _, _, .some)): changes.movedCursor = true
+            case .ingested(let range) where range.to != .end: changes.movedCursor = true
+            default: changes.changedState = true
+            }
+            if case .ingested(let slice) = command, var part = before {
+                part.shard.range = KeyRange(
+                    start: slice.from, end: slice.to.key ?? part.shard.range.end)
+                changes.ingested.append(range(of: part))
             }
             if case .dropShard(let shard) = command {
                 ranges?.clear(shard.id, isKept: false, in: &changes.batch)
@@ -204,9 +237,15 @@ extension ReplicaStore {
             // The records are deleted little by little.
             if let removed = effect.garbage { changes.contents.garbage.append(range(of: removed)) }
             for cleared in effect.cleared { clear(range(of: cleared)) }
-            if let finished = effect.finished {
+            // An adopted shard may include parts of others.
+            if let finished = effect.finished,
+                effect.restored != nil
+                    || changes.contents.importHints.mayHaveTombstones(finished.shard.id)
+            {
                 changes.contents.sweeps.append(range(of: finished))
             }
+            let after = changes.contents.state.shards[command.shardID]
+            changes.contents.importHints.didChange(command.shardID, from: before, to: after)
             if effect.verified != nil { changes.asksForDigest = true }
             if changes.notesChanges { note(command, sequencer, before) }
             changes.commands.append(

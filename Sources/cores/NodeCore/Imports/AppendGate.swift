@@ -1,0 +1,74 @@
+// Keeps an `IngestedRange` out of a follower's log until its records are on the follower's disk.
+
+import KVBase
+import ReplicationCore
+
+/// Stands between the network and the replication core. It only splits, delays and drops appends, which the
+/// replication protocol tolerates.
+public struct AppendGate: Sendable {
+    private static let bytesMax = 16 << 20
+    /// The answer to a probe makes the leader resend all entries, so most probes are dropped.
+    private static let probeInterval = Nanoseconds.seconds(2)
+
+    public struct Blocked: Sendable {
+        public let range: IngestedRange
+        public let term: Term
+        public let leader: ReplicaID
+        /// Consecutive appends. The first begins with `range`.
+        public fileprivate(set) var messages: [Message]
+        fileprivate let previous: LogIndex
+        fileprivate var last: LogIndex
+        fileprivate var bytes = 0
+        fileprivate var probedAt: Instant
+    }
+
+    public private(set) var blocked: Blocked?
+
+    public init() {}
+
+    /// Returns the part of `message` that the core may see now. `term` and `last`: of the follower and its log.
+    public mutating func admit(
+        _ message: Message, from leader: ReplicaID, term ownTerm: Term, last: LogPosition,
+        now: @autoclosure () -> Instant, isIngested: (IngestedRange) -> Bool
+    ) -> Message? {
+        guard case .append(let term, let previous, let entries, let commit) = message,
+            term >= ownTerm
+        else { return message }
+        if var held = blocked.take(), held.term == term {
+            defer { blocked = held }
+            if previous.index >= held.previous {
+                if let end = entries.last {
+                    guard previous.index == held.last, held.bytes < Self.bytesMax else {
+                        return nil
+                    }
+                    held.messages.append(message)
+                    held.last = end.index
+                    held.bytes += entries.reduce(0) { $0 + $1.payload.count }
+                    return nil
+                }
+                guard now() - held.probedAt >= Self.probeInterval else { return nil }
+                held.probedAt = now()
+                return message
+            }
+        }
+        // The core refuses an append that leaves a gap.
+        guard previous.index <= last.index else { return message }
+        for place in entries.indices where entries[place].kind == .command {
+            guard let range = IngestedRange(entry: entries[place].payload) else { continue }
+            let isInLog = entries[place].index <= last.index && entries[place].term == last.term
+            if isInLog || isIngested(range) { continue }
+            let head = Array(entries[..<place])
+            let cut = head.last.map { LogPosition(index: $0.index, term: $0.term) } ?? previous
+            let rest = Message.append(
+                term: term, previous: cut, entries: Array(entries[place...]), commit: commit)
+            blocked = Blocked(
+                range: range, term: term, leader: leader, messages: [rest], previous: cut.index,
+                last: entries[entries.count - 1].index, probedAt: now())
+            return .append(term: term, previous: previous, entries: head, commit: commit)
+        }
+        return message
+    }
+
+    /// Forgets the delayed appends. To deliver them, pass them through `admit` again.
+    public mutating func open() { blocked = nil }
+}

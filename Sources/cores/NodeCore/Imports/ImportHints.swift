@@ -1,0 +1,46 @@
+// Facts about imports that save work, and that the replicated state does not keep.
+
+import KVBase
+import ShardCore
+
+/// Gathered while applying the log, in memory only. After a restart or a snapshot the work is done in full.
+public struct ImportHints: Sendable {
+    private enum Hint: Hashable {
+        /// The range was cleared at the activation, and no tombstone has been written since.
+        case noTombstones
+        /// A reversed move: the group had the whole shard when it was fenced with this floor.
+        case wholeThrough(Sequencer)
+    }
+
+    /// For look-up only.
+    private var hints: [ShardID: Hint] = [:]
+
+    public init() {}
+
+    /// A command has turned the shard `before` into `after`.
+    public mutating func didChange(_ id: ShardID, from before: OwnedShard?, to after: OwnedShard?) {
+        guard after?.isImporting == true else {
+            hints[id] = nil
+            return
+        }
+        switch before?.phase {
+        case nil: hints[id] = .noTombstones
+        case .fenced(_, let floor, isWhole: true): hints[id] = .wholeThrough(floor)
+        default: break
+        }
+    }
+
+    /// In any shard of the group.
+    public mutating func didWriteTombstone() {
+        if hints.values.contains(.noTombstones) {
+            hints = hints.filter { $0.value != .noTombstones }
+        }
+    }
+
+    public func mayHaveTombstones(_ id: ShardID) -> Bool { hints[id] != .noTombstones }
+
+    /// See `SliceQuery.since`.
+    public func since(_ id: ShardID) -> Sequencer {
+        if case .wholeThrough(let floor) = hints[id] { floor } else { .zero }
+    }
+}

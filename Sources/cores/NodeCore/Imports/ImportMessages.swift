@@ -1,0 +1,163 @@
+// What replicas exchange while a shard is copied in slices.
+
+import KVBase
+import ShardCore
+
+/// Asks for the next records of a shard that is moved or restored.
+public struct SliceQuery: Hashable, Sendable {
+    public var shard: ShardID
+    /// Of the shard in the group that imports it.
+    public var epoch: Epoch
+    public var from: Bytes
+    public var to: CopyPosition
+    /// The asker has every record up to this sequencer.
+    public var since: Sequencer
+    /// The leader of this term has sent the asker an `IngestedRange` that covers the query; else `.none`.
+    public var loggedIn: Term
+
+    public init(
+        shard: ShardID, epoch: Epoch, from: Bytes, to: CopyPosition, since: Sequencer = .zero,
+        loggedIn: Term = .none
+    ) {
+        self.shard = shard
+        self.epoch = epoch
+        self.from = from
+        self.to = to
+        self.since = since
+        self.loggedIn = loggedIn
+    }
+
+    public func encoded() -> Bytes {
+        var writer = ByteWriter()
+        writer.write(shard)
+        writer.write(epoch)
+        writer.write(from)
+        writer.write(to.key)
+        writer.write(since)
+        writer.write(loggedIn)
+        return writer.take()
+    }
+
+    public init(decoding bytes: Bytes) throws(DatabaseError) {
+        self = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
+            SliceQuery(
+                shard: try reader.read(), epoch: try reader.read(), from: try reader.readBytes(),
+                to: CopyPosition(try reader.readOptionalBytes()), since: try reader.readSequencer(),
+                loggedIn: try reader.read())
+        }
+    }
+}
+
+/// Describes the records of one pull, or of consecutive ones.
+public struct SliceSummary: Hashable, Sendable {
+    /// No record before this position is missing.
+    public var end: CopyPosition
+    /// Of keys and stored values.
+    public var bytes = 0
+    public var records = 0
+    /// `bytes`, plus a share of the bytes that the source read and left out.
+    public var cost = 0
+    public var witness: Bytes?
+
+    public init(end: CopyPosition) { self.end = end }
+
+    public mutating func count(
+        _ routedKey: UnsafeRawBufferPointer, valueBytes: Int, isTombstone: Bool
+    ) {
+        bytes += routedKey.count + valueBytes
+        cost += routedKey.count + valueBytes
+        records += 1
+        // Replicas of the source may differ in old tombstones.
+        if witness == nil, !isTombstone, routedKey.count <= IngestedRange.witnessBytesMax {
+            witness = Bytes(routedKey)
+        }
+    }
+
+    mutating func append(_ next: SliceSummary) {
+        end = next.end
+        bytes += next.bytes
+        records += next.records
+        cost += next.cost
+        witness = next.witness ?? witness
+    }
+
+    public func encoded() -> Bytes {
+        var writer = ByteWriter()
+        writer.write(end.key)
+        for count in [bytes, records, cost] { writer.write(UInt32(clamping: count)) }
+        writer.write(witness)
+        return writer.take()
+    }
+
+    public init(decoding bytes: Bytes) throws(DatabaseError) {
+        self = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
+            var summary = SliceSummary(end: CopyPosition(try reader.readOptionalBytes()))
+            summary.bytes = Int(try reader.readUInt32())
+            summary.records = Int(try reader.readUInt32())
+            summary.cost = Int(try reader.readUInt32())
+            summary.witness = try reader.readOptionalBytes()
+            return summary
+        }
+    }
+}
+
+/// The leader's permission to pull, for a short time.
+public struct ImportLease: Hashable, Sendable {
+    /// As the leader has applied it.
+    var cursor: CopyPosition
+    /// In a move, where the next advance will end. In a restore, how far the leader can serve.
+    var goal: CopyPosition
+    /// See `SliceQuery.since`.
+    var since: Sequencer
+}
+
+/// A message between the leader and a follower of the importing group. Safety does not depend on any of them.
+public struct ImportNotice: Hashable, Sendable {
+    public enum Content: Hashable, Sendable {
+        case lease(ImportLease)
+        /// How far the follower has ingested.
+        case progress(CopyPosition)
+    }
+
+    public let shard: ShardID
+    public let epoch: Epoch
+    let content: Content
+
+    public func encoded() -> Bytes {
+        var writer = ByteWriter()
+        writer.write(shard)
+        writer.write(epoch)
+        switch content {
+        case .lease(let lease):
+            writer.write(UInt8(0))
+            writer.write(lease.cursor.key)
+            writer.write(lease.goal.key)
+            writer.write(lease.since)
+        case .progress(let position):
+            writer.write(UInt8(1))
+            writer.write(position.key)
+        }
+        return writer.take()
+    }
+}
+
+extension ImportNotice {
+    public init(decoding bytes: Bytes) throws(DatabaseError) {
+        self = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) -> ImportNotice in
+            let shard: ShardID = try reader.read()
+            let epoch: Epoch = try reader.read()
+            let content: Content
+            switch try reader.readUInt8() {
+            case 0:
+                content = .lease(
+                    ImportLease(
+                        cursor: CopyPosition(try reader.readOptionalBytes()),
+                        goal: CopyPosition(try reader.readOptionalBytes()),
+                        since: try reader.readSequencer()))
+            case 1: content = .progress(CopyPosition(try reader.readOptionalBytes()))
+            case let kind: throw DatabaseError(.malformed, "unknown import notice \(kind)")
+            }
+            return ImportNotice(shard: shard, epoch: epoch, content: content)
+        }
+    }
+}

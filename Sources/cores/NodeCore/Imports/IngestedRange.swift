@@ -1,0 +1,112 @@
+// The log command that moves the cursor of a copy past records that never were in the log.
+
+import KVBase
+import ReplicationCore
+import ShardCore
+
+/// A place in the copy of a shard: just before a routed key, or the end of the shard.
+public struct CopyPosition: Hashable, Comparable, Sendable {
+    public static let end = CopyPosition(nil)
+
+    /// Nil at the end.
+    public let key: Bytes?
+
+    public init(_ key: Bytes?) { self.key = key }
+
+    /// The shortest position after `last` that is not after `next`. Positions are logged, and keys may be long.
+    public init(after last: Bytes, before next: Bytes?) {
+        key = next.map { RoutedCut.key(between: last, $0, .range) }
+    }
+
+    public static func < (left: CopyPosition, right: CopyPosition) -> Bool {
+        guard let key = left.key else { return false }
+        return right.key.map { compareBytes(key, $0) < 0 } ?? true
+    }
+}
+
+/// Invariant: a replica whose log has this command has the range's records on disk.
+public struct IngestedRange: Hashable, Sendable {
+    /// Longer keys are no witnesses, so that the command stays within `Limits.shardCommandBytesMax`.
+    public static let witnessBytesMax = 4 << 10
+
+    public var shard: ShardID
+    public var epoch: Epoch
+    public var from: Bytes
+    public var to: CopyPosition
+    /// The routed key of a copied record. A replica that lacks it has lost the slice.
+    public var witness: Bytes?
+    /// An index at which the shard was importing. It distinguishes an import that has ended from one yet to begin.
+    public var basis: LogIndex
+
+    public init(
+        shard: ShardID, epoch: Epoch, from: Bytes, to: CopyPosition, witness: Bytes?,
+        basis: LogIndex
+    ) {
+        self.shard = shard
+        self.epoch = epoch
+        self.from = from
+        self.to = to
+        self.witness = witness
+        self.basis = basis
+    }
+
+    /// Nil for any other payload. The command is always alone in its entry.
+    public init?(entry payload: Bytes) {
+        // Followers check every entry, so one byte decides: the code of the first operation.
+        let codeOffset = Sequencer.byteCount + 4 + 12
+        guard payload.count > codeOffset, payload[codeOffset] == LogCommand.Code.ingested.rawValue
+        else { return nil }
+        let found = payload.withUnsafeBytes { bytes -> IngestedRange? in
+            guard var batch = try? CommandBatch(bytes),
+                case .command(.ingested(let range)) = try? batch.next()
+            else { return nil }
+            return range
+        }
+        guard let found else { return nil }
+        self = found
+    }
+
+    /// Its effect on the group's state.
+    public var advance: ShardCommand { .advance(shard, epoch, from: from, to: to.key) }
+
+    /// Whether a replica that has applied its log through `applied` needs no records for it: the import has ended.
+    public func isObsolete(in state: GroupState, applied: LogIndex) -> Bool {
+        applied >= basis && state.shards.importing(shard, epoch)?.cursor ?? .end == .end
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(shard)
+        writer.write(epoch)
+        writer.write(from)
+        writer.write(to.key)
+        writer.write(witness)
+        writer.write(basis)
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        shard = try reader.read()
+        epoch = try reader.read()
+        from = try reader.readBytes()
+        to = CopyPosition(try reader.readOptionalBytes())
+        witness = try reader.readOptionalBytes()
+        basis = try reader.read()
+    }
+}
+
+extension OwnedShard {
+    /// The end, unless records remain to be copied.
+    public var cursor: CopyPosition {
+        guard case .importing(_, _, let cursor) = phase else { return .end }
+        return CopyPosition(cursor)
+    }
+
+    public var isRestoring: Bool {
+        if case .importing(.archive, _, _) = phase { true } else { false }
+    }
+
+    /// Whether a record that was fetched from the former owner must be logged before a write that depends on it.
+    /// The leader may have `own` from a slice that its followers have not ingested yet.
+    public func mustLog(fetched: Sequencer, own: Sequencer, of routedKey: Bytes) -> Bool {
+        own < fetched || own == fetched && CopyPosition(routedKey) >= cursor
+    }
+}

@@ -1,0 +1,310 @@
+// One replica's part in copying a shard in slices (docs/internals/migration.md).
+
+import KVBase
+import ReplicationCore
+import ShardCore
+
+/// What a `ShardImport` is told of its replica at each poll.
+public struct ImportContext: Sendable {
+    public enum Role: Sendable {
+        /// `mayPropose`: no command is under way that could end the import before an advance is applied.
+        case leader(NodeID, Membership, isPaused: Bool, mayPropose: Bool)
+        /// `awaits`: the entry of this import that it may not append yet, from the leader of `term`.
+        case follower(awaits: IngestedRange?, term: Term)
+    }
+
+    let role: Role
+    let cursor: CopyPosition
+    let applied: LogIndex
+    let hasRoom: Bool
+    let sliceBytes: Int
+    let now: Instant
+
+    public init(
+        role: Role, cursor: CopyPosition, applied: LogIndex, hasRoom: Bool, sliceBytes: Int,
+        now: Instant
+    ) {
+        self.role = role
+        self.cursor = cursor
+        self.applied = applied
+        self.hasRoom = hasRoom
+        self.sliceBytes = sliceBytes
+        self.now = now
+    }
+}
+
+/// Decides what to pull, ingest and log. It lives in memory only: the replicated cursor is the durable progress.
+/// Call `poll` after every event, and regularly. `Block` is opaque here.
+public struct ShardImport<Block: Sendable>: Sendable {
+    public enum Action: Sendable {
+        /// Answered by `didPull` or `didFailToPull`.
+        case pull(SliceQuery)
+        /// Make all applied entries durable. Answered by `didCheckpoint`.
+        case checkpoint
+        /// Answered by `didIngest` or `didFailToIngest`.
+        case ingest([Block])
+        /// The pull and the ingestion in progress must not be answered.
+        case cancel
+        /// Log the blocks as imported records, then the command. Answered by `didSettleProposal`.
+        case propose([Block], LogCommand, SliceSummary)
+        case notifyFollowers(ImportNotice)
+        case notifyLeader(ImportNotice)
+    }
+
+    /// Slices beyond the cursor: the most that a restart repeats.
+    private static var window: Int { 2 }
+    private static var leaseTime: Nanoseconds { .milliseconds(800) }
+    private static var leaseInterval: Nanoseconds { .milliseconds(200) }
+
+    private enum Checkpoint { case needed, running, done }
+
+    public let shard: ShardID
+    public let epoch: Epoch
+    private let isRestore: Bool
+    private let loggedBytesMax: Int
+    private var since: Sequencer
+    private var pipeline: SlicePipeline<Block>
+    /// Slices go below the engine's recent writes. So the activation's range deletion, and older records of a
+    /// reversed move, must be in the base store first, and must never be replayed.
+    private var checkpoint = Checkpoint.needed
+    /// Set once the shard has proved too large for the log.
+    private var usesSlices = false
+    private var isPulling = false
+    private var isIngesting = false
+    private var isProposing = false
+    private var wasLeader = false
+    private var retryAt = Instant.origin
+    /// The last one that was sent, or on a follower received.
+    private var lease: (terms: ImportLease, at: Instant)?
+    private var owesReport = false
+    private var quorum: ImportQuorum?
+
+    /// `since`: from `ImportHints`. A remainder of up to `loggedBytesMax` goes through the log.
+    public init(_ owned: OwnedShard, since: Sequencer, loggedBytesMax: Int) {
+        shard = owned.shard.id
+        epoch = owned.shard.epoch
+        isRestore = owned.isRestoring
+        self.since = since
+        self.loggedBytesMax = loggedBytesMax
+        pipeline = SlicePipeline(at: owned.cursor)
+    }
+
+    public var ingested: Range<CopyPosition> { pipeline.ingested }
+
+    /// Whether the entry may be appended. `cursor`: as applied here.
+    public func covers(_ range: IngestedRange, cursor: CopyPosition) -> Bool {
+        let from = max(CopyPosition(range.from), cursor)
+        return range.to <= from || ingested.lowerBound <= from && range.to <= ingested.upperBound
+    }
+
+    // MARK: Events
+
+    public mutating func didPull(_ blocks: [Block], _ summary: SliceSummary) {
+        precondition(isPulling && summary.end > pipeline.pulled)
+        isPulling = false
+        pipeline.append(blocks, summary)
+    }
+
+    public mutating func didFailToPull(retryAt time: Instant) {
+        (isPulling, retryAt) = (false, time)
+    }
+
+    public mutating func didCheckpoint() { checkpoint = .done }
+
+    public mutating func didIngest() {
+        (isIngesting, owesReport) = (false, true)
+        pipeline.didIngestFirst()
+    }
+
+    public mutating func didFailToIngest(retryAt time: Instant) {
+        (isIngesting, retryAt) = (false, time)
+    }
+
+    /// The proposal was applied, or never will be.
+    public mutating func didSettleProposal() { isProposing = false }
+
+    public mutating func receive(_ notice: ImportNotice, from node: NodeID, now: Instant) {
+        guard notice.shard == shard, notice.epoch == epoch else { return }
+        switch notice.content {
+        case .lease(let terms):
+            lease = (terms, now)
+            since = max(since, terms.since)
+            owesReport = true
+        case .progress(let position): quorum?.receive(position, from: node, now: now)
+        }
+    }
+
+    // MARK: Decisions
+
+    public mutating func poll(_ context: ImportContext) -> [Action] {
+        var actions: [Action] = []
+        pipeline.forget(through: context.cursor)
+        switch context.role {
+        case .leader(let node, let membership, let isPaused, let mayPropose):
+            assume(isLeader: true, &actions)
+            continueFrom(context.cursor, &actions)
+            closeOrLogSlice(context, isPaused: isPaused, mayPropose: mayPropose, &actions)
+            guard !isPaused else {
+                // Followers fall silent without leases, which must not count against them afterwards.
+                quorum = nil
+                break
+            }
+            if usesSlices {
+                renewLease(context, &actions)
+                if mayPropose { advance(context, as: node, in: membership, &actions) }
+            }
+            let awaitsLog = !usesSlices && (isProposing || isFull(context))
+            if pipeline.ends.count < Self.window, !awaitsLog { pull(to: .end, context, &actions) }
+        case .follower(let awaited, let term):
+            assume(isLeader: false, &actions)
+            if let awaited, !covers(awaited, cursor: context.cursor) {
+                catchUp(with: awaited, in: term, context, &actions)
+            } else {
+                follow(context, &actions)
+            }
+            if exchange(&owesReport, with: false) {
+                actions.append(.notifyLeader(notice(.progress(ingested.upperBound))))
+            }
+        }
+        write(context, &actions)
+        return actions
+    }
+
+    private mutating func assume(isLeader: Bool, _ actions: inout [Action]) {
+        guard isLeader != wasLeader else { return }
+        (wasLeader, lease, quorum) = (isLeader, nil, nil)
+        // Only the leader reads the archive.
+        if isRestore { cancel(&actions) }
+    }
+
+    /// Starts again at `position`, unless the pipeline reaches it.
+    private mutating func continueFrom(_ position: CopyPosition, _ actions: inout [Action]) {
+        guard position < ingested.lowerBound || position > pipeline.pulled else { return }
+        cancel(&actions)
+        pipeline = SlicePipeline(at: position)
+    }
+
+    private mutating func cancel(_ actions: inout [Action]) {
+        if isPulling || isIngesting { actions.append(.cancel) }
+        (isPulling, isIngesting) = (false, false)
+        pipeline.discardUnwritten()
+    }
+
+    private func isFull(_ context: ImportContext) -> Bool {
+        guard let open = pipeline.open?.summary else { return false }
+        return open.end == .end || open.cost >= context.sliceBytes
+    }
+
+    private mutating func pull(
+        to end: CopyPosition, loggedIn term: Term = .none, _ context: ImportContext,
+        _ actions: inout [Action]
+    ) {
+        guard !isPulling, context.hasRoom, context.now >= retryAt,
+            pipeline.closed.count < Self.window,
+            pipeline.pulled < end, let from = pipeline.pulled.key
+        else { return }
+        isPulling = true
+        actions.append(
+            .pull(
+                SliceQuery(
+                    shard: shard, epoch: epoch, from: from, to: end, since: since, loggedIn: term)))
+    }
+
+    private mutating func write(_ context: ImportContext, _ actions: inout [Action]) {
+        if !pipeline.closed.isEmpty { usesSlices = true }
+        if usesSlices, checkpoint == .needed {
+            checkpoint = .running
+            actions.append(.checkpoint)
+        }
+        guard checkpoint == .done, !isIngesting, context.now >= retryAt,
+            let slice = pipeline.closed.first
+        else { return }
+        isIngesting = true
+        actions.append(.ingest(slice.blocks))
+    }
+
+    private func notice(_ content: ImportNotice.Content) -> ImportNotice {
+        ImportNotice(shard: shard, epoch: epoch, content: content)
+    }
+
+    // MARK: Leader
+
+    private mutating func closeOrLogSlice(
+        _ context: ImportContext, isPaused: Bool, mayPropose: Bool, _ actions: inout [Action]
+    ) {
+        guard let open = pipeline.open, let from = context.cursor.key else { return }
+        let summary = open.summary
+        // The source of a reversed move reads much and sends little.
+        let isSparse = 2 * summary.bytes < summary.cost
+        if summary.bytes > loggedBytesMax || isFull(context) && summary.end != .end && !isSparse {
+            usesSlices = true
+        }
+        if usesSlices {
+            if isFull(context) || isPaused { pipeline.close() }
+        } else if isFull(context), mayPropose, !isPaused, !isProposing {
+            // If the proposal is lost, the records are pulled again.
+            cancel(&actions)
+            isProposing = true
+            let advance = ShardCommand.advance(shard, epoch, from: from, to: summary.end.key)
+            actions.append(.propose(open.blocks, .shard(advance), summary))
+        }
+    }
+
+    private mutating func renewLease(_ context: ImportContext, _ actions: inout [Action]) {
+        if quorum == nil { quorum = ImportQuorum(now: context.now) }
+        let goal = isRestore ? ingested.upperBound : pipeline.ends.first ?? context.cursor
+        let terms = ImportLease(cursor: context.cursor, goal: goal, since: since)
+        if let lease, lease.terms == terms, context.now - lease.at < Self.leaseInterval { return }
+        lease = (terms, context.now)
+        actions.append(.notifyFollowers(notice(.lease(terms))))
+    }
+
+    private mutating func advance(
+        _ context: ImportContext, as node: NodeID, in membership: Membership,
+        _ actions: inout [Action]
+    ) {
+        guard !isProposing, let slice = pipeline.durable.first, let from = context.cursor.key,
+            quorum?.allowsAdvance(to: slice.end, in: membership, leader: node, now: context.now)
+                == true
+        else { return }
+        isProposing = true
+        let range = IngestedRange(
+            shard: shard, epoch: epoch, from: from, to: slice.end, witness: slice.witness,
+            basis: context.applied)
+        actions.append(.propose([], .ingested(range), slice))
+    }
+
+    // MARK: Follower
+
+    /// Needs no lease, because the log waits. Earlier entries bring the cursor to `range.from`, but they cannot be
+    /// awaited: under a new leader they may only be committed after this one has been appended.
+    private mutating func catchUp(
+        with range: IngestedRange, in term: Term, _ context: ImportContext,
+        _ actions: inout [Action]
+    ) {
+        usesSlices = true
+        continueFrom(max(CopyPosition(range.from), context.cursor), &actions)
+        if isFull(context) || pipeline.pulled >= range.to { pipeline.close() }
+        pull(to: range.to, loggedIn: term, context, &actions)
+    }
+
+    private mutating func follow(_ context: ImportContext, _ actions: inout [Action]) {
+        if context.cursor > pipeline.pulled { continueFrom(context.cursor, &actions) }
+        guard let lease, context.now - lease.at < Self.leaseTime else {
+            // A pause may be long, so the open slice does not stay in memory.
+            return usesSlices ? pipeline.close() : cancel(&actions)
+        }
+        usesSlices = true
+        let terms = lease.terms
+        let end = isRestore ? terms.goal : .end
+        // The leader's slices may be larger than two of this replica's.
+        let isWindowFull = pipeline.ends.count { $0 > terms.cursor } >= Self.window
+        if isFull(context) || pipeline.pulled >= (isWindowFull ? terms.goal : end) {
+            pipeline.close()
+        }
+        // Below the leader's cursor, only the log tells what is missing here.
+        guard pipeline.pulled >= terms.cursor else { return }
+        let ahead = pipeline.ends.count { $0 > terms.cursor }
+        pull(to: ahead < Self.window ? end : terms.goal, context, &actions)
+    }
+}

@@ -1,0 +1,65 @@
+// Which records a replica may send in answer to a pull.
+
+import KVBase
+import ShardCore
+
+/// The source is a replica of the fenced former owner, or a peer of the asker that has ingested the range.
+public struct SliceSelection: Sendable {
+    public let table: TableID
+    /// Of routed keys.
+    public let range: KeyRange
+    /// The position after `range`.
+    public let end: CopyPosition
+    private let since: Sequencer
+    /// A peer leaves out what its group wrote: those records reach the asker through the log.
+    private var ceiling: Sequencer?
+    private var includesTombstones = true
+
+    /// `ingested`: what this replica has ingested of the shard. `leadsIn`: its term, if it is the leader.
+    /// Throws `.fenced` if the records are no longer here, and `.unavailable` if they may still come.
+    public init(
+        _ query: SliceQuery, in state: GroupState, ingested: Range<CopyPosition>?, leadsIn: Term?
+    ) throws(DatabaseError) {
+        let gone = DatabaseError(.fenced, "the records of shard \(query.shard) are no longer here")
+        let early = DatabaseError(.unavailable, "the records of shard \(query.shard) are not ready")
+        guard let held = state.shards[query.shard] else { throw gone }
+        let from = CopyPosition(query.from)
+        switch held.phase {
+        case .fenced(_, _, let isWhole) where held.shard.epoch.next() == query.epoch:
+            // The importer of a whole shard starts empty, so there is nothing to delete.
+            includesTombstones = !isWhole
+            end = query.to
+        case .importing(_, let floor, _) where held.shard.epoch == query.epoch:
+            if !held.isRestoring { ceiling = floor }
+            if from < held.cursor {
+                // Writes after the advance may have replaced records that the asker needs to apply them.
+                guard held.isRestoring else { throw gone }
+                end = min(query.to, held.cursor)
+            } else if query.loggedIn == leadsIn {
+                // The entry is in this log, so its records are on this disk, also after a restart.
+                end = query.to
+            } else if let ingested, ingested.contains(from) {
+                end = min(query.to, ingested.upperBound)
+            } else {
+                throw early
+            }
+        default: throw held.shard.epoch < query.epoch ? early : gone
+        }
+        let bounds = held.shard.range
+        guard from < end, bounds.contains(query.from), end.key.map({ bounds.contains($0) }) ?? true
+        else { throw DatabaseError(.invalidRequest, "the range is outside shard \(query.shard)") }
+        table = held.shard.table
+        range = KeyRange(start: query.from, end: end.key ?? bounds.end)
+        since = query.since
+    }
+
+    public func includes(_ version: RecordVersion) -> Bool {
+        if let ceiling, version.sequencer > ceiling { return false }
+        return version.sequencer > since && (includesTombstones || !version.isTombstone)
+    }
+}
+
+extension RecordVersion {
+    /// The merge rule of ingestion: the higher sequencer wins, even that of a tombstone or an expired record.
+    public func isReplaced(by incoming: RecordVersion) -> Bool { sequencer < incoming.sequencer }
+}

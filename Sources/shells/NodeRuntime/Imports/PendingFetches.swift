@@ -1,0 +1,67 @@
+// Operations that wait for the former owner's record of their key.
+
+import KVBase
+import NodeCore
+import ShardCore
+
+/// Found by key for each request, and by token for each answer, in constant time.
+struct PendingFetches {
+    struct Fetch {
+        var shard: ShardID
+        var epoch: Epoch
+        var routedKey: Bytes
+        var token: UInt64
+        var asked: Instant
+        var deadline: Instant
+        /// In order of arrival.
+        var operations: [(bytes: Bytes, waiter: Waiter)]
+
+        var hasWrite: Bool {
+            operations.contains { operation in
+                operation.bytes.withUnsafeBytes { bytes in
+                    var reader = ByteReader(bytes)
+                    return (try? Operation(from: &reader))?.code.isWrite ?? true
+                }
+            }
+        }
+    }
+
+    private struct Key: Hashable {
+        var shard: ShardID
+        var routedKey: Bytes
+    }
+
+    private var fetches: [UInt64: Fetch] = [:]
+    private var tokens: [Key: UInt64] = [:]
+    private(set) var operationCount = 0
+
+    var isEmpty: Bool { operationCount == 0 }
+    var all: some Collection<Fetch> { fetches.values }
+
+    subscript(token: UInt64) -> Fetch? { fetches[token] }
+
+    func token(of routedKey: Bytes, in shard: ShardID) -> UInt64? {
+        tokens[Key(shard: shard, routedKey: routedKey)]
+    }
+
+    /// Precondition: its key is not being fetched, and it has an operation.
+    mutating func insert(_ fetch: Fetch) {
+        fetches[fetch.token] = fetch
+        tokens[Key(shard: fetch.shard, routedKey: fetch.routedKey)] = fetch.token
+        operationCount += fetch.operations.count
+    }
+
+    /// Precondition: the fetch exists.
+    mutating func append(_ operation: Bytes, _ waiter: Waiter, to token: UInt64) {
+        fetches[token]?.operations.append((operation, waiter))
+        operationCount += 1
+    }
+
+    mutating func setAsked(_ token: UInt64, to time: Instant) { fetches[token]?.asked = time }
+
+    mutating func remove(_ token: UInt64) {
+        guard let fetch = fetches.removeValue(forKey: token) else { return }
+        tokens[Key(shard: fetch.shard, routedKey: fetch.routedKey)] = nil
+        operationCount -= fetch.operations.count
+    }
+}

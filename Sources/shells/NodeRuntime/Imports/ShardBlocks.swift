@@ -1,0 +1,115 @@
+// A shard's records as blocks. Keys are routed keys, and values are as engines store them.
+
+import KVBase
+import NodeCore
+import StorageAPI
+
+/// Answers one pull from a view of the engine.
+struct ShardBlockSource: BlockSource {
+    /// Skipping a byte costs about this much less than copying it.
+    private static let skipDiscount = 8
+
+    let selection: SliceSelection
+    let store: StoreID
+    let view: any EngineSnapshot
+
+    func read(into writer: BlockWriter) throws(DatabaseError) -> Bytes {
+        defer { view.release() }
+        var summary = SliceSummary(end: selection.end)
+        var last: Bytes?
+        var isDamaged = false
+        try view.scan(StorageLayout.range(store, selection.table, selection.range)) { key, value in
+            let routedKey = UnsafeRawBufferPointer(
+                rebasing: key[StorageLayout.keyPrefixByteCount...])
+            if let last {
+                summary.end = CopyPosition(after: last, before: Bytes(routedKey))
+                return false
+            }
+            guard let record = StoredRecord(value) else {
+                isDamaged = true
+                return false
+            }
+            if selection.includes(record.version) {
+                writer.append(key: routedKey, value: value)
+                summary.count(routedKey, valueBytes: value.count, isTombstone: record.isTombstone)
+            } else {
+                let cost = (key.count + value.count) / Self.skipDiscount
+                writer.pass(bytes: cost)
+                summary.cost += cost
+            }
+            if writer.isFull { last = Bytes(routedKey) }
+            return true
+        }
+        if isDamaged {
+            throw DatabaseError(.storageFailed, "a record of table \(selection.table) is damaged")
+        }
+        return summary.encoded()
+    }
+}
+
+/// The result of a pull, from a replica or from an archive.
+struct ShardBlocks: Sendable {
+    let blocks: [RecordBlock]
+    let summary: SliceSummary
+
+    /// Throws unless it answers `query`, for a shard with the routed keys `range`.
+    init(_ pulled: Pulled, answering query: SliceQuery, in range: KeyRange) throws(DatabaseError) {
+        let summary = try SliceSummary(decoding: pulled.summary)
+        let covered = KeyRange(start: query.from, end: summary.end.key ?? range.end)
+        let records = pulled.blocks.reduce(0) { $0 + $1.count }
+        let keys = pulled.blocks.compactMap(\.lastKey)
+        guard !covered.isEmpty, summary.end <= query.to, summary.records == records,
+            summary.end.key.map({ range.contains($0) }) ?? true,
+            keys.allSatisfy({ covered.contains($0) })
+        else {
+            throw DatabaseError(
+                .malformed, "the blocks of shard \(query.shard) do not match the query")
+        }
+        blocks = pulled.blocks
+        self.summary = summary
+    }
+
+    init(_ chunk: ArchivedShard.Chunk) {
+        var blocks: [RecordBlock] = []
+        let last = chunk.records.last?.routedKey ?? chunk.from
+        var summary = SliceSummary(end: CopyPosition(after: last, before: chunk.to))
+        let writer = BlockWriter(bytesMax: .max) { blocks.append($0) }
+        var value = ByteWriter()
+        for record in chunk.records {
+            value.removeAll()
+            value.write(record.sequencer)
+            value.writeRaw(record.body)
+            record.routedKey.withUnsafeBytes { key in
+                value.bytes.withUnsafeBytes { writer.append(key: key, value: $0) }
+                summary.count(key, valueBytes: value.count, isTombstone: false)
+            }
+        }
+        writer.flush()
+        self.blocks = blocks
+        self.summary = summary
+    }
+
+    /// Unpacks a block for the log.
+    static func records(of block: RecordBlock) throws(DatabaseError) -> [ShardRecords.Record] {
+        var records: [ShardRecords.Record] = []
+        // swift-format-ignore: ReplaceForEachWithForLoop
+        block.forEach { key, value in
+            guard let value, let record = StoredRecord(value) else { return }
+            records.append(
+                ShardRecords.Record(
+                    routedKey: Bytes(key), sequencer: record.sequencer, body: Bytes(record.body)))
+        }
+        guard records.count == block.count else {
+            throw DatabaseError(.malformed, "a block contains an invalid record")
+        }
+        return records
+    }
+
+    /// The merge rule of ingestion. A damaged stored record stays, for reads and verification to report.
+    static func replaces(_ stored: UnsafeRawBufferPointer, _ incoming: UnsafeRawBufferPointer)
+        -> Bool
+    {
+        guard let old = StoredRecord(stored), let new = StoredRecord(incoming) else { return false }
+        return old.version.isReplaced(by: new.version)
+    }
+}

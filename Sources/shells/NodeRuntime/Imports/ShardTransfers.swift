@@ -1,0 +1,179 @@
+// A replica's side of all shards that are copied in slices, to it or from it (docs/internals/migration.md).
+
+import EventLoop
+import KVBase
+import NodeCore
+import ReplicationCore
+import ShardCore
+import StorageAPI
+
+/// Starts and ends a `ShardTransfer` for each import, gates the log on them, and serves pulls. Owned by the loop.
+final class ShardTransfers: TransferParty {
+    private static let pollInterval = Nanoseconds.milliseconds(50)
+    /// Bounds the slices in memory: a restore activates all shards of a table at once.
+    private static let restoresMax = 4
+
+    private unowned let replica: GroupReplica
+    private var transfers: [ShardID: ShardTransfer] = [:]
+    private var gate = AppendGate()
+    /// The store that `transfers` write to.
+    private var store: StoreID
+    private var isTimerSet = false
+
+    init(_ replica: GroupReplica) {
+        self.replica = replica
+        store = replica.store.id
+    }
+
+    // MARK: Other replicas
+
+    func open(_ query: Bytes, for asker: NodeID) throws(DatabaseError) -> any BlockSource {
+        guard prepare() else {
+            throw DatabaseError(.unavailable, "replica \(replica.id) is incomplete")
+        }
+        let query = try SliceQuery(decoding: query)
+        let selection = try SliceSelection(
+            query, in: replica.store.state, ingested: transfers[query.shard]?.core.ingested,
+            leadsIn: replica.isLeader ? replica.core.term : nil)
+        return ShardBlockSource(
+            selection: selection, store: store, view: try replica.store.engine.snapshot())
+    }
+
+    func receive(notice: Bytes, from sender: NodeID) throws(DatabaseError) {
+        let notice = try ImportNotice(decoding: notice)
+        guard replica.core.membership.all.contains(where: { $0.node == sender }), prepare() else {
+            return
+        }
+        transfer(notice.shard, notice.epoch)?.receive(notice, from: sender)
+        poll()
+    }
+
+    /// Returns the part of a replication message that the core may see now. The rest is delivered later.
+    func admit(_ message: Message, from leader: ReplicaID) -> Message? {
+        guard case .append = message else { return message }
+        let wasOpen = gate.blocked == nil
+        let admitted = gate.admit(
+            message, from: leader, term: replica.core.term, last: replica.core.lastPosition,
+            now: replica.node.now, isIngested: { isIngested($0) })
+        if wasOpen, gate.blocked != nil {
+            replica.node.loop.schedule(after: .zero) { [weak self] in self?.poll() }
+        }
+        return admitted
+    }
+
+    private func isIngested(_ range: IngestedRange) -> Bool {
+        // The log may outlive the store that is being replaced.
+        guard !replica.isInstallingSnapshot, store == replica.store.id else { return false }
+        let state = replica.store.state
+        if range.isObsolete(in: state, applied: state.applied.index) { return true }
+        guard let cursor = state.shards.importing(range.shard, range.epoch)?.cursor else {
+            return false
+        }
+        return transfers[range.shard]?.core.covers(range, cursor: cursor) ?? (range.to <= cursor)
+    }
+
+    // MARK: The replica
+
+    /// Ends the transfers that `state` does not continue. Must precede the batch that stores it: a slice that is
+    /// written after that batch could bring deleted records back.
+    func willCommit(_ state: GroupState) {
+        for (shard, transfer) in transfers {
+            let cursor = state.shards.importing(shard, transfer.core.epoch)?.cursor
+            guard cursor ?? .end == .end else { continue }
+            if let cursor { transfer.settleProposal(cursor: cursor) }
+            transfer.cancel()
+            transfers[shard] = nil
+        }
+    }
+
+    /// Forgets all progress. Must precede the replacement or deletion of the replica's store.
+    func reset() {
+        for transfer in transfers.values { transfer.cancel() }
+        transfers.removeAll()
+        gate.open()
+    }
+
+    /// Does whatever is due. Must not be called while the replication core's effects are performed.
+    func poll() {
+        guard !replica.store.imports.isEmpty || gate.blocked != nil else { return }
+        defer { setTimer() }
+        guard prepare() else { return }
+        continueLog()
+        // The level was in force for the leader that started a follower's transfer.
+        let leads = replica.isLeader && replica.node.level >= .sixth
+        if leads, replica.mayCopy { startTransfers() }
+        for (shard, transfer) in transfers {
+            guard let cursor = replica.store.state.shards[shard]?.cursor else { continue }
+            if leads {
+                // A new leader's cursor is outdated until it has applied its predecessor's entries.
+                guard replica.mayCopy else { continue }
+                let role = ImportContext.Role.leader(
+                    replica.node.cluster.node, replica.core.membership,
+                    isPaused: replica.isCopyHeld(of: shard),
+                    mayPropose: !replica.requests.hasCommands)
+                transfer.poll(as: role, cursor: cursor)
+            } else {
+                let range = gate.blocked?.range
+                let isAwaited = range?.shard == shard && range?.epoch == transfer.core.epoch
+                transfer.poll(
+                    as: .follower(awaits: isAwaited ? range : nil, term: replica.core.term),
+                    cursor: cursor)
+            }
+        }
+    }
+
+    /// False while the store cannot be used.
+    private func prepare() -> Bool {
+        if replica.isFailed || store != replica.store.id { reset() }
+        store = replica.store.id
+        return !replica.isFailed && !replica.isInstallingSnapshot
+    }
+
+    /// Delivers the delayed appends, or starts the transfer that they wait for.
+    private func continueLog() {
+        guard let blocked = gate.blocked else { return }
+        guard blocked.term == replica.core.term, let sender = replica.nodeOf(blocked.leader)
+        else { return gate.open() }
+        if isIngested(blocked.range) {
+            gate.open()
+            for message in blocked.messages {
+                replica.receive(message, from: blocked.leader, node: sender)
+            }
+        } else {
+            _ = transfer(blocked.range.shard, blocked.range.epoch)
+            // The drop that would make room comes later in the log.
+            if replica.disk.isSpent, replica.holdsDroppedTable { replica.fills.requestFill() }
+        }
+    }
+
+    private func startTransfers() {
+        var restores = 0
+        for shard in replica.store.imports {
+            guard let owned = replica.store.state.shards[shard], owned.cursor != .end,
+                !replica.isCopyHeld(of: shard)
+            else { continue }
+            if owned.isRestoring { restores += 1 }
+            if !owned.isRestoring || restores <= Self.restoresMax {
+                _ = transfer(shard, owned.shard.epoch)
+            }
+        }
+    }
+
+    /// Creates it if need be. Nil unless records of the shard remain to be copied.
+    private func transfer(_ shard: ShardID, _ epoch: Epoch) -> ShardTransfer? {
+        guard replica.isLed, let owned = replica.store.state.shards.importing(shard, epoch),
+            owned.cursor != .end
+        else { return nil }
+        if transfers[shard] == nil { transfers[shard] = ShardTransfer(owned, for: replica) }
+        return transfers[shard]
+    }
+
+    private func setTimer() {
+        guard !isTimerSet, !transfers.isEmpty || gate.blocked != nil else { return }
+        isTimerSet = true
+        replica.node.loop.schedule(after: Self.pollInterval) { [weak self] in
+            self?.isTimerSet = false
+            self?.poll()
+        }
+    }
+}
