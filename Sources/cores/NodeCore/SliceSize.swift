@@ -3,7 +3,7 @@
 /// A slice becomes one table file, and is the unit of progress. So it is small while a slow copy is young, and grows
 /// with the copy, which keeps the number of files low.
 public enum SliceSize {
-    public static let bytesMin = 64 << 10
+    public static let bytesMin = 16 << 10
     public static let bytesMax = 32 << 20
     /// Keeps pulling and ingesting overlapped in a short, fast copy.
     private static let initialBytesMax: UInt64 = 8 << 20

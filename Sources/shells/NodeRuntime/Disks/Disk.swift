@@ -115,7 +115,7 @@ final class Disk {
             directory: "\(path)/log", options: logOptions, progress: progress)
         worker = try WorkerThread(name: "disk\(index)-worker")
         reclaimer = try WorkerThread(name: "disk\(index)-reclaim")
-        surveyor = try WorkerThread(name: "disk\(index)-survey")
+        surveyor = try WorkerThread(name: "disk\(index)-survey", isBackground: true)
         lister = try WorkerThread(name: "disk\(index)-list")
         transferThreads = try TransferThreads(disk: index)
         spills = try LogSpills(disk: index, path: path, metrics: metrics)

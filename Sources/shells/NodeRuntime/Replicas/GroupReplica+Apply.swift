@@ -85,6 +85,7 @@ extension GroupReplica {
                 room -= max(entry.payload.count, changes.workBytes - workBefore)
                 if node.now > end { room = 0 }
             }
+            if changes.changedState { shardTransfers.willCommit(changes.contents.state) }
             try store.commit()
         } catch {
             for outcome in changes.outcomes {
@@ -231,7 +232,9 @@ extension GroupReplica {
                             operation, sequencer, waiter,
                             inherited: isAsked ? operation.number : nil)
                     case .importRecord(let record): try store.apply(record)
-                    case .command(let command): store.apply(command, sequencer, waiter)
+                    case .command(let command):
+                        try store.checkIngested(command)
+                        store.apply(command, sequencer, waiter)
                     case .range(let step): try store.apply(step, sequencer, waiter)
                     }
                     done += 1

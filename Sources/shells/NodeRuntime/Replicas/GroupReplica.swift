@@ -100,7 +100,7 @@ final class GroupReplica {
         self.store = store
         group = store.group
         id = store.replica
-        copies = ShardCopies(bytesPerSecond: node.settings.copyBytesPerSecond)
+        copies = ShardCopies()
         settledWrites = SettledWrites(isWhole: store.state.applied == LogPosition())
         clock = SequencerClock(node: node.cluster.node)
         clock.observe(store.state.floor)
@@ -200,6 +200,7 @@ final class GroupReplica {
             committedElsewhere = max(committedElsewhere, commit)
         }
         guard !isUnwanted(message) else { return }
+        guard let message = shardTransfers.admit(message, from: from) else { return }
         step(.message(from: from, message))
         // It proves how old the state is, for stale reads, once that is applied.
         if case .heartbeat = message, backlog.isDue { markDirty() }
