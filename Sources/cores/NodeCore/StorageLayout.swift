@@ -9,6 +9,7 @@
 //          Behind the shard 1 and a routed key: sum 8 and count 8 of a part (`KeySums`).
 //          Behind the shard 2 and a sequencer, 16, in its order: the routed key of that delete.
 //          "q" alone stands in every store of such a replica.
+// Journal: key   = store 4 | FF FF FF FF | "j" | index 8, value: JournalRecord.swift. "j" alone marks a store that keeps one.
 // Owed:    key   = 00 00 00 00 | "o" | group 4 | replica 4, value = index 8 | term 8
 //
 // A *store* is one replica's place in the engine of its disk. A snapshot is received into a new
@@ -26,6 +27,7 @@ public struct StoreID: IntegerIdentity {
 }
 
 public enum StorageLayout {
+    public static let storeByteCount = 4
     public static let keyPrefixByteCount = 8
     public static let recordHeaderByteCount = Sequencer.byteCount + 1
     /// Record overhead in bytes, the virtual range of HASH tables included.
@@ -84,6 +86,15 @@ public enum StorageLayout {
     /// The position of the snapshot that the store was received with, the first one for a store that began
     /// empty. Stores that 0.1 made have none until a later version starts with them.
     public static func snapshotKey(_ store: StoreID) -> Bytes { stateKey(store, "p") }
+
+    /// The change journal. Its first key marks a store that keeps one.
+    public static func journal(_ store: StoreID) -> KeyRange {
+        KeyRange(start: stateKey(store, "j"), end: stateKey(store, "k"))
+    }
+    /// Of the batch that ends at `index`.
+    public static func journalKey(_ store: StoreID, _ index: LogIndex) -> Bytes {
+        stateKey(store, "j") + bigEndian(index.rawValue)
+    }
 
     /// Below it is what a replica that follows no leader knows of its shards; the key itself marks the store of one.
     public static func rangesKey(_ store: StoreID) -> Bytes { stateKey(store, "q") }

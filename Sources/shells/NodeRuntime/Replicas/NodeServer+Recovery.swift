@@ -52,16 +52,22 @@ extension NodeServer {
         on disk: Disk, _ found: inout [(replica: GroupReplica, source: SpanSource)]
     ) throws(DatabaseError) {
         var stores: [(group: GroupID, replica: ReplicaID, store: StoreID, kind: EngineKind)] = []
+        var fills: [StoreID: (store: StoreID, progress: FillProgress)] = [:]
         for kind in EngineKind.allCases {
             let catalog = StoreCatalog(engine: disk.engine(kind))
             guard let entries = try catalog.replicas() else {
                 throw DatabaseError(.storageFailed, "the catalog in \(disk.path) is damaged")
             }
-            try clearStores(of: catalog, on: disk, but: entries.map(\.store))
             for entry in entries {
                 disk.reserveStores(through: entry.store)
                 stores.append((entry.group, entry.replica, entry.store, kind))
+                let file = FillProgressFile(
+                    entry.group, entry.replica, disk: disk.path, engine: kind)
+                fills[entry.store] = try file.recover(besides: entry.store)
             }
+            let filled = entries.compactMap { fills[$0.store]?.store }
+            for store in filled { disk.reserveStores(through: store) }
+            try clearStores(of: catalog, on: disk, but: entries.map(\.store) + filled)
         }
         try recoverRemoved(on: disk)
         for recovered in disk.takeRecovered() {
@@ -75,9 +81,10 @@ extension NodeServer {
             }
             guard !wasRemoved(recovered.group, recovered.replica) else {
                 // While this disk was away: another one has the tombstone.
+                let held = [entry.store, fills[entry.store]?.store].compactMap { $0 }
                 let rest = RemovedReplica(
                     disk: disk, engineKind: entry.kind, group: recovered.group,
-                    replica: recovered.replica, garbage: [StorageLayout.range(entry.store)])
+                    replica: recovered.replica, garbage: held.map { StorageLayout.range($0) })
                 try rest.strikeOut()
                 try rest.engine.checkpoint()
                 disk.log.stageRemoval(group: recovered.group)
@@ -86,6 +93,7 @@ extension NodeServer {
             }
             let replica = try recover(recovered, on: disk, store: entry.store, kind: entry.kind)
             add(replica)
+            replica.fills.recover(fills[entry.store])
             if capture != nil { found.append((replica, SpanSource(recovered, replica.store))) }
         }
     }
@@ -109,8 +117,8 @@ extension NodeServer {
         try rest.engine.checkpoint()
     }
 
-    /// Empties the stores that no replica has: of snapshots that did not arrive whole before the node
-    /// died. Their numbers may be handed out again after the next start, so nothing may be left in
+    /// Empties the stores that no replica has: of interrupted snapshots that cannot be
+    /// resumed. Their numbers may be handed out again after the next start, so nothing may be left in
     /// them.
     private func clearStores(
         of catalog: StoreCatalog, on disk: Disk, but known: [StoreID]

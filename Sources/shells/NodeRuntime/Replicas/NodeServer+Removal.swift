@@ -38,8 +38,8 @@ extension NodeServer {
         }
         let store = replica.store
         var ranges = [StorageLayout.range(store.id)] + store.garbage
-        if let receiver = replica.snapshotReceiver {
-            ranges.append(StorageLayout.range(receiver.store))
+        for case let received? in [replica.snapshotReceiver?.store, replica.fills.store] {
+            ranges.append(StorageLayout.range(received))
         }
         let rest = RemovedReplica(
             disk: replica.disk, engineKind: store.engineKind, group: group, replica: id,
@@ -60,6 +60,7 @@ extension NodeServer {
             replica.disk.log.stageRemoval(group: group)
             if !replica.isLed { RollbackGuard.didRemove(replica) }
             creating.removeAll { $0 == group }
+            replica.fills.didRemoveReplica()
             garbage.add(rest)
             log.notice(
                 "replica removed",

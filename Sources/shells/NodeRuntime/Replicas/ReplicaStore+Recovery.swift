@@ -38,6 +38,7 @@ extension ReplicaStore {
         self.init(
             group, replica, contents, in: engine, engineKind, changes: changes,
             ranges: try RangeStore.recover(id, in: engine))
+        journal = try ChangeJournal(recovering: id, at: position.index, in: engine)
     }
 
     /// The position of the snapshot that the store began with, the first one for none. Nil: 0.1 made the

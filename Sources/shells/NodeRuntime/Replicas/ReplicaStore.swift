@@ -15,6 +15,8 @@ struct StoreContents {
     var garbage: [KeyRange] = []
     /// Ranges whose tombstones are still to be forgotten, where shards are owned.
     var sweeps: [KeyRange] = []
+    /// Not stored.
+    var importHints = ImportHints()
 }
 
 /// The records of one replica and the state of its group. Nobody else writes to them, and what is said of
@@ -39,7 +41,12 @@ final class ReplicaStore {
     private var countedAt: LogIndex?
     /// They hear of every batch. Each takes itself out before it ends.
     var readers: [Unmanaged<SnapshotReader>] = []
+    /// While another replica is being filled.
+    @exclusivity(unchecked) var journal: ChangeJournal?
+    /// `install` has switched to another store, which is not durable yet.
+    @exclusivity(unchecked) var isSwitching = false
     @exclusivity(unchecked) var absenceWatches = AbsenceWatches()
+    var sizes = StoreSizes()
 
     /// A store as it is in the engine, or is to be made by `create`.
     init(
@@ -62,6 +69,11 @@ final class ReplicaStore {
     var state: GroupState { contents.state }
     var garbage: [KeyRange] { contents.garbage }
     var sweeps: [KeyRange] { contents.sweeps }
+
+    /// Of its records in the engine's files, obsolete ones included; nil if the engine cannot tell.
+    var estimatedDiskBytes: UInt64? {
+        engine.estimatedBytes(in: [StorageLayout.records(id)])?.first
+    }
 
     // MARK: Reading
 
@@ -104,6 +116,9 @@ final class ReplicaStore {
         let next = changes.contents
         let changesNothing =
             changes.batch.isEmpty && !changes.changedState && !changes.movedCursor
+        if let journal, next.state.applied != contents.state.applied, !changes.entersCatalog {
+            journal.append(to: changes, after: contents.state.applied)
+        }
         if next.state.applied != contents.state.applied || changes.entersCatalog {
             changes.batch.put(
                 StorageLayout.appliedKey(next.id),
@@ -126,6 +141,7 @@ final class ReplicaStore {
         ranges?.endBatch(&changes.batch)
         if !changes.batch.isEmpty { try engine.apply(changes.batch) }
         ranges?.didCommit()
+        sizes.note(changes)
         for reader in readers { reader.takeUnretainedValue().note(changes) }
         if changesNothing, !changedShards { countedAt = next.state.applied.index }
         contents = next
@@ -173,6 +189,7 @@ final class ReplicaStore {
         // Should the log not hear of it before the process ends.
         enterCatalog(after: snapshot.state.applied)
         try commit()
+        journal = nil
     }
 
     /// `snapshot`: the position of the one that the store began with, the first position for none.

@@ -1,4 +1,6 @@
 // Snapshots on the wire: chunks of records one way, acknowledgements the other.
+//
+// Only for clusters at format version 5 and below. Later ones pull their snapshots: see `ReplicaFills`.
 
 import KVBase
 import NodeCore

@@ -1,4 +1,6 @@
 // Reads a store piece by piece, so that the pieces add up to its state at one place of the log.
+//
+// Only for clusters at format version 5 and below. Later ones pull their snapshots: see `ReplicaFills`.
 
 import KVBase
 import NodeCore
@@ -79,6 +81,8 @@ final class SnapshotReader {
 
     /// The engine has taken a batch of the store.
     func note(_ changes: EngineChanges) {
+        // The format version has risen. Ingested records are in no batch, so the present view is the last.
+        guard changes.ingested.isEmpty else { return settle() }
         changedShardsSince = changedShardsSince || changes.changedState
         // The first view may yet be scanned to its end.
         let stale = hasAdvanced ? KeyRange(start: records.start, end: cursor) : records

@@ -1,4 +1,6 @@
 // The follower's side of a snapshot: fills a new store and switches to it in one batch.
+//
+// Only for clusters at format version 5 and below. Later ones pull their snapshots: see `ReplicaFills`.
 
 import KVBase
 import Metrics
@@ -122,13 +124,10 @@ extension GroupReplica {
     private func receiver(for chunk: SnapshotChunk) throws(DatabaseError) -> SnapshotReceiver? {
         if let present = snapshotReceiver, present.snapshot == chunk.snapshot { return present }
         guard chunk.sequence == 0, chunk.term >= core.term,
-            core.needsSnapshot(at: chunk.position), snapshotReceiver?.isInstalling != true
+            core.needsSnapshot(at: chunk.position), !isInstallingSnapshot, fills.store == nil
         else { return nil }
         let receiver = try SnapshotReceiver(first: chunk, store: disk.allocateStore())
-        if let old = snapshotReceiver {
-            node.metrics.snapshotsNotReceived.increment()
-            discard(old)
-        }
+        dropPushedSnapshot()
         snapshotReceiver = receiver
         node.log.notice(
             "receiving a snapshot",
@@ -146,40 +145,17 @@ extension GroupReplica {
         node.peers.send(.snapshotAck, to: target) { ack.encode(into: &$0) }
     }
 
-    /// Switches to the received store, makes it durable, then tells the core.
     private func install(_ receiver: SnapshotReceiver) throws(DatabaseError) {
-        guard core.needsSnapshot(at: receiver.position) else {
+        guard canInstallSnapshot(at: receiver.position) else {
             snapshotReceiver = nil
-            discard(receiver)
+            discardSnapshot(in: receiver.store)
             return acknowledge(receiver.snapshot, of: receiver.sender, next: receiver.next)
         }
-        // It may have been elected meanwhile: what it sends is of the store that goes.
-        for sender in snapshotSenders.values {
-            snapshotEnded(sender, failure: "this replica installs one itself")
-        }
-        try store.install(receiver.contents)
-        settledWrites = SettledWrites(isWhole: false)
-        mark = .zero
-        receiver.isInstalling = true
-        disk.checkpoint(store.engine) { [weak self] in
-            guard let self, !isFailed else { return }
+        try installSnapshot(receiver.contents, from: receiver.sender) { [unowned self] in
             snapshotReceiver = nil
-            backlog.skip(through: receiver.position.index)
-            step(
-                .snapshotInstalled(
-                    position: receiver.position, membership: receiver.contents.state.membership,
-                    from: receiver.sender))
             acknowledge(receiver.snapshot, of: receiver.sender, next: receiver.next)
-            // In case the log brought the core this far meanwhile, so that it let the snapshot be.
-            step(.applied(store.state.applied.index))
-            node.garbage.add(self)
-            node.metrics.snapshotsReceived.increment()
-            node.log.notice(
-                "snapshot installed",
-                [LogField("group", group), LogField("index", receiver.position.index)],
-                event: .snapshotInstalled)
-            markDirty()
         }
+        receiver.isInstalling = true
     }
 
     /// Ends the receipt of a snapshot whose sender gave up, or is gone: the replica goes on with what it had, and a
@@ -189,16 +165,15 @@ extension GroupReplica {
             !core.needsSnapshot(at: receiver.position)
                 || node.now - receiver.heardAt > SnapshotReceiver.patience
         else { return }
+        dropPushedSnapshot()
+    }
+
+    /// Precondition: it is not being installed.
+    func dropPushedSnapshot() {
+        guard let receiver = snapshotReceiver else { return }
         snapshotReceiver = nil
         node.metrics.snapshotsNotReceived.increment()
-        discard(receiver)
+        discardSnapshot(in: receiver.store)
         node.controllers.reportSoon()
     }
-
-    private func discard(_ receiver: SnapshotReceiver) {
-        store.discard(receiver.store)
-        node.garbage.add(self)
-    }
-
-    var isInstallingSnapshot: Bool { snapshotReceiver?.isInstalling ?? false }
 }

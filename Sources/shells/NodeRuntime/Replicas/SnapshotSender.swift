@@ -1,4 +1,6 @@
 // The leader's side of a snapshot: streams the pieces of a group.
+//
+// Only for clusters at format version 5 and below. Later ones pull their snapshots: see `ReplicaFills`.
 
 import EventLoop
 import KVBase
@@ -30,10 +32,7 @@ final class SnapshotSender {
     private var isRead = false
     private var lastHeard: Instant
     private var timer: LoopTimer?
-    private var pace: CopyPace
-    /// No chunk is read before.
-    private var notBefore = Instant.origin
-    private var pause: LoopTimer?
+    private var request: IORequest?
     /// Of the follower's node, as it said last.
     private var strainThere: UInt32 = 0
     private(set) var sentBytes = 0
@@ -46,7 +45,6 @@ final class SnapshotSender {
         reader = try SnapshotReader(replica.store, bounds)
         appliedBytes = replica.backlog.appliedBytes
         snapshot = replica.node.random.next()
-        pace = CopyPace(ofGroup: replica.node.settings.copyBytesPerSecond)
         lastHeard = replica.node.now
         timer = replica.node.loop.schedule(
             after: Self.repeatAfter, repeating: Self.repeatAfter
@@ -61,39 +59,32 @@ final class SnapshotSender {
 
     func cancel() {
         timer?.cancel()
-        pause?.cancel()
+        request?.cancel()
     }
 
-    /// The bound of its pace has changed.
-    func follow(bytesPerSecond: UInt64) { pace = CopyPace(ofGroup: bytesPerSecond) }
+    /// The first chunk goes in any case, so that the follower has a snapshot to keep.
+    private var isPaused: Bool { nextSequence > 0 && replica.fills.isHeld(target) }
 
-    /// Reads and sends until the window is full or the pace wants a pause.
+    /// Reads and sends, as the disk's scheduler allows, until the window is full.
     func pump() {
-        while !isRead, unacknowledged.count < Self.window {
-            let now = replica.node.now
-            guard now >= notBefore else { return pauseUntil(notBefore, now) }
-            do throws(DatabaseError) {
-                let (chunk, pacedBytes) = try readChunk(until: now + Self.readingMax)
-                pace.observe(strain: max(strainThere, replica.node.times.strain), now: now)
-                if !pace.isSlowest { replica.node.times.noteDisturbance(at: now) }
-                let duration = pace.duration(bytes: UInt64(pacedBytes))
-                // Timers come late: what is missed of one chunk is caught up on with the next.
-                notBefore = max(notBefore + duration, now)
-                unacknowledged.append(chunk)
-                send(chunk)
-            } catch {
-                replica.snapshotEnded(self, failure: error.message)
-                replica.disk.report(error)
-                return
-            }
+        guard !isRead, unacknowledged.count < Self.window, request == nil, !isPaused else { return }
+        request = replica.disk.scheduler.request(.repair) { [weak self] grant in
+            self?.request = nil
+            self?.sendChunk(bytesMax: Int(grant.chunkBytes))
         }
     }
 
-    private func pauseUntil(_ end: Instant, _ now: Instant) {
-        guard pause == nil else { return }
-        pause = replica.node.loop.schedule(after: end - now) { [unowned self] in
-            pause = nil
+    private func sendChunk(bytesMax: Int) {
+        do throws(DatabaseError) {
+            let (chunk, pacedBytes) = try readChunk(bytesMax: bytesMax)
+            replica.disk.scheduler.charge(
+                .repair, bytes: pacedBytes, peer: PeerLoad(strain: strainThere))
+            unacknowledged.append(chunk)
+            send(chunk)
             pump()
+        } catch {
+            replica.snapshotEnded(self, failure: error.message)
+            replica.disk.report(error)
         }
     }
 
@@ -116,22 +107,26 @@ final class SnapshotSender {
     }
 
     private func readChunk(
-        until end: Instant
+        bytesMax: Int
     ) throws(DatabaseError) -> (SnapshotChunk, pacedBytes: Int) {
         let node = replica.node
+        let end = node.now + Self.readingMax
         reader.didLog(bytes: replica.backlog.appliedBytes - appliedBytes)
         appliedBytes = replica.backlog.appliedBytes
-        let (piece, pacedBytes) = try reader.read(bytesMax: Int(pace.chunkBytes)) { node.now > end }
+        let (piece, pacedBytes) = try reader.read(bytesMax: bytesMax) { node.now > end }
         isRead = piece.isLast
         let bytes = piece.byteCount
         sentBytes += bytes
         node.metrics.snapshotBytesSent.increment(by: UInt64(bytes))
         defer { nextSequence += 1 }
-        let chunk = SnapshotChunk(
+        return (chunk(nextSequence, piece), pacedBytes)
+    }
+
+    private func chunk(_ sequence: UInt32, _ piece: SnapshotPiece) -> SnapshotChunk {
+        SnapshotChunk(
             group: replica.group, from: replica.id, to: target, term: replica.core.term,
-            snapshot: snapshot, sequence: nextSequence, position: position,
+            snapshot: snapshot, sequence: sequence, position: position,
             floor: reader.contents.state.floor, piece: piece)
-        return (chunk, pacedBytes)
     }
 
     private func send(_ chunk: SnapshotChunk) {
@@ -146,22 +141,20 @@ final class SnapshotSender {
             replica.snapshotEnded(self, failure: "the follower is slower than the writes")
         } else if replica.node.now - lastHeard >= Self.repeatAfter {
             for chunk in unacknowledged { send(chunk) }
+            // During a pause. The follower ignores a chunk that is out of sequence, but answers and keeps what it has.
+            if unacknowledged.isEmpty, nextSequence > 0 {
+                send(chunk(nextSequence + 1, SnapshotPiece()))
+            }
         }
     }
 }
 
 extension GroupReplica {
-    func startSnapshot(to target: ReplicaID) {
-        guard snapshotSenders[target] == nil else { return }
+    func pushSnapshot(to target: ReplicaID) {
         do throws(DatabaseError) {
             let sender = try SnapshotSender(replica: self, target: target)
             snapshotSenders[target] = sender
-            node.log.notice(
-                "sending a snapshot",
-                [
-                    LogField("group", group), LogField("to", target),
-                    LogField("index", sender.position.index),
-                ])
+            logSnapshotStart(to: target, at: sender.position.index)
             sender.pump()
         } catch {
             disk.report(error)
@@ -171,18 +164,11 @@ extension GroupReplica {
     }
 
     func snapshotEnded(_ sender: SnapshotSender, failure: String?) {
-        let succeeded = failure == nil
         guard snapshotSenders[sender.target] === sender else { return }
         snapshotSenders[sender.target] = nil
         sender.cancel()
-        (succeeded ? node.metrics.snapshotsSent : node.metrics.snapshotsNotSent).increment()
-        node.log.notice(
-            succeeded ? "snapshot received" : "snapshot not received",
-            [
-                LogField("group", group), LogField("to", sender.target),
-                LogField("bytes", sender.sentBytes),
-            ] + (failure.map { [LogField("reason", $0)] } ?? []), event: .snapshotSent)
-        step(
-            .snapshotSent(to: sender.target, position: sender.position, succeeded: succeeded))
+        snapshotEnded(
+            to: sender.target, at: sender.position, bytes: UInt64(sender.sentBytes),
+            failure: failure)
     }
 }

@@ -78,8 +78,8 @@ extension GroupReplica {
             commit: core.commit, applied: store.state.applied.index, disk: disk.index,
             shards: store.state.shards.count, writesWaiting: requests.writeCount,
             readsWaiting: requests.readCount, pendingBytes: requests.unloggedBytes,
-            retainedBytes: core.retainedBytes, snapshotsSending: snapshotSenders.count,
-            isReceivingSnapshot: snapshotReceiver != nil, service: service,
+            retainedBytes: core.retainedBytes, snapshotsSending: fills.sendingCount,
+            isReceivingSnapshot: fills.isReceiving, service: service,
             voters: core.membership.voters)
     }
 

@@ -459,8 +459,8 @@ extension NodeServer {
                 let match = follower.match.rawValue
                 snapshot.replicationLag = max(snapshot.replicationLag, last - min(last, match))
             }
-            snapshot.snapshotsInFlight += replica.snapshotSenders.count
-            if replica.snapshotReceiver != nil { snapshot.snapshotsInFlight += 1 }
+            snapshot.snapshotsInFlight += replica.fills.sendingCount
+            if replica.fills.isReceiving { snapshot.snapshotsInFlight += 1 }
             snapshot.retainedBytes += replica.core.retainedBytes
         }
         snapshot.disks = disks.map { disk in

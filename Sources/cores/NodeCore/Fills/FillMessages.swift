@@ -1,0 +1,184 @@
+// The pulls and notices of a fill on the wire.
+
+import KVBase
+import ReplicationCore
+
+public struct FillQuery: Sendable {
+    /// Whether changes go before the scan. Raw values are on the wire.
+    public enum Changes: UInt8, Sendable { case later, ifMany, now }
+
+    public var target: ReplicaID
+    public var progress: FillProgress
+    /// The leader's log may not continue an older view.
+    public var floor: LogIndex
+    public var changes: Changes
+
+    public var oldestView: LogIndex { max(floor, progress.newestView.index) }
+
+    public func encoded() -> Bytes {
+        var writer = ByteWriter()
+        writer.write(target)
+        progress.encode(into: &writer)
+        writer.write(floor)
+        writer.write(changes.rawValue)
+        return writer.take()
+    }
+
+    public static func decode(_ bytes: Bytes) throws(DatabaseError) -> FillQuery {
+        try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
+            FillQuery(
+                target: try reader.read(), progress: try FillProgress(from: &reader),
+                floor: try reader.read(), changes: try reader.readEnum())
+        }
+    }
+}
+
+/// Follows the records of a pull.
+public struct FillAnswer: Sendable {
+    /// Raw values are on the wire.
+    public enum Kind: UInt8, Sendable {
+        case scan, changes
+        /// The source has not applied `FillQuery.oldestView` yet.
+        case behind
+        /// Its journal begins too late, or its log has forked from the one that the target copied.
+        case cannotContinue
+    }
+
+    public var kind: Kind
+    /// Once the records are ingested. Ranges that have become missing are to be cleared first.
+    public var progress: FillProgress
+    /// Only in the last answer.
+    public var state: GroupState?
+
+    public func encoded() -> Bytes {
+        var writer = ByteWriter()
+        writer.write(kind.rawValue)
+        progress.encode(into: &writer)
+        writer.write(state != nil)
+        if let state {
+            writer.write(state.floor)
+            state.encode(into: &writer)
+        }
+        return writer.take()
+    }
+
+    public static func decode(_ bytes: Bytes) throws(DatabaseError) -> FillAnswer {
+        try ByteReader.decode(bytes) { (reader) throws(DatabaseError) -> FillAnswer in
+            var answer = FillAnswer(
+                kind: try reader.readEnum(), progress: try FillProgress(from: &reader))
+            if try reader.readBool() {
+                let floor = try reader.readSequencer()
+                answer.state = try GroupState(
+                    from: &reader, applied: answer.progress.newestView, floor: floor)
+            }
+            return answer
+        }
+    }
+}
+
+/// The leader's order to pull, valid for `duration` and repeated every `interval`.
+public struct FillLease: Hashable, Sendable {
+    public static let interval = Nanoseconds.milliseconds(250)
+    public static let duration = Nanoseconds.seconds(10)
+
+    /// New each time the leader finds that its log cannot serve the target.
+    public var id: UInt64 = 0
+    public var leader = ReplicaID.none
+    public var term = Term.none
+    /// `FillQuery.floor`.
+    public var floor = LogIndex.none
+    /// Followers that respond and are up to date.
+    public var followers: [NodeID] = []
+    /// Estimated disk space of a replica.
+    public var groupBytes: UInt64 = 0
+    public var isPaused = false
+    /// A majority responds and is up to date without the target.
+    public var hasMajority = false
+
+    public init() {}
+}
+
+public enum FillNotice: Hashable, Sendable {
+    /// Follower to leader: the log is of no use to it.
+    case request
+    case lease(FillLease)
+    /// The target's answer to a lease. `view`: the snapshot will not be older.
+    case progress(lease: UInt64, view: LogIndex, bytes: UInt64)
+    /// The answer instead, once the target needs only the entries after `position`.
+    case done(lease: UInt64, position: LogPosition)
+    /// To all other members. `.none`: the target has stored no position yet.
+    case keepJournal(after: LogIndex)
+    case releaseJournal
+
+    private enum Tag: UInt8 { case request, lease, progress, done, keepJournal, releaseJournal }
+
+    public func encoded(target: ReplicaID) -> Bytes {
+        var writer = ByteWriter()
+        writer.write(target)
+        switch self {
+        case .request: writer.write(Tag.request.rawValue)
+        case .lease(let lease):
+            writer.write(Tag.lease.rawValue)
+            writer.write(lease.id)
+            writer.write(lease.leader)
+            writer.write(lease.term)
+            writer.write(lease.floor)
+            writer.write(list: lease.followers) { writer, node in writer.write(node) }
+            writer.write(lease.groupBytes)
+            writer.write(lease.isPaused)
+            writer.write(lease.hasMajority)
+        case .progress(let lease, let view, let bytes):
+            writer.write(Tag.progress.rawValue)
+            writer.write(lease)
+            writer.write(view)
+            writer.write(bytes)
+        case .done(let lease, let position):
+            writer.write(Tag.done.rawValue)
+            writer.write(lease)
+            writer.write(position.index)
+            writer.write(position.term)
+        case .keepJournal(let index):
+            writer.write(Tag.keepJournal.rawValue)
+            writer.write(index)
+        case .releaseJournal: writer.write(Tag.releaseJournal.rawValue)
+        }
+        return writer.take()
+    }
+
+    public static func decode(_ bytes: Bytes) throws(DatabaseError) -> (ReplicaID, FillNotice) {
+        try ByteReader.decode(bytes) { (reader) throws(DatabaseError) -> (ReplicaID, FillNotice) in
+            (try reader.read(), try FillNotice(from: &reader))
+        }
+    }
+
+    private init(from reader: inout ByteReader) throws(DatabaseError) {
+        // Keeps sums of sizes from overflowing.
+        let bytesMax: UInt64 = 1 << 48
+        switch try reader.readEnum(Tag.self) {
+        case .request: self = .request
+        case .lease:
+            var lease = FillLease()
+            lease.id = try reader.readUInt64()
+            lease.leader = try reader.read()
+            lease.term = try reader.read()
+            lease.floor = try reader.read()
+            lease.followers = try reader.readList(elementBytesMin: 4) {
+                (reader) throws(DatabaseError) in try reader.read(NodeID.self)
+            }
+            lease.groupBytes = min(try reader.readUInt64(), bytesMax)
+            lease.isPaused = try reader.readBool()
+            lease.hasMajority = try reader.readBool()
+            self = .lease(lease)
+        case .progress:
+            self = .progress(
+                lease: try reader.readUInt64(), view: try reader.read(),
+                bytes: min(try reader.readUInt64(), bytesMax))
+        case .done:
+            self = .done(
+                lease: try reader.readUInt64(),
+                position: LogPosition(index: try reader.read(), term: try reader.read()))
+        case .keepJournal: self = .keepJournal(after: try reader.read())
+        case .releaseJournal: self = .releaseJournal
+        }
+    }
+}

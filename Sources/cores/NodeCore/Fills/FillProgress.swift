@@ -1,0 +1,82 @@
+// How far a fill has come. A *fill* is a snapshot that its target pulls: docs/internals/snapshots.md.
+//
+// The keys of a fill are storage keys without the store id.
+
+import KVBase
+import ReplicationCore
+
+/// All that a replica needs to know to answer the next pull.
+///
+/// Invariant: outside `missing`, the target differs from any view at or after `newestView` only in what the entries
+/// after `position` have changed, and in records that have no effect: tombstones of owned shards, and records ingested
+/// ahead of an import's cursor.
+public struct FillProgress: Hashable, Sendable {
+    /// The changes of the entries after `position` up to `through` were sent for the keys below `nextKey`.
+    public struct Round: Hashable, Sendable {
+        var through: LogIndex
+        var nextKey: Bytes
+    }
+
+    /// The records of all tables.
+    public static let allKeys = KeyRangeSet([StorageLayout.records(StoreID(0)).withoutStore])
+
+    /// `.none` before the first answer.
+    public internal(set) var position = LogIndex.none
+    public internal(set) var round: Round?
+    public internal(set) var newestView = LogPosition()
+    /// Still to be scanned.
+    public internal(set) var missing = Self.allKeys
+    /// Covers the tombstones that were sent. A source may have swept its own by the end of the fill.
+    public internal(set) var tombstones = KeyRangeSet()
+    /// The first scan has ended. The source keeps one view from now on, so the fill ends at any rate of writes.
+    public internal(set) var isSettling = false
+    /// Of the scan, and of changes after it.
+    public internal(set) var bytes: UInt64 = 0
+
+    public init() {}
+
+    public var hasBegun: Bool { position != .none }
+
+    public func encode(into writer: inout ByteWriter) {
+        writer.write(position)
+        writer.write(round?.nextKey)
+        if let round { writer.write(round.through) }
+        writer.write(newestView.index)
+        writer.write(newestView.term)
+        missing.encode(into: &writer)
+        tombstones.encode(into: &writer)
+        writer.write(isSettling)
+        writer.write(bytes)
+    }
+
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        position = try reader.read()
+        if let key = try reader.readOptionalBytes() {
+            round = Round(through: try reader.read(), nextKey: key)
+        }
+        newestView = LogPosition(index: try reader.read(), term: try reader.read())
+        missing = try KeyRangeSet(from: &reader)
+        tombstones = try KeyRangeSet(from: &reader)
+        isSettling = try reader.readBool()
+        bytes = try reader.readUInt64()
+        let through = round?.through ?? position
+        guard position <= through, through <= newestView.index, bytes < 1 << 60,
+            missing.union(tombstones).subtracting(Self.allKeys).isEmpty
+        else { throw DatabaseError(.malformed, "the progress of a snapshot is inconsistent") }
+    }
+}
+
+extension KeyRange {
+    /// Precondition: both bounds lie in one store.
+    public var withoutStore: KeyRange {
+        let count = StorageLayout.storeByteCount
+        return KeyRange(
+            start: Bytes(start.dropFirst(count)), end: end.map { Bytes($0.dropFirst(count)) })
+    }
+
+    /// The inverse of `withoutStore`.
+    public func inStore(_ store: StoreID) -> KeyRange {
+        let prefix = StorageLayout.range(store).start
+        return KeyRange(start: prefix + start, end: end.map { prefix + $0 })
+    }
+}

@@ -1,0 +1,45 @@
+// Which replica the target of a fill pulls from.
+
+import KVBase
+
+public struct FillSources: Sendable {
+    /// For look-up only.
+    private var failures: [NodeID: (until: Instant, delay: Nanoseconds)] = [:]
+    private var last = NodeID.none
+    /// When the leader first said that it cannot continue, unless a pull has succeeded since.
+    private var stuckSince: Instant?
+
+    public init() {}
+
+    /// `candidates`: the best first. `staysWithLast`: that one keeps a view for this fill. Nil: try again later.
+    public func choose(from candidates: [NodeID], staysWithLast: Bool, now: Instant) -> NodeID? {
+        if staysWithLast, last != .none, failures[last] == nil { return last }
+        if let ready = candidates.first(where: { failures[$0]?.until ?? .origin <= now }) {
+            return ready
+        }
+        // A long delay only serves to prefer the others.
+        let due = candidates.compactMap { node in
+            failures[node].map { (node: node, age: (now + $0.delay) - $0.until) }
+        }
+        return due.filter { $0.age >= .seconds(1) }.max { $0.age < $1.age }?.node
+    }
+
+    public mutating func didSucceed(_ source: NodeID) {
+        failures[source] = nil
+        (last, stuckSince) = (source, nil)
+    }
+
+    /// A source that took long to fail is avoided for longer.
+    public mutating func didFail(_ source: NodeID, after waited: Nanoseconds, now: Instant) {
+        let doubled = (failures[source]?.delay ?? .milliseconds(50)) * 2
+        let delay = min(max(doubled, waited * 8), .seconds(60))
+        failures[source] = (now + delay, delay)
+    }
+
+    /// Returns whether to start again. The more is at stake, the longer it waits for a replica that can continue.
+    public mutating func leaderCannotContinue(copiedBytes: UInt64, now: Instant) -> Bool {
+        let since = stuckSince ?? now
+        stuckSince = since
+        return now - since >= .seconds(3 + min(300, copiedBytes / (128 << 20)))
+    }
+}

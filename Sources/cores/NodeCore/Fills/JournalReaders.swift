@@ -1,0 +1,55 @@
+// Which fills need a replica's change journal, and from where.
+
+import KVBase
+import ReplicationCore
+
+public struct JournalReaders: Sendable {
+    /// For a target that has stored no progress, or is not a member.
+    private static let briefPatience = Nanoseconds.seconds(30)
+    /// Otherwise: enough for a reboot, or as long as the fill has taken if that is longer.
+    private static let patienceMin = Nanoseconds.seconds(15 * 60)
+
+    private struct Reader {
+        var target: ReplicaID
+        var position: LogIndex
+        var since: Instant
+        var heard: Instant
+    }
+
+    private var readers: [Reader] = []
+    /// After a restart it is not known who reads the journal, until somebody says so.
+    private var unknownUntil: Instant?
+
+    public init() {}
+
+    public var isEmpty: Bool { readers.isEmpty && unknownUntil == nil }
+
+    /// No reader needs batches that end before it.
+    public var oldestPosition: LogIndex { readers.map(\.position).min() ?? .none }
+
+    public mutating func didRecoverJournal(now: Instant) { unknownUntil = now + Self.patienceMin }
+
+    public mutating func keep(after position: LogIndex, for target: ReplicaID, now: Instant) {
+        if position != .none { unknownUntil = nil }
+        guard let place = readers.firstIndex(where: { $0.target == target }) else {
+            return readers.append(
+                Reader(target: target, position: position, since: now, heard: now))
+        }
+        if position != .none { readers[place].position = position }
+        readers[place].heard = now
+    }
+
+    public mutating func release(_ target: ReplicaID) {
+        unknownUntil = nil
+        readers.removeAll { $0.target == target }
+    }
+
+    public mutating func expire(_ membership: Membership, now: Instant) {
+        if let until = unknownUntil, until <= now { unknownUntil = nil }
+        readers.removeAll { reader in
+            let mayResume = reader.position != .none && membership.contains(reader.target)
+            let patience = max(Self.patienceMin, reader.heard - reader.since)
+            return now - reader.heard > (mayResume ? patience : Self.briefPatience)
+        }
+    }
+}

@@ -1,0 +1,72 @@
+// One record of a change journal: the keys and ranges that an applied batch changed.
+//
+// Value: the header, then for each change a key and, if it starts a range, the end of that.
+
+import KVBase
+import ReplicationCore
+
+public struct JournalHeader: Sendable {
+    /// The replica's position before and after the batch. Replicas cut the log into different batches.
+    public var before: LogPosition
+    public var after: LogPosition
+    /// The batch may hold a change of membership.
+    public var changesState: Bool
+    /// Bytes of all batches in this journal so far, values included: before and after this one.
+    public var written: Range<UInt64>
+
+    public init(
+        before: LogPosition, after: LogPosition, changesState: Bool, written: Range<UInt64>
+    ) {
+        (self.before, self.after) = (before, after)
+        self.changesState = changesState
+        self.written = written
+    }
+
+    /// Whether a position that some replica has applied is certain to be in this batch, or right before it.
+    ///
+    /// Applied logs fork only where a group is revived, at a membership entry of a new term. Within a batch that may
+    /// hold one, it is not known where the old term ends.
+    public func contains(_ position: LogPosition) -> Bool {
+        if position == before || position == after { return true }
+        guard before.index < position.index, position.index < after.index else { return false }
+        let lowestTerm = changesState ? after.term : before.term
+        return lowestTerm <= position.term && position.term <= after.term
+    }
+
+    public func encode(into writer: inout ByteWriter) {
+        for position in [before, after] {
+            writer.write(position.index)
+            writer.write(position.term)
+        }
+        writer.write(changesState)
+        writer.write(written.lowerBound)
+        writer.write(written.upperBound)
+    }
+
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        before = LogPosition(index: try reader.read(), term: try reader.read())
+        after = LogPosition(index: try reader.read(), term: try reader.read())
+        changesState = try reader.readBool()
+        let (lower, upper) = (try reader.readUInt64(), try reader.readUInt64())
+        guard lower <= upper else { throw DatabaseError(.malformed, "a journal record is damaged") }
+        written = lower..<upper
+    }
+}
+
+extension ByteWriter {
+    /// Takes a storage key.
+    public mutating func write(changedKey key: UnsafeRawBufferPointer) {
+        write(UnsafeRawBufferPointer(rebasing: key[StorageLayout.storeByteCount...]))
+        write(Bytes?.none)
+    }
+
+    /// Takes storage keys. Precondition: the range has an end.
+    public mutating func write(changedRange range: KeyRange) { write(range.withoutStore) }
+}
+
+extension ByteReader {
+    /// `end` is nil for a single key.
+    mutating func readChange() throws(DatabaseError) -> (key: UnsafeRawBufferPointer, end: Bytes?) {
+        (try readSlice(), try readOptionalBytes())
+    }
+}

@@ -1,0 +1,88 @@
+// Records which keys a store's batches change, while another replica is being filled.
+
+import KVBase
+import NodeCore
+import ReplicationCore
+import ShardCore
+import StorageAPI
+
+/// Each record is written in the batch that it describes, so every view and every recovered engine has a journal
+/// without gaps that ends at its applied position.
+///
+/// It names only what the log changes. Garbage collection and sweeps differ between replicas, and are left out.
+final class ChangeJournal {
+    private let store: StoreID
+    private let engine: any StorageEngine
+    /// `JournalHeader.written`.
+    private var writtenBytes: UInt64 = 0
+    private var trimmedBefore = LogIndex.none
+    /// Of the records that this process has added since the last trim.
+    private(set) var untrimmedBytes: UInt64 = 0
+
+    init(starting store: StoreID, in engine: any StorageEngine) throws(DatabaseError) {
+        self.store = store
+        self.engine = engine
+        var batch = EngineBatch()
+        batch.put(StorageLayout.journal(store).start, [])
+        try engine.apply(batch)
+    }
+
+    /// Nil if the store keeps no journal.
+    init?(
+        recovering store: StoreID, at applied: LogIndex, in engine: any StorageEngine
+    ) throws(DatabaseError) {
+        self.store = store
+        self.engine = engine
+        guard try engine.value(of: StorageLayout.journal(store).start) != nil else { return nil }
+        guard let last = try engine.value(of: StorageLayout.journalKey(store, applied)) else {
+            return
+        }
+        writtenBytes = try last.withRawBytes { (bytes) throws(DatabaseError) -> UInt64 in
+            var reader = ByteReader(bytes)
+            return try JournalHeader(from: &reader).written.upperBound
+        }
+    }
+
+    /// Adds the batch's record to it. Precondition: so far it changes only records of tables.
+    func append(to changes: EngineChanges, after before: LogPosition) {
+        let after = changes.contents.state.applied
+        let written = writtenBytes..<writtenBytes + UInt64(changes.batch.byteCount)
+        var record = ByteWriter(reserving: 64 + 32 * changes.batch.count)
+        JournalHeader(
+            before: before, after: after, changesState: changes.changedState, written: written
+        ).encode(into: &record)
+        for range in changes.ingested { record.write(changedRange: range) }
+        for applied in changes.commands {
+            guard let dropped = applied.effect.garbage?.shard else { continue }
+            record.write(changedRange: StorageLayout.range(store, dropped.table, dropped.range))
+        }
+        changes.batch.forEachOperation { operation in
+            switch operation {
+            case .put(let key, _), .delete(let key): record.write(changedKey: key)
+            case .deleteRange(let from, let to):
+                record.write(changedRange: KeyRange(start: Bytes(from), end: Bytes(to)))
+            }
+        }
+        changes.batch.put(StorageLayout.journalKey(store, after.index), record.bytes)
+        writtenBytes = written.upperBound
+        untrimmedBytes += UInt64(record.count)
+    }
+
+    /// Deletes the records of batches that end before `index`. Precondition: it is applied.
+    func trim(before index: LogIndex) throws(DatabaseError) {
+        guard index > trimmedBefore else { return }
+        try delete(
+            KeyRange(
+                start: StorageLayout.journalKey(store, trimmedBefore),
+                end: StorageLayout.journalKey(store, index)))
+        (trimmedBefore, untrimmedBytes) = (index, 0)
+    }
+
+    func deleteAll() throws(DatabaseError) { try delete(StorageLayout.journal(store)) }
+
+    private func delete(_ range: KeyRange) throws(DatabaseError) {
+        var batch = EngineBatch()
+        batch.delete(range)
+        try engine.apply(batch)
+    }
+}

@@ -1,0 +1,215 @@
+// Carries out a `FillPipeline`: pulls records and ingests them into a new store.
+
+import KVBase
+import Metrics
+import NodeCore
+import ReplicationCore
+import ShardCore
+import StorageAPI
+import SystemdSupport
+
+final class FillCopy {
+    enum Outcome {
+        case complete(StoreContents)
+        case failed(reason: String)
+    }
+
+    /// What the copy may do at present.
+    struct Allowance {
+        /// Of the leader.
+        var term: Term
+        var floor: LogIndex
+        /// The best first, the leader last.
+        var sources: [NodeID]
+        /// Fills on this disk share the memory for slices.
+        var fillCount: Int
+    }
+
+    private static let changesBytesMax = 8 << 20
+
+    let store: StoreID
+    let file: FillProgressFile
+    private(set) var pipeline: FillPipeline<RecordBlock>
+    private unowned let replica: GroupReplica
+    /// Asked before each pull. Nil pauses the copy until `proceed`.
+    private let allowance: () -> Allowance?
+    private let didEnd: (Outcome) -> Void
+    /// What was missing when this process took the copy up.
+    private let resumedWithout: KeyRangeSet
+    private var sources = FillSources()
+    private var request: IORequest?
+    private var pull: TransferTask?
+    private var step: TransferTask?
+    /// `Allowance.term` at the last pull.
+    private var term = Term.none
+    private var isStopped = false
+    private var warningDue = Instant.origin
+
+    init(
+        for replica: GroupReplica, into store: StoreID, from progress: FillProgress,
+        allowance: @escaping () -> Allowance?, didEnd: @escaping (Outcome) -> Void
+    ) {
+        self.replica = replica
+        self.store = store
+        self.allowance = allowance
+        self.didEnd = didEnd
+        resumedWithout = progress.missing
+        file = FillProgressFile(
+            replica.group, replica.id, disk: replica.disk.path, engine: replica.store.engineKind)
+        pipeline = FillPipeline(resuming: progress, now: replica.node.now)
+    }
+
+    /// Final. Nothing calls back afterwards.
+    func stop() {
+        isStopped = true
+        request?.cancel()
+        pull?.cancel()
+        step?.cancel()
+    }
+
+    /// Starts what can be started. Whatever has failed is retried by the next call.
+    func proceed() {
+        guard !isStopped else { return }
+        if request == nil, pull == nil, pipeline.wantsPull {
+            if allowance() == nil {
+                pipeline.closeSlice()
+            } else if pipeline.expectsChanges {
+                startPull(bytesMax: Self.changesBytesMax)
+            } else {
+                request = replica.disk.scheduler.request(.repair) { [weak self] grant in
+                    self?.request = nil
+                    self?.startPull(bytesMax: grant.bytes)
+                }
+            }
+        }
+        if step == nil, let next = pipeline.steps.first { start(next) }
+    }
+
+    private func end(_ outcome: Outcome) {
+        stop()
+        didEnd(outcome)
+    }
+
+    // MARK: Pulling
+
+    private func startPull(bytesMax: Int) {
+        let began = replica.node.now
+        guard let allowed = allowance() else { return pipeline.closeSlice() }
+        if exchange(&term, with: allowed.term) != allowed.term { sources = FillSources() }
+        guard
+            let source = sources.choose(
+                from: allowed.sources, staysWithLast: pipeline.pulled.isSettling, now: began)
+        else { return pipeline.closeSlice() }
+        let share = max(RecordBlock.bytesTarget, SliceSize.bytesMax / allowed.fillCount)
+        let query = pipeline.query(for: replica.id, floor: allowed.floor, now: began)
+        pull = replica.node.transfers.pull(
+            .replica, of: replica.group, query: query.encoded(), bytesMax: min(bytesMax, share),
+            from: source, into: replica.disk
+        ) { [weak self] result in
+            guard let self else { return }
+            pull = nil
+            let kind = receive(result, from: source, sliceBytesMax: share)
+            let now = replica.node.now
+            if kind == .scan || kind == .changes {
+                sources.didSucceed(source)
+            } else {
+                replica.disk.scheduler.charge(.repair, bytes: 0)
+                sources.didFail(source, after: now - began, now: now)
+            }
+            if kind == .cannotContinue, source == allowed.sources.last,
+                sources.leaderCannotContinue(copiedBytes: pipeline.pulled.bytes, now: now)
+            {
+                return end(.failed(reason: "no replica knows what has changed since it began"))
+            }
+            proceed()
+        }
+    }
+
+    /// Nil if there is no valid answer.
+    private func receive(
+        _ result: Result<Pulled, DatabaseError>, from source: NodeID, sliceBytesMax: Int
+    ) -> FillAnswer.Kind? {
+        let (node, scheduler) = (replica.node, replica.disk.scheduler)
+        do throws(DatabaseError) {
+            let pulled = try result.get()
+            let answer = try FillAnswer.decode(pulled.summary)
+            guard answer.kind == .scan || answer.kind == .changes else { return answer.kind }
+            let lastKeys = pulled.blocks.compactMap(\.lastKey)
+            guard lastKeys.allSatisfy({ $0.withUnsafeBytes(FillProgress.allKeys.contains) }) else {
+                throw DatabaseError(.malformed, "a snapshot has keys outside of all tables")
+            }
+            let (bytes, isScan) = (pulled.byteCount, answer.kind == .scan)
+            node.metrics.snapshotBytesReceived.increment(by: UInt64(bytes))
+            scheduler.charge(.repair, bytes: isScan ? bytes : 0, peer: pulled.load)
+            let sliceBytes =
+                isScan
+                ? SliceSize.bytes(rate: scheduler.rate(of: .repair), copied: answer.progress.bytes)
+                : Self.changesBytesMax
+            pipeline.receive(
+                answer, blocks: pulled.blocks, byteCount: bytes,
+                sliceBytes: min(sliceBytes, sliceBytesMax), now: node.now)
+            return answer.kind
+        } catch {
+            guard warningDue <= node.now else { return nil }
+            warningDue = node.now + .seconds(30)
+            node.log.notice(
+                "a source of a snapshot failed",
+                [
+                    LogField("group", replica.group), LogField("source", source),
+                    LogField("reason", error.message),
+                ])
+            return nil
+        }
+    }
+
+    // MARK: Writing
+
+    private func start(_ next: FillPipeline<RecordBlock>.Step) {
+        let (store, file, disk) = (store, file, replica.disk)
+        switch next {
+        case .store(let progress):
+            step = TransferTask()
+            replica.node.surveys.fetch(on: disk.transferThreads.writer) {
+                Result { () throws(DatabaseError) in try file.write(progress, of: store) }
+            } then: { [weak self] (result: Result<Void, DatabaseError>) in
+                guard let self, !isStopped else { return }
+                guard case .failure(let error) = result else { return didFinishStep(nil) }
+                if error.fault != nil { disk.report(error) }
+                didFinishStep(error)
+            }
+        case .ingest(let cleared, let blocks):
+            let (ranges, kind) = (
+                cleared.ranges.map { $0.inStore(store) }, replica.store.engineKind
+            )
+            let slice = Slice(
+                prefix: StorageLayout.range(store).start, cleared: ranges, blocks: blocks)
+            // What a restart left in the missing ranges is not worth compacting the slices that follow.
+            let freed = cleared == resumedWithout ? [] : ranges
+            step = replica.node.transfers.ingest(
+                slice, into: replica.store.engine, on: disk,
+                then: { [weak self] error in
+                    for range in freed where error == nil { disk.reclaim(range, of: kind) }
+                    self?.didFinishStep(error)
+                })
+        case .install(let state, let sweeps):
+            guard let allowed = allowance() else { return }
+            // A leader may have let go of the entries that follow, or lead a revived group.
+            guard allowed.term == term, state.applied.index >= allowed.floor else {
+                pipeline.reopen()
+                return proceed()
+            }
+            let ranges = sweeps.ranges.map { $0.inStore(store) }
+            end(.complete(StoreContents(id: store, state: state, sweeps: ranges)))
+        }
+    }
+
+    private func didFinishStep(_ error: DatabaseError?) {
+        step = nil
+        if let error {
+            if error.fault == nil { end(.failed(reason: error.message)) }
+            return
+        }
+        pipeline.didFinishStep()
+        proceed()
+    }
+}

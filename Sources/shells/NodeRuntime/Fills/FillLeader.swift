@@ -1,0 +1,127 @@
+// The leader's part in fills: it orders them, and keeps the log that follows them.
+
+import KVBase
+import NodeCore
+import ReplicationCore
+import ShardCore
+
+final class FillLeader {
+    private static let silenceMax = Nanoseconds.seconds(20)
+    /// A follower that has not answered a heartbeat for so long is no source, and does not count for a majority.
+    private static let followerSilenceMax = Nanoseconds.seconds(1)
+    private static let sizeInterval = Nanoseconds.seconds(2)
+
+    private struct Order {
+        var lease = FillLease()
+        var heard: Instant
+        var sizeDue = Instant.origin
+        /// Nil until the target has answered.
+        var bytes: UInt64?
+    }
+
+    private unowned let replica: GroupReplica
+    private var orders: [ReplicaID: Order] = [:]
+    private var heldUntil: [ReplicaID: Instant] = [:]
+
+    init(_ replica: GroupReplica) { self.replica = replica }
+
+    var count: Int { orders.count }
+
+    func progressBytes(of target: ReplicaID) -> UInt64? { orders[target]?.bytes }
+
+    func hold(_ target: ReplicaID) {
+        let now = replica.node.now
+        heldUntil = heldUntil.filter { $0.value > now }
+        heldUntil[target] = now + NodeCommand.holdTime
+        renew(target)
+    }
+
+    func isHeld(_ target: ReplicaID) -> Bool { replica.node.now < heldUntil[target] ?? .origin }
+
+    func start(_ target: ReplicaID) {
+        var order = Order(heard: replica.node.now)
+        order.lease.id = replica.node.random.next()
+        order.lease.leader = replica.id
+        order.lease.term = replica.core.term
+        order.lease.floor = replica.store.state.applied.index
+        if orders.updateValue(order, forKey: target) == nil {
+            replica.logSnapshotStart(to: target, at: order.lease.floor)
+        }
+        // Ahead of later commits on the same connections, so that all journals begin before the first view.
+        replica.fills.tellMembers(.keepJournal(after: .none), about: target)
+        renew(target)
+    }
+
+    func didProgress(_ target: ReplicaID, lease: UInt64, view: LogIndex, bytes: UInt64) {
+        guard var order = orders[target], order.lease.id == lease else { return }
+        (order.heard, order.bytes) = (replica.node.now, bytes)
+        orders[target] = order
+        let index = min(max(view, order.lease.floor), replica.core.commit)
+        replica.step(.snapshotAdvanced(to: target, index: index))
+    }
+
+    func didFinish(_ target: ReplicaID, lease: UInt64, at position: LogPosition) {
+        if orders[target]?.lease.id == lease { end(target, at: position, failure: nil) }
+    }
+
+    func cancelAll() { orders = [:] }
+
+    func tick(_ now: Instant) {
+        orders = orders.filter { replica.isLeader && $0.value.lease.term == replica.core.term }
+        for (target, order) in orders {
+            guard let follower = replica.core.progress.first(where: { $0.member.replica == target })
+            else {
+                end(target, failure: "the follower has left the group")
+                replica.fills.tellMembers(.releaseJournal, about: target)
+                continue
+            }
+            if follower.state != .snapshot {
+                let hasArrived = follower.match >= order.lease.floor
+                end(target, failure: hasArrived ? nil : "the follower needs none")
+            } else if now - order.heard > Self.silenceMax {
+                end(target, failure: "the follower does not answer")
+            } else {
+                renew(target)
+            }
+        }
+    }
+
+    private func end(_ target: ReplicaID, at position: LogPosition = .init(), failure: String?) {
+        guard let order = orders.removeValue(forKey: target) else { return }
+        if failure == nil { replica.fills.tellMembers(.releaseJournal, about: target) }
+        replica.snapshotEnded(to: target, at: position, bytes: order.bytes ?? 0, failure: failure)
+    }
+
+    private func renew(_ target: ReplicaID) {
+        guard var order = orders[target], replica.isLeader else { return }
+        let now = replica.node.now
+        let floor = max(order.lease.floor, replica.core.compacted.index)
+        let following = replica.core.progress.filter { follower in
+            guard follower.state == .replicate, let heard = follower.acknowledgedAt else {
+                return false
+            }
+            return follower.match >= floor && now - heard <= Self.followerSilenceMax
+        }.map(\.member)
+        let (membership, leader) = (replica.core.membership, replica.id)
+        order.lease.hasMajority = [membership.voters, membership.outgoing].allSatisfy { voters in
+            let count = voters.count { $0.replica == leader || following.contains($0) }
+            return voters.isEmpty || count > voters.count / 2
+        }
+        order.lease.floor = floor
+        order.lease.followers = following.map(\.node)
+        order.lease.isPaused = isHeld(target)
+        if order.sizeDue <= now {
+            (order.lease.groupBytes, order.sizeDue) = (groupBytes, now + Self.sizeInterval)
+        }
+        orders[target] = order
+        replica.fills.send(.lease(order.lease), about: target, to: replica.nodeOf(target))
+    }
+
+    /// The lower of two estimates: the survey ignores compression, and the engine counts overwritten records.
+    private var groupBytes: UInt64 {
+        let shards = replica.store.state.shards.elements
+        let counted = shards.compactMap { replica.node.survey.reports[$0.shard.id]?.bytes }
+        let (sum, stored) = (counted.reduce(0, +), replica.store.estimatedDiskBytes)
+        return counted.count == shards.count ? min(sum, stored ?? sum) : stored ?? sum
+    }
+}

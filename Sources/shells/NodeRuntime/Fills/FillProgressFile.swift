@@ -1,0 +1,74 @@
+// The durable progress of a fill. As a record of the engine, it would make the files of slices overlap.
+//
+// Content: "RKFILL01" | store 4 | `FillProgress` | CRC32C 4.
+
+import Checksum
+import Glibc
+import KVBase
+import NodeCore
+import ReplicatedLog
+import ShardCore
+import StorageAPI
+import Synchronization
+
+/// Lies in the engine's directory, so that an older copy of that brings its own progress. All calls block.
+final class FillProgressFile: Sendable {
+    private static let magic = Bytes("RKFILL01".utf8)
+
+    private let directory: String
+    private let path: String
+    /// Held during a write, so that none follows the removal.
+    private let isRemoved = Mutex(false)
+
+    init(_ group: GroupID, _ replica: ReplicaID, disk: String, engine: EngineKind) {
+        directory = disk + (engine == .lsm ? "/lsm" : "/btree")
+        path = "\(directory)/fill-\(group)-\(replica)"
+    }
+
+    /// Nil if there is none. A file that is damaged, or whose store was installed as `current`, is removed.
+    func recover(
+        besides current: StoreID
+    ) throws(DatabaseError) -> (store: StoreID, progress: FillProgress)? {
+        guard let bytes = try DurableFile.read(path, bytesMax: Limits.frameBytesMax) else {
+            return nil
+        }
+        if let found = try? Self.decode(bytes), found.0 != current { return found }
+        try remove()
+        return nil
+    }
+
+    func write(_ progress: FillProgress, of store: StoreID) throws(DatabaseError) {
+        var writer = ByteWriter(continuing: Self.magic)
+        writer.write(store)
+        progress.encode(into: &writer)
+        writer.write(crc32c(writer.bytes))
+        let content = writer.take()
+        try isRemoved.withLock { (isRemoved) throws(DatabaseError) in
+            guard !isRemoved else { return }
+            try DurableFile.replace(path, with: content, bytesMax: Limits.frameBytesMax)
+        }
+    }
+
+    /// Durably. Later writes through this object do nothing.
+    func remove() throws(DatabaseError) {
+        let isRetry = isRemoved.withLock { exchange(&$0, with: true) }
+        _ = unlink(path + ".tmp")
+        let code = unlink(path) == 0 ? 0 : errno
+        guard code == 0 || code == ENOENT else {
+            throw DatabaseError(
+                StorageFault(errno: code), "remove \(path): \(String(cString: strerror(code)))")
+        }
+        if code == 0 || isRetry { try EngineDirectory.synchronize(directory) }
+    }
+
+    private static func decode(_ bytes: Bytes) throws(DatabaseError) -> (StoreID, FillProgress) {
+        try ByteReader.decode(bytes) { (reader) throws(DatabaseError) -> (StoreID, FillProgress) in
+            let head = Bytes(try reader.readRaw(magic.count))
+            let found = (try reader.read(StoreID.self), try FillProgress(from: &reader))
+            guard head == magic, try reader.readUInt32() == crc32c(Bytes(bytes.dropLast(4))) else {
+                throw DatabaseError(.malformed, "the progress of a snapshot is damaged")
+            }
+            return found
+        }
+    }
+}

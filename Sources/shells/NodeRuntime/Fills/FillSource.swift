@@ -1,0 +1,115 @@
+// What every replica does for the fills of others: it keeps a change journal, and answers pulls.
+
+import KVBase
+import Metrics
+import NodeCore
+import ReplicationCore
+import Synchronization
+import SystemdSupport
+
+final class FillSource {
+    /// A fill that takes longer is worth a checkpoint, after which the journal survives a crash.
+    private static let checkpointAfter = Nanoseconds.seconds(1)
+
+    private final class Revocation: Sendable {
+        let isRevoked = Atomic<Bool>(false)
+    }
+
+    private struct Pull: BlockSource {
+        var view: StoreView
+        var query: FillQuery
+        var revocation: Revocation
+        var sentBytes: Counter
+
+        func read(into writer: BlockWriter) throws(DatabaseError) -> Bytes {
+            let answer = try FillReader(view, into: writer).answer(query)
+            sentBytes.increment(by: UInt64(writer.byteCount))
+            // The files of a store that is given up are dropped whatever views there are.
+            if revocation.isRevoked.load(ordering: .sequentiallyConsistent) {
+                throw DatabaseError(.unavailable, "the source has given up its records")
+            }
+            return answer.encoded()
+        }
+    }
+
+    private unowned let replica: GroupReplica
+    private var readers = JournalReaders()
+    /// Of targets that are settling.
+    private var kept: [ReplicaID: (view: StoreView, usedAt: Instant)] = [:]
+    private var revocation = Revocation()
+    private var checkpointAt = Instant.distantFuture
+
+    init(_ replica: GroupReplica) {
+        self.replica = replica
+        if replica.store.journal != nil { readers.didRecoverJournal(now: replica.node.now) }
+    }
+
+    var isIdle: Bool { readers.isEmpty && kept.isEmpty && replica.store.journal == nil }
+
+    func open(_ query: FillQuery) throws(DatabaseError) -> any BlockSource {
+        keepJournal(after: .none, for: query.target)
+        let view: StoreView
+        if query.progress.isSettling, let last = kept[query.target]?.view,
+            last.state.applied.index >= query.oldestView
+        {
+            view = last
+        } else {
+            view = try StoreView(of: replica.store)
+        }
+        kept[query.target] = query.progress.isSettling ? (view, replica.node.now) : nil
+        return Pull(
+            view: view, query: query, revocation: revocation,
+            sentBytes: replica.node.metrics.snapshotBytesSent)
+    }
+
+    func keepJournal(after position: LogIndex, for target: ReplicaID) {
+        let (store, now) = (replica.store, replica.node.now)
+        readers.keep(after: position, for: target, now: now)
+        guard store.journal == nil else { return }
+        do throws(DatabaseError) {
+            store.journal = try ChangeJournal(starting: store.id, in: store.engine)
+            checkpointAt = now + Self.checkpointAfter
+        } catch {
+            replica.disk.report(error)
+        }
+    }
+
+    func release(_ target: ReplicaID) {
+        readers.release(target)
+        kept[target] = nil
+    }
+
+    /// The store is about to be replaced or removed.
+    func revokeViews() {
+        revocation.isRevoked.store(true, ordering: .sequentiallyConsistent)
+        revocation = Revocation()
+        kept = [:]
+    }
+
+    func tick(_ now: Instant) {
+        let (store, disk) = (replica.store, replica.disk)
+        kept = kept.filter { now - $0.value.usedAt < FillLease.duration }
+        readers.expire(replica.core.membership, now: now)
+        guard let journal = store.journal else { return }
+        let bytesMax = max(4 << 20, disk.lackOfRoom == nil ? disk.size.totalBytes / 20 : 0)
+        let isTooLarge = journal.untrimmedBytes > bytesMax
+        if isTooLarge {
+            replica.node.log.warning(
+                "change journal dropped for lack of space: a snapshot may have to start again",
+                [LogField("group", replica.group), LogField("bytes", journal.untrimmedBytes)])
+        }
+        do throws(DatabaseError) {
+            if readers.isEmpty || isTooLarge {
+                try journal.deleteAll()
+                store.journal = nil
+                return
+            }
+            try journal.trim(before: min(readers.oldestPosition, store.state.applied.index))
+        } catch {
+            return disk.report(error)
+        }
+        guard checkpointAt <= now else { return }
+        checkpointAt = .distantFuture
+        disk.checkpoint(store.engine) {}
+    }
+}

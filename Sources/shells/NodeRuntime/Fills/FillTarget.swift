@@ -1,0 +1,209 @@
+// The life of a fill on its target: when the copy begins, waits, is installed or is discarded.
+
+import KVBase
+import Metrics
+import NodeCore
+import ReplicationCore
+import ShardCore
+import SystemdSupport
+
+final class FillTarget {
+    private enum Phase {
+        case copying, installing
+        /// The progress file goes first: it must never name a store whose records are being deleted.
+        case removingFile(isInstalled: Bool, isUnderWay: Bool)
+    }
+
+    let space: FillSpace
+    private unowned let replica: GroupReplica
+    private var copy: FillCopy?
+    /// Of `copy`.
+    private var phase = Phase.copying
+    private var hasLoggedStart = false
+    /// Without one the copy is dormant, and the replica goes on with its old records.
+    private var order: (lease: FillLease, leader: NodeID, heard: Instant)?
+    /// Repetitions of that lease may still be on their way.
+    private var finished: (lease: UInt64, position: LogPosition)?
+
+    init(_ replica: GroupReplica) {
+        self.replica = replica
+        space = FillSpace(replica)
+    }
+
+    var isIdle: Bool { copy == nil && order == nil }
+    var isOrdered: Bool { order != nil }
+    var store: StoreID? { copy?.store }
+
+    /// Also for a copy that an earlier process left.
+    func begin(into store: StoreID, from progress: FillProgress) {
+        (phase, hasLoggedStart) = (.copying, false)
+        copy = FillCopy(
+            for: replica, into: store, from: progress,
+            allowance: { [unowned self] in allowance },
+            didEnd: { [unowned self] outcome in
+                switch outcome {
+                case .complete(let contents): install(contents)
+                case .failed(let reason): discard(because: reason)
+                }
+            })
+    }
+
+    /// The replica has ended. The progress stays for the next process.
+    func stop() {
+        copy?.stop()
+        dropOrder()
+    }
+
+    /// The replica was removed, with the copy's store.
+    func didRemoveReplica() {
+        guard let file = copy?.file else { return }
+        replica.node.surveys.run(on: replica.disk.transferThreads.reader) {
+            // No start reads the file of a removed replica.
+            try? file.remove()
+        } then: {
+        }
+    }
+
+    // MARK: The lease
+
+    func receive(_ lease: FillLease, from leader: NodeID) {
+        let applied = replica.store.state.applied
+        if finished?.lease != lease.id, applied.index >= lease.floor, !replica.isInstallingSnapshot
+        {
+            finished = (lease.id, applied)
+            dropOrder()
+        }
+        if let finished, finished.lease == lease.id {
+            return send(.done(lease: lease.id, position: finished.position), to: leader)
+        }
+        if order == nil { replica.node.controllers.reportSoon() }
+        order = (lease, leader, replica.node.now)
+        if !replica.isInstallingSnapshot { proceed(under: lease) }
+        report()
+    }
+
+    private func proceed(under lease: FillLease) {
+        replica.dropPushedSnapshot()
+        if copy == nil { begin(into: replica.disk.allocateStore(), from: FillProgress()) }
+        guard case .copying = phase, let copy else { return }
+        space.review(lease, copiedBytes: copy.pipeline.pulled.bytes)
+        if !hasLoggedStart, allowance != nil {
+            hasLoggedStart = true
+            replica.node.log.notice(
+                "receiving a snapshot",
+                [
+                    LogField("group", replica.group), LogField("index", lease.floor),
+                    LogField("resumed_bytes", copy.pipeline.stored.bytes),
+                ])
+        }
+        copy.proceed()
+    }
+
+    private func report() {
+        guard let (lease, leader, _) = order else { return }
+        let pulled = copy?.pipeline.pulled ?? FillProgress()
+        send(
+            .progress(lease: lease.id, view: pulled.newestView.index, bytes: pulled.bytes),
+            to: leader)
+        guard let copy, pulled.hasBegun || allowance != nil else { return }
+        for node in lease.followers + [leader] {
+            send(.keepJournal(after: copy.pipeline.stored.position), to: node)
+        }
+    }
+
+    private func send(_ notice: FillNotice, to node: NodeID) {
+        replica.fills.send(notice, about: replica.id, to: node)
+    }
+
+    private func dropOrder() {
+        guard order.take() != nil else { return }
+        space.release()
+        replica.node.controllers.reportSoon()
+    }
+
+    private var allowance: FillCopy.Allowance? {
+        guard let (lease, leader, _) = order, lease.term >= replica.core.term, !lease.isPaused,
+            space.allowsPull, !replica.isInstallingSnapshot
+        else { return nil }
+        let (nodes, own) = (replica.node.cluster.map.nodes, replica.node.cluster.node)
+        let near = lease.followers.filter { nodes[$0]?.zone == nodes[own]?.zone }
+        let far = lease.followers.filter { !near.contains($0) }
+        return FillCopy.Allowance(
+            term: lease.term, floor: lease.floor, sources: near + far + [leader],
+            fillCount: space.fillCount)
+    }
+
+    func tick(_ now: Instant) {
+        if case .removingFile(let isInstalled, false) = phase {
+            removeFile(isInstalled: isInstalled)
+        }
+        guard !replica.isInstallingSnapshot else { return }
+        let applied = replica.store.state.applied
+        if let (lease, _, heard) = order,
+            now - heard > FillLease.duration || applied.index >= lease.floor || replica.isLeader
+        {
+            dropOrder()
+        }
+        guard case .copying = phase, let copy else { return }
+        let view = copy.pipeline.pulled.newestView
+        if order == nil, applied.index >= view.index || applied.term > view.term {
+            discard(because: "it is no longer needed")
+        } else {
+            copy.proceed()
+        }
+    }
+
+    // MARK: The end
+
+    private func install(_ contents: StoreContents) {
+        let position = contents.state.applied
+        guard let leader = order?.lease.leader, replica.canInstallSnapshot(at: position) else {
+            finish(at: position)
+            return discard(because: "it is no longer needed")
+        }
+        phase = .installing
+        do throws(DatabaseError) {
+            try replica.installSnapshot(contents, from: leader) { [unowned self] in
+                finish(at: position)
+                removeFile(isInstalled: true)
+            }
+        } catch {
+            replica.disk.report(error)
+            discard(because: error.message)
+        }
+    }
+
+    private func finish(at position: LogPosition) {
+        guard let (lease, leader, _) = order else { return }
+        report()
+        finished = (lease.id, position)
+        dropOrder()
+        send(.done(lease: lease.id, position: position), to: leader)
+    }
+
+    private func discard(because reason: String) {
+        copy?.stop()
+        replica.node.metrics.snapshotsNotReceived.increment()
+        replica.node.log.notice(
+            "snapshot discarded", [LogField("group", replica.group), LogField("reason", reason)])
+        removeFile(isInstalled: false)
+    }
+
+    private func removeFile(isInstalled: Bool) {
+        guard let file = copy?.file, let store else { return }
+        phase = .removingFile(isInstalled: isInstalled, isUnderWay: true)
+        // The writer thread may be waiting for the room that this frees.
+        replica.node.surveys.fetch(on: replica.disk.transferThreads.reader) {
+            Result { () throws(DatabaseError) in try file.remove() }
+        } then: { [weak self] (result: Result<Void, DatabaseError>) in
+            guard let self, !replica.isFailed else { return }
+            if case .failure(let error) = result {
+                phase = .removingFile(isInstalled: isInstalled, isUnderWay: false)
+                return replica.disk.report(error)
+            }
+            copy = nil
+            replica.fills.tellMembers(.releaseJournal, about: replica.id)
+            if !isInstalled { replica.discardSnapshot(in: store) }
+        }
+    }
+}

@@ -1,0 +1,154 @@
+// A replica's three roles in fills, the snapshots of format version 6: leader, source and target.
+
+import EventLoop
+import KVBase
+import NodeCore
+import ReplicationCore
+import ShardCore
+
+/// Routes notices and time to the roles. Its timer runs only while one of them has work.
+final class ReplicaFills: TransferParty {
+    private unowned let replica: GroupReplica
+    private let leader: FillLeader
+    private let source: FillSource
+    private let target: FillTarget
+    private var timer: LoopTimer?
+    private var requestDue = Instant.origin
+
+    init(_ replica: GroupReplica) {
+        self.replica = replica
+        leader = FillLeader(replica)
+        source = FillSource(replica)
+        target = FillTarget(replica)
+    }
+
+    deinit { timer?.cancel() }
+
+    /// Takes up the journal and the copy that an earlier process left.
+    func recover(_ copy: (store: StoreID, progress: FillProgress)?) {
+        if let copy { target.begin(into: copy.store, from: copy.progress) }
+        if !source.isIdle || !target.isIdle { startTimer() }
+    }
+
+    /// The replica has ended.
+    func end() {
+        timer.take()?.cancel()
+        leader.cancelAll()
+        source.revokeViews()
+        target.stop()
+    }
+
+    func willSwitchStore() { source.revokeViews() }
+    func didRemoveReplica() { target.didRemoveReplica() }
+
+    // MARK: Leader
+
+    /// These two include pushed snapshots.
+    var sendingCount: Int { leader.count + replica.snapshotSenders.count }
+    func progressBytes(of member: ReplicaID) -> UInt64? {
+        leader.progressBytes(of: member)
+            ?? replica.snapshotSenders[member].map { UInt64($0.progressBytes) }
+    }
+
+    func start(for member: ReplicaID) {
+        startTimer()
+        leader.start(member)
+    }
+
+    /// Pauses the member's snapshot for `NodeCommand.holdTime`, also one that has yet to begin.
+    func hold(for member: ReplicaID) { leader.hold(member) }
+    func isHeld(_ member: ReplicaID) -> Bool { leader.isHeld(member) }
+
+    // MARK: Target
+
+    /// A fill or a pushed snapshot.
+    var isReceiving: Bool { target.isOrdered || replica.snapshotReceiver != nil }
+    /// The store that is being filled.
+    var store: StoreID? { target.store }
+    var space: FillSpace { target.space }
+    var shortage: SpaceShortage? { space.shortage }
+
+    /// For a follower that cannot use the log. The request may be lost: repeat it as often as convenient.
+    func requestFill() {
+        let now = replica.node.now
+        guard requestDue <= now, !isReceiving, !replica.isLeader else { return }
+        requestDue = now + .seconds(1)
+        send(.request, about: replica.id, to: replica.nodeOf(replica.core.leader))
+    }
+
+    // MARK: Messages
+
+    /// A node that reaches the level later than its peers joins in when they repeat themselves.
+    private var takesPart: Bool { replica.isLed && replica.node.level >= .sixth }
+
+    func open(_ query: Bytes, for asker: NodeID) throws(DatabaseError) -> any BlockSource {
+        let query = try FillQuery.decode(query)
+        guard takesPart, !replica.isInstallingSnapshot, replica.core.node(of: query.target) == asker
+        else {
+            throw DatabaseError(
+                .unavailable, "replica \(replica.id) cannot serve replica \(query.target) yet")
+        }
+        startTimer()
+        return try source.open(query)
+    }
+
+    func receive(notice bytes: Bytes, from sender: NodeID) throws(DatabaseError) {
+        let (member, notice) = try FillNotice.decode(bytes)
+        guard takesPart else { return }
+        startTimer()
+        let isFromTarget = replica.core.node(of: member) == sender
+        let mayAskForJournal = isFromTarget || sender == replica.leaderNode
+        switch notice {
+        case .lease(let lease):
+            guard member == replica.id, lease.term == replica.core.term, !replica.isLeader,
+                replica.isHeard(lease.leader, at: sender)
+            else { return }
+            target.receive(lease, from: sender)
+        case .request:
+            if isFromTarget { replica.step(.snapshotRequested(by: member)) }
+        case .progress(let lease, let view, let bytes):
+            if isFromTarget { leader.didProgress(member, lease: lease, view: view, bytes: bytes) }
+        case .done(let lease, let position):
+            if isFromTarget { leader.didFinish(member, lease: lease, at: position) }
+        case .keepJournal(let position):
+            if mayAskForJournal { source.keepJournal(after: position, for: member) }
+        case .releaseJournal:
+            if mayAskForJournal { source.release(member) }
+        }
+    }
+
+    func send(_ notice: FillNotice, about member: ReplicaID, to node: NodeID?) {
+        guard let node else { return }
+        let bytes = notice.encoded(target: member)
+        if node == replica.node.cluster.node {
+            // What was just encoded decodes.
+            try? receive(notice: bytes, from: node)
+        } else {
+            replica.node.transfers.notify(.replica, of: replica.group, at: node, bytes)
+        }
+    }
+
+    /// All but `member` itself.
+    func tellMembers(_ notice: FillNotice, about member: ReplicaID) {
+        for other in replica.core.membership.all where other.replica != member {
+            send(notice, about: member, to: other.node)
+        }
+    }
+
+    // MARK: Time
+
+    private func startTimer() {
+        guard timer == nil, !replica.isFailed else { return }
+        timer = replica.node.loop.schedule(
+            after: FillLease.interval, repeating: FillLease.interval
+        ) { [weak self] in self?.tick() }
+    }
+
+    private func tick() {
+        let now = replica.node.now
+        leader.tick(now)
+        target.tick(now)
+        source.tick(now)
+        if leader.count == 0, source.isIdle, target.isIdle { timer.take()?.cancel() }
+    }
+}
