@@ -182,6 +182,7 @@ package.targets += libraries(
             "WireProtocol", "EventLoop", "RPC", "Metrics", "Configuration", "SystemdSupport",
         ],
         "NodeRuntime": [
+            "Checksum",
             "KVBase", "BuildInfo", "Threads", "ReplicationCore", "QuorumCore", "ShardCore",
             "ValueCore",
             "NodeCore", "StorageAPI", "ReplicatedLog", "LSMEngine", "BTreeEngine", "WireProtocol",

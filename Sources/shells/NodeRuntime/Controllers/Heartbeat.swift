@@ -82,7 +82,7 @@ extension GroupReplica {
             }
         var report = ReplicaReport(
             group: group, replica: id, role: isLed ? role : .leaderless,
-            state: isFailed ? .failed : snapshotReceiver != nil ? .restoring : .active,
+            state: isFailed ? .failed : fills.isReceiving ? .restoring : .active,
             term: core.term, lastTerm: core.lastPosition.term,
             lastIndex: core.lastPosition.index, commit: core.commit,
             applied: store.state.applied.index, leader: core.leader,
@@ -118,7 +118,7 @@ extension GroupReplica {
                 : progress.first { $0.member.replica == replica }?.match ?? .none
             return MemberReport(
                 replica: replica, role: role, match: match,
-                snapshotBytes: snapshotSenders[replica].map { UInt64($0.progressBytes) })
+                snapshotBytes: fills.progressBytes(of: replica))
         }
     }
 }

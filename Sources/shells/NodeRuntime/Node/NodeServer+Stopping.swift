@@ -75,6 +75,7 @@ extension NodeServer {
     func close() {
         // Views of an engine must be gone before it closes.
         for replica in replicas.elements { replica.snapshotSenders.removeAll() }
+        for replica in replicas.elements { replica.fills.end() }
         capture?.tick()
         capture?.keeper.close()
         closeBackupReaders()

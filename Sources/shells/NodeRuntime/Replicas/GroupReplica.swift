@@ -196,6 +196,7 @@ final class GroupReplica {
 
     func receive(_ message: Message, from: ReplicaID, node sender: NodeID) {
         guard isPlausible(message.term), isHeard(from, at: sender) else { return }
+        if isInstallingSnapshot, fills.space.isDroppingRecords { return }
         if isFailed, case .heartbeat(_, let commit, _, _, _, _) = message {
             committedElsewhere = max(committedElsewhere, commit)
         }
@@ -268,6 +269,7 @@ final class GroupReplica {
         abandonCopies()
         snapshotSenders.removeAll()
         snapshotReceiver = nil
+        fills.end()
     }
 
     /// Its group is another one now. Nothing waits for the end of its log, which may go when the disk's grows long:
