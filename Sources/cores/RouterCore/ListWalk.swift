@@ -22,6 +22,8 @@ public struct ListWalk: Sendable {
         public var limit = Limits.listPageDefault
         public var bytesMax = Limits.listPageBytesMax
         public var isCountOnly = false
+        /// With `isCountOnly` and no bounds: leaders are asked with `ListRequest.isRoutedCount`.
+        public var isRoutedCount = false
         /// Values and sequencers are left out. For a list of one record.
         public var isKeyOnly = false
         /// Else values are left out, where nodes know how.
@@ -164,7 +166,7 @@ public struct ListWalk: Sendable {
         }
         if page.hasMore {
             cursor = page.lastKey
-            isExclusive = true
+            isExclusive = !query.isRoutedCount
         } else {
             guard hasShardsLeft, let end = shardEnd else { return [] }
             cursor = end
@@ -217,7 +219,7 @@ public struct ListWalk: Sendable {
         sources[place].hasMore = page.hasMore
         if page.hasMore {
             sources[place].cursor = page.lastKey
-            sources[place].isExclusive = true
+            sources[place].isExclusive = !query.isRoutedCount || sources[place].range != nil
         }
         if query.isCountOnly { return page.hasMore ? [ask(place)] : [] }
         guard asked == 0 else { return [] }
@@ -317,7 +319,7 @@ public struct ListWalk: Sendable {
             parts: parts, from: from, isFromExclusive: isExclusive, to: query.to,
             limit: UInt32(min(left, Limits.listPageMax)),
             bytesMax: UInt32(min(query.bytesMax, Limits.listPageBytesMax)),
-            isCountOnly: query.isCountOnly || query.isKeyOnly)
+            isCountOnly: query.isCountOnly || query.isKeyOnly, isRoutedCount: query.isRoutedCount)
     }
 
     private mutating func take(_ record: ListedRecord) {

@@ -27,10 +27,14 @@ public struct ListRequest: Hashable, Sendable {
     public var bytesMax: UInt32
     /// Only the number of records and the last key are wanted.
     public var isCountOnly: Bool
+    /// From `Level.sixth` on: a count to the end of the shards, in the order of routed keys, which lets a node skip
+    /// unchanged data. `from` and the page's `lastKey` are routed keys, both inclusive, and the count may exceed `limit`.
+    public var isRoutedCount: Bool
 
     public init(
         parts: [Part], from: Bytes, isFromExclusive: Bool, to: Bytes?, limit: UInt32,
-        bytesMax: UInt32 = UInt32(Limits.listPageBytesMax), isCountOnly: Bool = false
+        bytesMax: UInt32 = UInt32(Limits.listPageBytesMax), isCountOnly: Bool = false,
+        isRoutedCount: Bool = false
     ) {
         self.parts = parts
         self.from = from
@@ -39,6 +43,7 @@ public struct ListRequest: Hashable, Sendable {
         self.limit = limit
         self.bytesMax = bytesMax
         self.isCountOnly = isCountOnly
+        self.isRoutedCount = isRoutedCount
     }
 
     public func encode(into writer: inout ByteWriter) {
@@ -51,7 +56,7 @@ public struct ListRequest: Hashable, Sendable {
         writer.write(to)
         writer.write(limit)
         writer.write(bytesMax)
-        writer.write(isCountOnly)
+        writer.write(UInt8(isRoutedCount ? 2 : isCountOnly ? 1 : 0))
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -63,7 +68,12 @@ public struct ListRequest: Hashable, Sendable {
         to = try reader.readOptionalBytes()
         limit = try reader.readUInt32()
         bytesMax = try reader.readUInt32()
-        isCountOnly = try reader.readBool()
+        let kind = try reader.readUInt8()
+        (isCountOnly, isRoutedCount) = (kind != 0, kind == 2)
+        guard kind <= 2 else { throw DatabaseError(.malformed, "unknown kind of list: \(kind)") }
+        guard !isRoutedCount || to == nil && !isFromExclusive else {
+            throw DatabaseError(.malformed, "a routed count takes only an inclusive start key")
+        }
     }
 }
 

@@ -31,20 +31,6 @@ import ValueCore
         #expect(try fixture.value(of: "k") == "two")
     }
 
-    /// Leaders of silent groups log marks: nothing is counted anew for them.
-    @Test func aMarkChangesNoShard() throws {
-        let fixture = try StoreFixture()
-        #expect(fixture.store.changedShards)
-        fixture.store.willCountShards()
-        try fixture.apply(last: fixture.at(5)) { _ in }
-        #expect(!fixture.store.changedShards && fixture.store.state.floor == fixture.at(5))
-        try fixture.write(fixture.bytes(.put, "k", [1]), at: 6)
-        #expect(fixture.store.changedShards)
-        // What was not counted stays so.
-        try fixture.apply(last: fixture.at(7)) { _ in }
-        #expect(fixture.store.changedShards)
-    }
-
     /// An update builds on those before it in the batch, with their deadline, and judges by its own time.
     @Test func anUpdateSeesTheUpdatesBeforeItInTheBatch() throws {
         let fixture = try StoreFixture()

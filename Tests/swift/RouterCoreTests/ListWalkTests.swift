@@ -77,6 +77,17 @@ import Testing
                 guard let range else { return nil }
                 ranges.append(range)
             }
+            if request.isRoutedCount {
+                #expect(!request.isFromExclusive)
+                let rest = keys.map { $0.withUnsafeBytes { partitioning.routedKey($0) } }
+                    .filter { key in
+                        compareBytes(key, request.from) >= 0 && ranges.contains { $0.contains(key) }
+                    }
+                    .sorted { compareBytes($0, $1) < 0 }
+                return ListPage(
+                    count: UInt32(min(pageMax, rest.count)), hasMore: rest.count > pageMax,
+                    lastKey: rest.dropFirst(pageMax).first ?? [], records: [])
+            }
             let all = keys.filter { key in
                 let routed = key.withUnsafeBytes { partitioning.routedKey($0) }
                 let order = compareBytes(key, request.from)
@@ -150,6 +161,9 @@ import Testing
         let walk = run(query, &world, cutting: true, &random)
         #expect(walk.count == UInt64(world.keys.count), "seed \(seed)")
         #expect(walk.records.isEmpty)
+        query.isRoutedCount = true
+        let routed = run(query, &world, cutting: partitioning == .range, &random)
+        #expect(routed.count == UInt64(world.keys.count), "seed \(seed)")
     }
 
     @Test func aTableThatIsNotThereIsEmpty() {

@@ -14,7 +14,6 @@ public struct SegmentScan: Sendable {
 
     /// Storage keys.
     public let range: KeyRange
-    public let shard: ShardID
     /// The storage key from which nothing was read; nil if the scan reached the end of `range`.
     public private(set) var stop: Bytes?
     public private(set) var bytesRead = 0
@@ -33,7 +32,6 @@ public struct SegmentScan: Sendable {
         self.range = range
         self.version = version
         self.pieceBytes = pieceBytes
-        shard = owned.shard.id
         partitioning = owned.partitioning
         open = Piece(start: range.start)
         middle = MiddleKey(owned.partitioning)

@@ -38,8 +38,6 @@ public struct StoreSizes: Sendable {
         var deadline = Moment.never
     }
 
-    /// Reading a record takes about as long as reading so many more bytes.
-    private static let recordCost = 256
     /// Bounds the work of one step on the event loop.
     private static let shardsPerStep = 256
     /// A longer pass reports estimates at this interval.
@@ -52,9 +50,6 @@ public struct StoreSizes: Sendable {
     private var tracksCurrentShards = false
     /// Rises with every change.
     private var version: UInt64 = 0
-    private var versionAtTick: UInt64 = 0
-    /// Nothing changed between the last two ticks.
-    private var wasQuiet = true
     private var time = Moment(milliseconds: 0)
     private var knownBytes = 0
     /// The entry that was served last.
@@ -143,7 +138,6 @@ public struct StoreSizes: Sendable {
     /// Called once a second. Begins a pass over each owned shard that has changed or holds something expired.
     public mutating func tick(at time: Moment) {
         self.time = time
-        (wasQuiet, versionAtTick) = (version == versionAtTick, version)
         for index in entries.indices where entries[index].owned.phase == .owned {
             if let ticks = entries[index].pass?.ticks {
                 entries[index].pass?.ticks = ticks + 1
@@ -157,46 +151,33 @@ public struct StoreSizes: Sendable {
         knownBytes = entries.reduce(0) { $1.segments.all.reduce($0) { $0 + max(0, $1.bytes) } }
     }
 
-    /// The scans of one step, a segment of each shard in turn; ends the passes that have none left. Nil when there is
-    /// nothing to do before the next tick.
-    ///
-    /// Under steady writes a survey would never rest. So while the store is written to, reading known data again is
-    /// paid from `allowance`, in bytes. Reading new data is free.
-    public mutating func nextScans(bytesMax: Int, allowance: inout Int) -> [SegmentScan]? {
-        let isQuiet = wasQuiet && version == versionAtTick
+    /// The scans of one step, a segment of each shard in turn, so that no shard waits for a larger one. Ends the passes
+    /// that have no segment left.
+    public mutating func nextScans(bytesMax: Int) -> [SegmentScan] {
         var scans: [SegmentScan] = []
         var (room, served) = (bytesMax, 0)
-        let first = turn + 1
         for offset in entries.indices {
             guard room > 0, served < Self.shardsPerStep else { break }
-            let index = (first + offset) % entries.count
+            let index = (turn + 1 + offset) % entries.count
             guard let pass = entries[index].pass else { continue }
             guard let (next, isJump) = nextSegment(of: entries[index].segments, pass) else {
                 endPass(index)
                 served += 1
                 continue
             }
-            let segment = entries[index].segments.all[next]
-            if !isQuiet, segment.bytes > 0 {
-                guard allowance > 0 else { continue }
-                let cost = segment.bytes + max(0, segment.records) * Self.recordCost
-                allowance -= cost / max(1, segment.bytes / bytesMax)
-                turn = index
-            } else if allowance > 0 {
-                turn = index
-            }
             entries[index].pass?.didJump = isJump
             scans.append(scan(entries[index].segments.keys(of: next), of: index))
-            room -= max(0, segment.bytes)
+            room -= max(0, entries[index].segments.all[next].bytes)
             served += 1
         }
-        return served > 0 ? scans : nil
+        return scans
     }
 
     /// Takes back a scan of `nextScans` that was attempted. A read error ends the pass without a report.
     public mutating func didSurvey(_ scan: SegmentScan) {
         record(scan)
         guard let index = scan.range.start.withUnsafeBytes({ self.index(of: $0) }) else { return }
+        turn = index
         if !scan.isFinished {
             entries[index].pass = nil
             entries[index].needsPass = true

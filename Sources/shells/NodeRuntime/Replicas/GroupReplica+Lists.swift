@@ -29,6 +29,9 @@ extension GroupReplica {
         guard !parts.isEmpty, request.limit > 0, request.limit <= Limits.listPageMax,
             request.parts.count <= Limits.initialShardsMax
         else { throw DatabaseError(.invalidRequest, "list of no shard or with a bad limit") }
+        if request.isRoutedCount {
+            return try serveCount(operation, request, parts, overlays: overlays, waiter: waiter)
+        }
         let isWide = ListMerge.rangeCount(of: parts) > Self.loopRangesMax
         if overlays == nil {
             guard !isWide || disk.widePages < Self.widePagesMax else { return false }
@@ -38,43 +41,105 @@ extension GroupReplica {
             }
         }
         node.metrics.lists.increment()
-        // As of when it came: what ends later would have it come again and again.
-        let clock = node.versionTime
-        let arrival = clock - min(clock, waiter.age(at: node.now).count)
         // Views may be used up.
         let view = isWide ? try? store.engine.snapshot() : nil
         let merge = ListMerge(
             engine: view ?? store.engine, store: store.id, parts: parts, request: request,
             withoutValue: operation.flags.contains(.withoutValue),
-            time: ReadTime(floor: store.state.floor, clock: arrival), overlays: overlays ?? [:])
+            time: listTime(for: waiter), overlays: overlays ?? [:])
         if let view {
-            runOffLoop(merge, view, parts, Bytes(operation.bytes), waiter)
+            runOffLoop(view, parts, Bytes(operation.bytes), waiter) { () throws(DatabaseError) in
+                (try merge.run(), [])
+            }
         } else {
             try answer(try merge.run(), of: parts, Bytes(operation.bytes), waiter)
         }
         return true
     }
 
+    /// As `serveList`.
+    private func serveCount(
+        _ operation: Operation, _ request: ListRequest, _ all: [OwnedShard],
+        overlays: [Bytes: ShardRecords]?, waiter: Waiter
+    ) throws(DatabaseError) -> Bool {
+        if overlays == nil {
+            guard disk.widePages < Self.widePagesMax else { return false }
+            countList(all, from: request.from)
+        }
+        let parts = CountPage.remaining(all, from: request.from)
+        if parts.first?.isImporting == true {
+            try countImporting(operation, request, parts, overlays: overlays, waiter: waiter)
+            return true
+        }
+        node.metrics.lists.increment()
+        let page = CountPage(parts, from: request.from, in: store, time: listTime(for: waiter))
+        // Views may be used up.
+        if page.readsRecords, let view = try? store.engine.snapshot() {
+            runOffLoop(view, all, Bytes(operation.bytes), waiter) { () throws(DatabaseError) in
+                try page.run(view)
+            }
+        } else {
+            let (outcome, scans) = try page.run(store.engine)
+            for scan in scans { store.sizes.record(scan) }
+            try answer(outcome, of: all, Bytes(operation.bytes), waiter)
+        }
+        return true
+    }
+
+    /// Counts a page of the first shard by merging its records with those of its former owner.
+    private func countImporting(
+        _ operation: Operation, _ request: ListRequest, _ parts: [OwnedShard],
+        overlays: [Bytes: ShardRecords]?, waiter: Waiter
+    ) throws(DatabaseError) {
+        // In a RANGE table the order of a list is that of routed keys.
+        var routed = parts[0]
+        routed.partitioning = .range
+        if overlays == nil, try holds(operation, request, [routed], waiter: waiter) { return }
+        node.metrics.lists.increment()
+        var outcome = try ListMerge(
+            engine: store.engine, store: store.id, parts: [routed], request: request,
+            withoutValue: true, time: listTime(for: waiter), overlays: overlays ?? [:]
+        ).run()
+        switch outcome {
+        case .page(let page):
+            let next =
+                page.hasMore ? page.lastKey + [0] : parts.dropFirst().first?.shard.range.start
+            outcome = CountPage.page(UInt64(page.count), next)
+        case .ending(_, let routedKey): outcome = .ending(parts[0], routedKey: routedKey)
+        case .damaged: break
+        }
+        try answer(outcome, of: parts, Bytes(operation.bytes), waiter)
+    }
+
+    /// As of when the list came: what ends later would have it come again and again.
+    private func listTime(for waiter: Waiter) -> ReadTime {
+        let clock = node.versionTime
+        let arrival = clock - min(clock, waiter.age(at: node.now).count)
+        return ReadTime(floor: store.state.floor, clock: arrival)
+    }
+
     /// The page is of the moment of its view, when this replica led, whatever has become of it since.
     private func runOffLoop(
-        _ merge: ListMerge, _ view: any EngineSnapshot, _ parts: [OwnedShard], _ list: Bytes,
-        _ waiter: Waiter
+        _ view: any EngineSnapshot, _ parts: [OwnedShard], _ list: Bytes, _ waiter: Waiter,
+        read: @escaping @Sendable () throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan])
     ) {
         let deadline = ContinuousClock.now + Self.widePatience
         disk.widePages += 1
         node.surveys.fetch(on: disk.lister) {
             defer { view.release() }
-            return Result { () throws(DatabaseError) -> ListMerge.Outcome in
+            return Result { () throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan]) in
                 guard ContinuousClock.now < deadline else {
                     throw DatabaseError(.unavailable, "too many lists over many shards wait")
                 }
-                return try merge.run()
+                return try read()
             }
         } then: { [self] result in
             disk.widePages -= 1
             guard !isFailed else { return answerNotLeader(waiter) }
             do throws(DatabaseError) {
-                try answer(try result.get(), of: parts, list, waiter)
+                let (outcome, scans) = try result.get()
+                for scan in scans { store.sizes.record(scan) }
+                try answer(outcome, of: parts, list, waiter)
             } catch {
                 refuse(waiter, error)
             }

@@ -52,7 +52,7 @@ struct ExpirySweep {
         if let next { places[0].from = next } else { giveUp() }
     }
 
-    /// It is not here any more, or another replica leads.
+    /// The first place is done with, or no longer led here.
     mutating func giveUp() { shards.remove(places.removeFirst().shard) }
 }
 
@@ -65,8 +65,12 @@ extension NodeServer {
         let store = replica.store
         let time = Moment(milliseconds: versionTime / 1_000_000)
         let from = StorageLayout.key(store.id, owned.shard.table, place.from)
-        var range = StorageLayout.range(store.id, owned.shard.table, owned.shard.range)
-        if compareBytes(range.start, from) < 0 { range.start = from }
+        var rest = StorageLayout.range(store.id, owned.shard.table, owned.shard.range)
+        if compareBytes(rest.start, from) < 0 { rest.start = from }
+        store.sizes.track(store.state, in: store.id)
+        guard !rest.isEmpty, let range = store.sizes.firstExpiredRange(from: rest.start, at: time)
+        else { return expiries.giveUp() }
+        let behind = range.end == rest.end ? nil : range.end
         do throws(DatabaseError) {
             let slice = SweepSlice(range, try store.engine.snapshot()) {
                 (try? $0.value.firstDeadline()).map { $0 < time } ?? false
@@ -74,7 +78,9 @@ extension NodeServer {
             expiries.begin()
             surveys.run(on: replica.disk.surveyor, slice.find) { [unowned self] in
                 let result = slice.take()
-                let next = result.next.map { Bytes($0[StorageLayout.keyPrefixByteCount...]) }
+                let next = (result.next ?? behind).map {
+                    Bytes($0[StorageLayout.keyPrefixByteCount...])
+                }
                 let isLogged = result.failure == nil && logExpiry(of: result.found, at: place)
                 expiries.end(
                     since: began, at: now, isStrained: times.isStrained, found: result.found,

@@ -13,8 +13,6 @@ import Threads
 /// One shard as a replica held it behind one entry of the log, digested piece by piece. The view
 /// ends with the last reference, which may be the surveyor's.
 final class ShardDigestion: Sendable {
-    static let sliceBytes = 4 << 20
-
     struct Progress: Sendable {
         var digest = RecordDigest()
         /// The storage key to go on from; nil at the end.
@@ -24,6 +22,8 @@ final class ShardDigestion: Sendable {
 
     let group: GroupID
     let replica: ReplicaID
+    /// `Disk.index`.
+    let disk: Int
     let owned: OwnedShard
     let index: LogIndex
     /// `ShardDigest.floor`.
@@ -33,11 +33,13 @@ final class ShardDigestion: Sendable {
     private let progress: Mutex<Progress>
 
     init(
-        group: GroupID, replica: ReplicaID, owned: OwnedShard, index: LogIndex, floor: Sequencer,
+        group: GroupID, replica: ReplicaID, disk: Int, owned: OwnedShard, index: LogIndex,
+        floor: Sequencer,
         store: StoreID, view: any EngineSnapshot
     ) {
         self.group = group
         self.replica = replica
+        self.disk = disk
         self.owned = owned
         self.index = index
         self.floor = floor
@@ -49,16 +51,16 @@ final class ShardDigestion: Sendable {
 
     var current: Progress { progress.withLock { $0 } }
 
-    /// Takes in the next records, up to a few megabytes.
-    func digestSlice() {
+    /// Takes in the next records, about `bytesMax` of them. Returns the bytes read.
+    func digestSlice(bytesMax: Int) -> Int {
         var progress = current
-        guard let start = progress.next else { return }
+        guard let start = progress.next else { return 0 }
         progress.next = nil
         var bytes = 0
         let prefix = StorageLayout.keyPrefixByteCount
         do throws(DatabaseError) {
             try view.scan(KeyRange(start: start, end: end)) { key, value in
-                guard bytes < Self.sliceBytes else {
+                guard bytes < bytesMax else {
                     progress.next = Bytes(key)
                     return false
                 }
@@ -79,44 +81,37 @@ final class ShardDigestion: Sendable {
             progress.failure = error
         }
         self.progress.withLock { $0 = progress }
+        return bytes
     }
 }
 
-/// The digests that were asked for: those to be made, the first of them under way, and those made.
+/// The digests that were asked for: those to be made, the first on each disk under way, and those made.
 struct ShardDigests {
     /// Each holds a view of an engine.
     private static let digestionsMax = 16
 
     private var digestions: [ShardDigestion] = []
-    /// A slice is being digested, or rests.
-    private var isBusy = false
+    /// Those with a slice that waits for the scheduler or is being digested.
+    private var busyDisks: Set<Int> = []
     private(set) var made: [ShardDigest] = []
 
-    /// The one to go on with; nil while that is under way.
-    var next: ShardDigestion? { isBusy ? nil : digestions.first }
+    func oldest(on disk: Int) -> ShardDigestion? { digestions.first { $0.disk == disk } }
 
     /// One of the same shard that is not reported yet is given up. False when too many are under way.
     mutating func makeRoom(for shard: ShardID, of group: GroupID) -> Bool {
         made.removeAll { $0.group == group && $0.shard == shard }
-        let running = digestions.first
-        digestions.removeAll {
-            $0 !== running && $0.group == group && $0.owned.shard.id == shard
-        }
+        digestions.removeAll { $0.group == group && $0.owned.shard.id == shard }
         return digestions.count < Self.digestionsMax
     }
 
     mutating func add(_ digestion: ShardDigestion) { digestions.append(digestion) }
     mutating func remove(_ digestion: ShardDigestion) { digestions.removeAll { $0 === digestion } }
-    mutating func beginSlice() { isBusy = true }
-    mutating func endSlice() { isBusy = false }
+    /// False if the disk has a slice already.
+    mutating func beginSlice(on disk: Int) -> Bool { busyDisks.insert(disk).inserted }
+    mutating func endSlice(on disk: Int) { busyDisks.remove(disk) }
 
     /// Nothing newer was asked for.
-    func isNewest(_ digestion: ShardDigestion) -> Bool {
-        !digestions.contains {
-            $0.group == digestion.group && $0.owned.shard.id == digestion.owned.shard.id
-                && $0.index > digestion.index
-        }
-    }
+    func isNewest(_ digestion: ShardDigestion) -> Bool { digestions.contains { $0 === digestion } }
 
     mutating func add(_ digest: ShardDigest) { made.append(digest) }
     /// The others say nothing of what is here any more.
@@ -124,9 +119,6 @@ struct ShardDigests {
 }
 
 extension NodeServer {
-    /// Between two slices when requests take too long.
-    private static let digestRest = Nanoseconds.milliseconds(50)
-
     /// Called when the engine holds exactly what the entry that asked has left.
     func digest(_ owned: OwnedShard, of replica: GroupReplica) throws(DatabaseError) {
         guard digests.makeRoom(for: owned.shard.id, of: replica.group) else {
@@ -138,38 +130,47 @@ extension NodeServer {
         let store = replica.store
         digests.add(
             ShardDigestion(
-                group: replica.group, replica: replica.id, owned: owned,
+                group: replica.group, replica: replica.id, disk: replica.disk.index, owned: owned,
                 index: store.state.applied.index, floor: replica.mark, store: store.id,
                 view: try store.engine.snapshot()))
-        continueDigest()
+        continueDigests(on: replica.disk)
     }
 
-    /// One slice of the oldest digest; its end calls again.
-    private func continueDigest() {
-        while let digestion = digests.next {
-            guard let disk = replica(for: digestion)?.disk else {
-                digests.remove(digestion)
-                continue
+    private func continueDigests(on disk: Disk) {
+        guard nextDigestion(on: disk) != nil, digests.beginSlice(on: disk.index) else { return }
+        disk.scheduler.request(.verify) { [unowned self] grant in
+            guard let digestion = nextDigestion(on: disk) else {
+                return endSlice(on: disk, bytes: 0)
             }
-            digests.beginSlice()
-            surveys.run(on: disk.surveyor, digestion.digestSlice) { [unowned self] in
+            surveys.fetch(on: disk.surveyor) {
+                digestion.digestSlice(bytesMax: grant.bytes)
+            } then: { [unowned self] (bytes: Int) in
                 let progress = digestion.current
                 if let failure = progress.failure {
                     digests.remove(digestion)
                     disk.report(failure)
                 } else if progress.next == nil {
-                    digests.remove(digestion)
                     finish(digestion, progress.digest)
+                    digests.remove(digestion)
                 }
-                guard times.isStrained else { return endSlice() }
-                loop.schedule(after: Self.digestRest) { [weak self] in self?.endSlice() }
+                endSlice(on: disk, bytes: bytes)
             }
         }
     }
 
-    private func endSlice() {
-        digests.endSlice()
-        continueDigest()
+    /// The oldest one that is still wanted.
+    private func nextDigestion(on disk: Disk) -> ShardDigestion? {
+        while let digestion = digests.oldest(on: disk.index) {
+            if replica(for: digestion) != nil { return digestion }
+            digests.remove(digestion)
+        }
+        return nil
+    }
+
+    private func endSlice(on disk: Disk, bytes: Int) {
+        disk.scheduler.charge(.verify, bytes: bytes)
+        digests.endSlice(on: disk.index)
+        continueDigests(on: disk)
     }
 
     private func finish(_ digestion: ShardDigestion, _ digest: RecordDigest) {

@@ -32,6 +32,23 @@ extension SegmentScan {
     /// Passing over a deleted record takes about as long as reading so many bytes.
     private static let deletedRecordBytes = 128
 
+    /// Attempts scans until about `bytesMax` are read, and returns those. One that fails stays unfinished; the scrub
+    /// reports damage. `scanBytesMin`: a segment up to this size is read in one piece.
+    static func read(
+        _ scans: [SegmentScan], from view: any EngineReader, bytesMax: Int,
+        scanBytesMin: Int = 2 << 20
+    ) -> [SegmentScan] {
+        var attempted: [SegmentScan] = []
+        var room = bytesMax
+        for var scan in scans {
+            try? scan.read(view, bytesMax: max(room, scanBytesMin))
+            attempted.append(scan)
+            room -= scan.bytesRead
+            if room <= 0 || scan.stop != nil { break }
+        }
+        return attempted
+    }
+
     /// Reads about `bytesMax`, which is above zero. `visit` sees each storage key and its record, nil if damaged.
     mutating func read(
         _ view: any EngineReader, bytesMax: Int,

@@ -91,7 +91,7 @@ extension ClientSession {
         case .hscan:
             guard let scan = readScan(command, from: 2, of: query.table) else { return }
             return begin(id, scan)
-        case .hlen: query = Self.count(of: query.table)
+        case .hlen: query = countQuery(of: query.table)
         default:
             query.limit = Self.wholeTableRecordsMax
             query.bytesMax = Self.wholeTableBytesMax
@@ -330,7 +330,7 @@ extension ClientSession {
     private func countAll() {
         let known = walk!.walk
         walk!.sample = (known.records.count, Self.byteCount(known.records))
-        continueWalk(Self.count(of: known.query.table))
+        continueWalk(countQuery(of: known.query.table))
     }
 
     /// There is another list to be made.
@@ -340,9 +340,10 @@ extension ClientSession {
         finishWalkIfDone()
     }
 
-    static func count(of table: Bytes) -> ListWalk.Query {
+    func countQuery(of table: Bytes) -> ListWalk.Query {
         var query = ListWalk.Query(table: table)
         query.isCountOnly = true
+        query.isRoutedCount = router.level >= .sixth
         query.limit = .max
         query.bytesMax = .max
         return query

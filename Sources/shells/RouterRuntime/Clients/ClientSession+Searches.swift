@@ -54,7 +54,7 @@ extension ClientSession {
             guard let pattern = readPattern(command.bytes(1)) else { return }
             let names = NameSearch(pattern, within: beginning)
             begin(id, names.query) { $0.names = names }
-        case .dbsize where isFree: begin(id, Self.count(of: ClusterMap.namesTable))
+        case .dbsize where isFree: begin(id, countQuery(of: ClusterMap.namesTable))
         case .dbsize:
             let names = NameSearch(
                 GlobPattern(Bytes("*".utf8)), within: beginning, isCountOnly: true)

@@ -1,0 +1,109 @@
+// One page of an exact count: adds up unchanged segments and reads the others.
+
+import KVBase
+import NodeCore
+import ShardCore
+import StorageAPI
+
+/// Answers a `ListRequest` with `isRoutedCount`. The page is of one moment: it must be read from a view that is taken
+/// before the store's next batch.
+struct CountPage: Sendable {
+    /// Leaves room in the 32 bits of `ListPage.count` for the records that are read.
+    private static let knownRecordsMax: UInt64 = 1 << 31
+
+    private struct Step: Sendable {
+        var owned: OwnedShard
+        var scan: SegmentScan
+        /// Records of the unchanged segments in front of it.
+        var knownBefore: UInt64
+    }
+
+    private let time: ReadTime
+    private let bytesMax: Int
+    private var steps: [Step] = []
+    private var known: UInt64 = 0
+    /// The routed key at which the plan ends; nil behind the last shard.
+    private var end: Bytes?
+
+    /// The shards that a count from the routed key has still to visit, in key order.
+    static func remaining(_ parts: [OwnedShard], from: Bytes) -> [OwnedShard] {
+        parts.filter { !KeyRange(start: from, end: $0.shard.range.end).isEmpty }
+            .sorted { compareBytes($0.shard.range.start, $1.shard.range.start) < 0 }
+    }
+
+    /// `parts`: as `remaining` returns them. The page ends before the first one that is importing.
+    init(
+        _ parts: [OwnedShard], from: Bytes, in store: ReplicaStore, time: ReadTime,
+        bytesMax: Int = 16 << 20
+    ) {
+        self.time = time
+        self.bytesMax = bytesMax
+        store.sizes.track(store.state, in: store.id)
+        var expected = 0
+        for owned in parts where end == nil {
+            let shard = owned.shard
+            let start = compareBytes(from, shard.range.start) < 0 ? shard.range.start : from
+            guard !owned.isImporting else {
+                end = start
+                break
+            }
+            let key = StorageLayout.key(store.id, shard.table, start)
+            let declined = store.sizes.planCount(from: key, at: time) { step in
+                guard expected < bytesMax, known < Self.knownRecordsMax else { return false }
+                switch step {
+                case .known(let records): known += records
+                case .scan(let scan, let bytes):
+                    steps.append(Step(owned: owned, scan: scan, knownBefore: known))
+                    expected += bytes
+                }
+                return true
+            }
+            end = declined.map(Self.routed)
+        }
+    }
+
+    var readsRecords: Bool { !steps.isEmpty }
+
+    /// Also returns the scans, for `StoreSizes.record`.
+    func run(_ view: any EngineReader) throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan]) {
+        var scans: [SegmentScan] = []
+        var found: UInt64 = 0
+        var room = bytesMax
+        for step in steps {
+            var scan = step.scan
+            guard room > 0 else {
+                return (Self.page(step.knownBefore + found, Self.routed(scan.range.start)), scans)
+            }
+            var obstacle: ListMerge.Outcome?
+            try scan.read(view, bytesMax: room) { key, record in
+                guard let record else {
+                    obstacle = .damaged
+                    return
+                }
+                switch record.isTombstone ? .over : time.standing(of: record.value) {
+                case .there: found += 1
+                case .over: break
+                case .ending:
+                    obstacle = obstacle ?? .ending(step.owned, routedKey: Self.routed(Bytes(key)))
+                }
+            }
+            scans.append(scan)
+            room -= scan.bytesRead
+            if let obstacle { return (obstacle, scans) }
+            if let stop = scan.stop {
+                return (Self.page(step.knownBefore + found, Self.routed(stop)), scans)
+            }
+        }
+        return (Self.page(known + found, end), scans)
+    }
+
+    /// `next`: the routed key at which the next page begins.
+    static func page(_ count: UInt64, _ next: Bytes?) -> ListMerge.Outcome {
+        .page(
+            ListPage(count: UInt32(count), hasMore: next != nil, lastKey: next ?? [], records: []))
+    }
+
+    private static func routed(_ key: Bytes) -> Bytes {
+        Bytes(key[StorageLayout.keyPrefixByteCount...])
+    }
+}
