@@ -3,12 +3,13 @@
 /// A put does not look up the record that it replaces, so only a scan can tell inserts from overwrites. The median
 /// keeps one unusual segment, such as the end of a table that is appended to, from standing for all others.
 struct GrowthRate: Sendable {
-    /// Per write; negative where records are deleted.
+    /// Per `unit` writes; negative where records are deleted.
     struct Sample: Sendable {
-        var bytes: Double
-        var records: Double
+        var bytes: Int
+        var records: Int
     }
 
+    static let unit = 1_024
     private static let samplesMin = 3
     private static let samplesMax = 15
 

@@ -28,7 +28,7 @@ struct Segment: Sendable {
 /// Invariant: the segments cover `range` without gaps, in key order.
 struct ShardSegments: Sendable {
     /// An estimate multiplies a segment by at most so much: more writes than that go to few hot keys.
-    private static let growthMax = 4.0
+    private static let growthMax = 4
 
     /// Storage keys.
     let range: KeyRange
@@ -128,8 +128,8 @@ struct ShardSegments: Sendable {
         }
         guard scan.stop == nil, rest.isCounted, rest.writes > 0 else { return nil }
         return GrowthRate.Sample(
-            bytes: Double(-rest.leftover.bytes) / Double(rest.writes),
-            records: Double(-rest.leftover.records) / Double(rest.writes))
+            bytes: -rest.leftover.bytes * GrowthRate.unit / rest.writes,
+            records: -rest.leftover.records * GrowthRate.unit / rest.writes)
     }
 
     /// Joins a segment to the one before it.
@@ -154,9 +154,10 @@ struct ShardSegments: Sendable {
     /// Nil until every segment is counted. `growth`: applied to the writes that no scan has seen yet.
     func report(of shard: Shard, growth: GrowthRate.Sample?) -> ShardReport? {
         guard all.allSatisfy(\.isCounted) else { return nil }
-        func estimate(_ known: Int, _ writes: Int, _ perWrite: Double?) -> UInt64 {
-            let estimate = Double(known) + Double(writes) * (perWrite ?? 0)
-            return UInt64(max(0, min(estimate, Double(known) * Self.growthMax)).rounded())
+        func estimate(_ known: Int, _ writes: Int, _ rate: Int?) -> UInt64 {
+            let (change, overflows) = writes.multipliedReportingOverflow(by: rate ?? 0)
+            let estimate = overflows ? known : known + change / GrowthRate.unit
+            return UInt64(max(0, min(estimate, known * Self.growthMax)))
         }
         var report = sum.report(of: shard)
         report.bytes = all.reduce(0) { $0 + estimate($1.bytes, $1.writes, growth?.bytes) }

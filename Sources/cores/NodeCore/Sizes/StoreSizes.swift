@@ -69,8 +69,9 @@ public struct StoreSizes: Sendable {
 
     /// Size and number of segments both grow with the square root of the data: 1 MiB up to 256 MiB, 64 MiB at 1 TiB.
     private var segmentBytes: Int {
-        let scaled = (Double(knownBytes) * Double(segmentBytesMin) / 256).squareRoot()
-        return max(segmentBytesMin, Int(scaled))
+        var scale = 1
+        while 256 * scale * scale < knownBytes / segmentBytesMin { scale += 1 }
+        return scale * segmentBytesMin
     }
 
     // MARK: Changes
