@@ -128,8 +128,9 @@ extension GroupReplica {
         markDirty()
     }
 
-    /// Records that were queued for them may not reach the log.
+    /// Records that were queued for them, or for fetches, may not reach the log.
     func abandonTransactions() {
+        copies.loggedImports = LoggedImports()
         for waiter in copies.transactions.removeAll() { answerNotLeader(waiter) }
     }
 }

@@ -76,10 +76,13 @@ extension GroupReplica {
                 if own <= record.sequencer, read(fetch, of: key, from: record, owned) { return }
                 // Reads need the record on the leader only, and a postponed one asks again and again.
                 let isNeeded =
-                    fetch.hasWrite
+                    fetch.hasWrite && !copies.loggedImports.contains(fetch)
                     ? owned.mustLog(fetched: record.sequencer, own: own, of: fetch.routedKey)
                     : own < record.sequencer
-                if isNeeded { try enqueueImport(record, owned) }
+                if isNeeded {
+                    try enqueueImport(record, owned)
+                    copies.loggedImports.insert(fetch)
+                }
             }
         } catch {
             for (_, waiter) in fetch.operations { node.answer(waiter, error: error) }

@@ -68,6 +68,7 @@ struct ShardCopies {
     var accounts = SortedRecords<ShardID, Account>()
     var pages: [Page] = []
     var fetches = PendingFetches()
+    var loggedImports = LoggedImports()
     var transactions = WaitingTransactions(valueBytesMax: ReplicaStore.transactionWorkMax)
     /// For the next chunk.
     var grantRequest: IORequest?

@@ -1,0 +1,31 @@
+// Fetched records that this leader has logged recently.
+
+import KVBase
+
+/// The leader's engine cannot tell a logged record from an ingested one. Without this cache, each conditional write
+/// that fails would log the record again. Forgetting is always safe.
+struct LoggedImports {
+    private static let bytesMax = 4 << 20
+    private static let overheadBytes = 1 << 10
+
+    private struct Key: Hashable {
+        let shard: ShardID
+        let epoch: Epoch
+        let routedKey: Bytes
+
+        init(_ fetch: PendingFetches.Fetch) {
+            (shard, epoch, routedKey) = (fetch.shard, fetch.epoch, fetch.routedKey)
+        }
+    }
+
+    private var keys: Set<Key> = []
+    private var bytes = 0
+
+    func contains(_ fetch: PendingFetches.Fetch) -> Bool { keys.contains(Key(fetch)) }
+
+    mutating func insert(_ fetch: PendingFetches.Fetch) {
+        if bytes > Self.bytesMax { self = LoggedImports() }
+        keys.insert(Key(fetch))
+        bytes += Self.overheadBytes + fetch.routedKey.count
+    }
+}
