@@ -16,7 +16,9 @@ struct MoveRuns {
 
     func run() -> Int32 {
         for seed in first..<first + count {
-            var simulation = MigrationSimulation(seed: seed)
+            let modes = MigrationSimulation.Copying.allCases
+            var simulation = MigrationSimulation(
+                seed: seed, copying: modes[Int(seed % UInt64(modes.count))])
             do {
                 _ = try simulation.run(events: Self.events)
             } catch {

@@ -31,6 +31,22 @@ public enum MigrationCanary: Sendable, CaseIterable {
     case ownClock
     /// A read that asks both groups takes what is over for absent before it compares.
     case deadlineFirst
+    /// A slice overwrites a newer delete.
+    case sliceOverDelete
+    /// A follower accepts an advance without having its slice.
+    case advanceWithoutSlice
+    /// Slices are ingested before the activation is durable.
+    case noCheckpoint
+    /// A fetched record is not logged if the leader has ingested it.
+    case fetchNotLogged
+
+    /// How shards must be copied for it to matter.
+    public var copying: MigrationSimulation.Copying {
+        switch self {
+        case .sliceOverDelete, .advanceWithoutSlice, .noCheckpoint, .fetchNotLogged: .slices
+        default: .logged
+        }
+    }
 }
 
 /// A record as engines have it: behind its sequencer the flags byte, and what lies behind that.
@@ -122,7 +138,7 @@ struct MigrationGroup {
     /// What a replica has on disk: restart begins here and applies the log behind it.
     private var checkpoint: MigrationReplica
     private var clock: SequencerClock
-    private var restarts: UInt32 = 0
+    private(set) var restarts: UInt32 = 0
     private let canary: MigrationCanary?
     /// Digests by the entry that asked, until the other replica has one.
     private var digests: [Int: RecordDigest] = [:]
@@ -133,6 +149,8 @@ struct MigrationGroup {
     var taps = [MigrationTap(), MigrationTap()]
     /// What the leader keeps outlasts a restart, as behind a clean stop.
     var keepsTaps = false
+    /// For look-up only.
+    var imports: [MigrationRole: MigrationImport] = [:]
     /// Of each entry.
     private var terms: [Term] = []
 
@@ -159,6 +177,33 @@ struct MigrationGroup {
     }
 
     func sortedKeys(in range: KeyRange) -> [Bytes] { leader.sortedKeys(in: range) }
+
+    // MARK: Slices
+
+    func replica(_ role: MigrationRole) -> MigrationReplica { role == .leader ? leader : follower }
+
+    /// The follower's next entry, if it may not accept that yet.
+    var awaited: IngestedRange? {
+        guard follower.applied < log.count, let range = IngestedRange(entry: log[follower.applied]),
+            !range.isObsolete(in: follower.state, applied: LogIndex(UInt64(follower.applied))),
+            let cursor = follower.state.shards[range.shard]?.cursor,
+            imports[.follower]?.core.covers(range, cursor: cursor) != true
+        else { return nil }
+        return range
+    }
+
+    /// A slice is durable at once, whatever has been applied since the checkpoint.
+    mutating func ingest(_ blocks: [MigrationBlock], _ role: MigrationRole) {
+        guard role == .leader else { return follower.ingest(blocks) }
+        leader.ingest(blocks)
+        checkpoint.ingest(blocks)
+    }
+
+    private mutating func endImportIfOver(_ role: MigrationRole) {
+        guard let core = imports[role]?.core else { return }
+        let cursor = replica(role).state.shards.importing(core.shard, core.epoch)?.cursor
+        if cursor ?? .end == .end { imports[role] = nil }
+    }
 
     // MARK: Log
 
@@ -191,6 +236,7 @@ struct MigrationGroup {
             throw Violation(description: "group \(id): its state does not decode: \(error)")
         }
         restarts += 1
+        imports[.leader] = nil
         if keepsTaps {
             taps[0].entries.removeLast(taps[0].end - leader.applied)
         } else {
@@ -212,6 +258,8 @@ struct MigrationGroup {
     /// The follower gets a snapshot, which leaves out what means nothing.
     mutating func restoreFollower() {
         follower = leader
+        follower.hints = ImportHints()
+        imports[.follower] = nil
         taps[1] = MigrationTap(start: follower.applied)
         follower.judgesByOwnClock = canary == .ownClock
         follower.sweep()
@@ -227,6 +275,7 @@ struct MigrationGroup {
     ) {
         let entry = leader.applied
         var result = try leader.apply(log[entry])
+        endImportIfOver(.leader)
         taps[0].entries.append(result)
         for position in result.outcomes.indices {
             result.outcomes[position].waiter = waiters[entry][position]
@@ -239,9 +288,11 @@ struct MigrationGroup {
     }
 
     mutating func follow() throws(Violation) {
-        guard follower.applied < leader.applied else { return }
+        guard follower.applied < leader.applied, awaited == nil || canary == .advanceWithoutSlice
+        else { return }
         let entry = follower.applied
         let result = try follower.apply(log[entry])
+        endImportIfOver(.follower)
         taps[1].entries.append(result)
         if canary == .lostRecord, entry % 97 == 96 { follower.loseRecord() }
         guard let verified = result.verified else { return }

@@ -26,6 +26,7 @@ struct MigrationReplica {
     /// By routed key, which is the key here. Never walked unsorted.
     private(set) var records: [Bytes: MigrationRecord] = [:]
     private(set) var applied = 0
+    var hints = ImportHints()
     var judgesByOwnClock = false
     private let canary: MigrationCanary?
     let backupCanary: BackupCanary?
@@ -47,6 +48,7 @@ struct MigrationReplica {
     /// As it comes back from a disk, where the cursors of copies are a record of their own.
     func reopened() throws(DatabaseError) -> MigrationReplica {
         var copy = self
+        copy.hints = ImportHints()
         var writer = ByteWriter()
         state.encode(into: &writer)
         let (applied, floor) = (state.applied, state.floor)
@@ -62,6 +64,16 @@ struct MigrationReplica {
 
     func sortedKeys(in range: KeyRange) -> [Bytes] {
         records.keys.filter { range.contains($0) }.sorted { compareBytes($0, $1) < 0 }
+    }
+
+    mutating func ingest(_ blocks: [MigrationBlock]) {
+        for block in blocks {
+            let stored = records[block.key]?.version
+            let isBroken = canary == .sliceOverDelete && stored?.isTombstone == true
+            if isBroken || stored?.isReplaced(by: block.record.version) != false {
+                records[block.key] = block.record
+            }
+        }
     }
 
     // MARK: Tombstones and digests
@@ -141,6 +153,13 @@ struct MigrationReplica {
     mutating func apply(
         _ payload: Bytes, between visit: (Int, MigrationReplica) -> Void = { _, _ in }
     ) throws(Violation) -> Applied {
+        // A real replica would stop here. Canaries must be found without this check.
+        if canary == nil, let range = IngestedRange(entry: payload), let witness = range.witness,
+            state.shards.importing(range.shard, range.epoch)?.cursor == CopyPosition(range.from),
+            records[witness] == nil
+        {
+            throw Violation(description: "group \(group): the witness of a slice is missing")
+        }
         var result = Applied()
         applied += 1
         changes = []
@@ -157,6 +176,8 @@ struct MigrationReplica {
                         case .command(let command):
                             let before = state.shards[command.shardID]
                             let effect = try apply(command, sequencer)
+                            hints.didChange(
+                                command.shardID, from: before, to: state.shards[command.shardID])
                             outcome.sequencer = effect.floor
                             if let verified = effect.verified { result.verified = verified }
                             let event = RangeEvent(

@@ -358,12 +358,21 @@ extension MigrationSimulation {
         }
         request.flags.insert(.previousImported)
         var operations: [(Bytes, MigrationWaiter)] = []
-        if let record {
+        if let record, mustLog(record, for: request) {
             let bytes = Self.importOperation(request.shard, request.epoch, request.key, record)
             operations.append((bytes, .none))
         }
         operations.append((request.bytes, .client(operation: request.operation)))
         propose(groupIndex(request.group), operations)
+    }
+
+    private func mustLog(_ record: MigrationRecord, for request: MigrationRequest) -> Bool {
+        let group = groups[groupIndex(request.group)]
+        guard copying != .logged, let owned = try? group.state.owned(request.shard, request.epoch)
+        else { return true }
+        let own = group.records[request.key]?.version.sequencer ?? .zero
+        if canary == .fetchNotLogged { return own < record.version.sequencer }
+        return owned.mustLog(fetched: record.version.sequencer, own: own, of: request.key)
     }
 
     static func importOperation(

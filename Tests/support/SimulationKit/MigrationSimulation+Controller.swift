@@ -292,6 +292,9 @@ extension MigrationSimulation {
     /// The new owner's leader asks for what comes after the cursor.
     mutating func pull(_ group: Int) {
         heap.push(.pull(group), at: now + 5 + random.below(2 * delayMax))
+        if copying == .slices || copying == .mixed && groups[group].restarts % 2 == 1 {
+            return poll(group, .leader)
+        }
         guard now >= groups[group].heldUntil else { return }
         for held in groups[group].state.shards.elements {
             guard case .importing(.group(let source), _, let cursor?) = held.phase else { continue }

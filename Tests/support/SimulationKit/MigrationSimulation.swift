@@ -14,7 +14,16 @@ public struct MigrationSimulation {
     static let keys: [Bytes] = (0..<14).map { [UInt8(ascii: "a") + $0] }
     static let table = TableID(1)
 
+    public enum Copying: Sendable, CaseIterable {
+        /// As below level 6.
+        case logged
+        case slices
+        /// Each new leader uses either, as while the level rises.
+        case mixed
+    }
+
     enum Event {
+        case slice(Int, MigrationRole, SliceEvent)
         case apply(Int)
         case follow(Int)
         case crash
@@ -56,11 +65,18 @@ public struct MigrationSimulation {
         public var verifications = 0
         public var comparisons = 0
         public var holds = 0
+        public var slices = 0
+        public var loggedRemainders = 0
+        /// Pulls from the own group, by a follower whose log waited, and of a reversal's new writes only.
+        public var peerPulls = 0
+        public var catchUpPulls = 0
+        public var filteredPulls = 0
 
         public init() {}
     }
 
     let canary: MigrationCanary?
+    private(set) var copying = Copying.logged
     var random: SeededRandom
     var now: UInt64 = 1_000
     var heap = EventHeap<Event>()
@@ -82,8 +98,9 @@ public struct MigrationSimulation {
     /// Every write that took effect, for whoever takes them away.
     var written: [MigrationWrite] = []
 
-    public init(seed: UInt64, canary: MigrationCanary? = nil) {
+    public init(seed: UInt64, canary: MigrationCanary? = nil, copying: Copying = .logged) {
         self.init(seed: seed, canary: canary, nil)
+        self.copying = copying
     }
 
     init(seed: UInt64, canary: MigrationCanary? = nil, _ backupCanary: BackupCanary?) {
@@ -176,6 +193,7 @@ public struct MigrationSimulation {
         case .outcome(let attempt, let outcome): learn(attempt, outcome)
         case .controller: control()
         case .pull(let group): pull(group)
+        case .slice(let group, let role, let event): try handle(event, group, role)
         case .chunkRequest(let request): serve(request)
         case .chunk(let chunk): install(chunk)
         case .keyRequest(let request, let source): serveKey(request, from: source)
@@ -219,8 +237,11 @@ public struct MigrationSimulation {
         case 0: groups[group].sweepLeader()
         case 1: groups[group].sweepFollower()
         case 2: groups[group].restoreFollower()
+        // A restart loses the progress of an import.
+        case 3 where isFaulty: groups[group].imports[.follower] = nil
         default: break
         }
+        if copying != .logged { poll(group, .follower) }
         heap.push(.follow(group), at: now + 1 + random.below(2 * delayMax))
     }
 
@@ -248,7 +269,7 @@ public struct MigrationSimulation {
     }
 
     static func bytes(of command: LogCommand) -> Bytes {
-        guard let bytes = try? command.encoded(for: .none, at: .first) else {
+        guard let bytes = try? command.encoded(for: .none, at: .sixth) else {
             preconditionFailure("the keys here are short")
         }
         return bytes

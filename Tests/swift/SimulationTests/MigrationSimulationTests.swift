@@ -49,10 +49,28 @@ import Testing
         #expect(total.holds > 100, "\(total)")
     }
 
+    @Test func holdsWithSlices() {
+        var reports: [MigrationSimulation.Report] = []
+        for seed in 1...40 as ClosedRange<UInt64> {
+            var simulation = MigrationSimulation(
+                seed: seed, copying: seed % 3 == 2 ? .mixed : .slices)
+            #expect(throws: Never.self, "seed \(seed)") {
+                reports.append(try simulation.run(events: 4_000))
+            }
+        }
+        let counts: [KeyPath<MigrationSimulation.Report, Int>] = [
+            \.moves, \.reversals, \.comparisons, \.slices, \.loggedRemainders, \.peerPulls,
+            \.catchUpPulls, \.filteredPulls,
+        ]
+        let totals = counts.map { count in reports.reduce(0) { $0 + $1[keyPath: count] } }
+        #expect(totals.allSatisfy { $0 > 20 }, "\(totals)")
+    }
+
     /// A simulation that cannot fail shows nothing.
     @Test(arguments: MigrationCanary.allCases) func findsWhatIsBroken(canary: MigrationCanary) {
         for seed in 1...400 as ClosedRange<UInt64> {
-            var simulation = MigrationSimulation(seed: seed, canary: canary)
+            var simulation = MigrationSimulation(
+                seed: seed, canary: canary, copying: canary.copying)
             do {
                 _ = try simulation.run(events: 4_000)
             } catch {

@@ -123,6 +123,12 @@ public struct ImportNotice: Hashable, Sendable {
     public let epoch: Epoch
     let content: Content
 
+    public init(shard: ShardID, epoch: Epoch, content: Content) {
+        self.shard = shard
+        self.epoch = epoch
+        self.content = content
+    }
+
     public func encoded() -> Bytes {
         var writer = ByteWriter()
         writer.write(shard)
@@ -139,9 +145,7 @@ public struct ImportNotice: Hashable, Sendable {
         }
         return writer.take()
     }
-}
 
-extension ImportNotice {
     public init(decoding bytes: Bytes) throws(DatabaseError) {
         self = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) -> ImportNotice in
             let shard: ShardID = try reader.read()

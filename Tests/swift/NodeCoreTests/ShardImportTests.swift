@@ -1,0 +1,208 @@
+import KVBase
+import NodeCore
+import ReplicationCore
+import ShardCore
+import Testing
+
+private func at(_ key: UInt8) -> CopyPosition { CopyPosition([key]) }
+
+private func advance(_ from: UInt8, _ to: UInt8) -> IngestedRange {
+    IngestedRange(
+        shard: ShardID(1), epoch: Epoch(2), from: [from], to: at(to), witness: [from],
+        basis: LogIndex(3))
+}
+
+private let shard = Shard(
+    id: ShardID(1), table: TableID(1), range: KeyRange(start: [0], end: nil), group: GroupID(2),
+    epoch: Epoch(2), state: .active)
+
+private func importing() throws -> GroupState {
+    var state = GroupState(membership: .empty)
+    _ = try state.apply(
+        ShardCommand.activate(shard, .range, from: GroupID(1), floor: .zero), sequencer: .zero)
+    return state
+}
+
+/// A replica whose I/O completes at once. The source has one record of 10 bytes at each key below `records`.
+private struct Importer {
+    var core = ShardImport<UInt8>(
+        OwnedShard(
+            shard: shard, partitioning: .range,
+            phase: .importing(from: .group(GroupID(1)), floor: .zero, cursor: [0])),
+        since: .zero, loggedBytesMax: 10)
+    var records: UInt8 = 100
+    var sliceBytes = 20
+    var now = Instant.origin
+    var checkpoints = 0
+    var ingested: [UInt8] = []
+    var logged: [UInt8] = []
+    var proposals = 0
+    var lease: ImportNotice?
+
+    mutating func lead(isPaused: Bool = false) {
+        let voters = (UInt32(1)...3).map { Member(replica: ReplicaID($0), node: NodeID($0)) }
+        run(.leader(NodeID(1), Membership(voters: voters), isPaused: isPaused, mayPropose: true))
+    }
+
+    mutating func hear(_ node: UInt32, at key: UInt8) {
+        let notice = ImportNotice(shard: shard.id, epoch: shard.epoch, content: .progress(at(key)))
+        core.receive(notice, from: NodeID(node), now: now)
+    }
+
+    mutating func run(_ role: ImportContext.Role = .follower(awaits: nil, term: Term(1))) {
+        let context = ImportContext(
+            role: role, cursor: at(0), applied: LogIndex(3), hasRoom: true, sliceBytes: sliceBytes,
+            now: now)
+        for _ in 0..<200 {
+            for action in core.poll(context) { perform(action) }
+        }
+    }
+
+    private mutating func perform(_ action: ShardImport<UInt8>.Action) {
+        switch action {
+        case .pull(let query):
+            let next = query.from[0] + 1
+            var summary = SliceSummary(end: next < records ? at(next) : .end)
+            query.from.withUnsafeBytes { summary.count($0, valueBytes: 9, isTombstone: false) }
+            core.didPull(query.from, summary)
+        case .checkpoint:
+            checkpoints += 1
+            core.didCheckpoint()
+        case .ingest(let blocks):
+            #expect(checkpoints == 1)
+            ingested += blocks
+            core.didIngest()
+        case .propose(let blocks, _, _):
+            logged += blocks
+            proposals += 1
+        case .notifyFollowers(let notice): lease = notice
+        case .cancel, .notifyLeader: break
+        }
+    }
+}
+
+struct ShardImportTests {
+    @Test func aSmallShardGoesThroughTheLog() {
+        var leader = Importer(records: 1)
+        leader.lead()
+        #expect(leader.logged == [0])
+        #expect(leader.checkpoints == 0)
+        #expect(leader.lease == nil)
+    }
+
+    @Test func aLeaderWithoutAMajorityStopsAfterTwoSlices() {
+        var leader = Importer()
+        leader.lead(isPaused: true)
+        #expect(leader.ingested.isEmpty)
+        leader.lead()
+        leader.now = leader.now + .seconds(60)
+        leader.lead()
+        #expect(leader.ingested == [0, 1, 2, 3])
+        #expect(leader.proposals == 0)
+        leader.hear(2, at: 2)
+        leader.lead()
+        #expect(leader.proposals == 1)
+    }
+
+    @Test func aFollowerIsAwaitedWhileItMakesProgress() {
+        var leader = Importer()
+        leader.lead()
+        for second in 0...15 {
+            #expect(leader.proposals == 0)
+            leader.hear(2, at: 2)
+            leader.hear(3, at: second < 5 ? 0 : 1)
+            leader.lead()
+            leader.now = leader.now + .seconds(1)
+        }
+        #expect(leader.proposals == 1)
+    }
+
+    @Test func aFollowerWithSmallerSlicesReachesTheLeadersFirst() throws {
+        var (leader, follower) = (Importer(sliceBytes: 70), Importer())
+        leader.lead()
+        let lease = try #require(leader.lease)
+        follower.core.receive(lease, from: NodeID(1), now: follower.now)
+        follower.now = follower.now + .seconds(1)
+        follower.run()
+        #expect(follower.ingested.isEmpty, "the lease has expired")
+        follower.core.receive(lease, from: NodeID(1), now: follower.now)
+        follower.run()
+        #expect(follower.core.ingested.upperBound == at(7))
+    }
+
+    @Test func aRestartedFollowerPullsOnlyWhatItsLogWaitsFor() {
+        var follower = Importer()
+        follower.run(.follower(awaits: advance(40, 43), term: Term(1)))
+        #expect(follower.ingested == [40, 41, 42])
+        #expect(follower.core.covers(advance(40, 43), cursor: at(0)))
+        #expect(!follower.core.covers(advance(39, 43), cursor: at(0)))
+        #expect(!follower.core.covers(advance(40, 44), cursor: at(0)))
+    }
+
+    @Test func aRestartedLeaderServesWhatItsLogHasUntilThatIsApplied() throws {
+        var state = try importing()
+        let query = SliceQuery(
+            shard: shard.id, epoch: shard.epoch, from: [0], to: at(5), loggedIn: Term(7))
+        #expect(try SliceQuery(decoding: query.encoded()) == query)
+        func end(leadsIn term: Term) -> CopyPosition? {
+            (try? SliceSelection(query, in: state, ingested: nil, leadsIn: term))?.end
+        }
+        #expect(end(leadsIn: Term(7)) == at(5))
+        #expect(end(leadsIn: Term(8)) == nil)
+        _ = try state.apply(LogCommand.ingested(advance(0, 5)), sequencer: .zero)
+        #expect(end(leadsIn: Term(7)) == nil)
+    }
+
+    @Test func anImportThatHasNotBegunIsNotObsolete() throws {
+        let (empty, state) = (GroupState(membership: .empty), try importing())
+        #expect(!advance(0, 5).isObsolete(in: empty, applied: LogIndex(2)))
+        #expect(!advance(0, 5).isObsolete(in: state, applied: LogIndex(4)))
+        #expect(advance(0, 5).isObsolete(in: empty, applied: LogIndex(4)))
+    }
+
+    @Test func theCommandNeedsLevelSix() {
+        #expect(throws: DatabaseError.self) {
+            try LogCommand.ingested(advance(0, 5)).encoded(for: GroupID(2), at: .fifth)
+        }
+    }
+
+    @Test func theGateDelaysEverythingFromAnAdvanceOn() throws {
+        var writer = ByteWriter()
+        writer.write(Sequencer.zero)
+        writer.write(UInt32(1))
+        writer.writeRaw(try LogCommand.ingested(advance(0, 5)).encoded(for: GroupID(2), at: .sixth))
+        let payload = writer.take()
+        var gate = AppendGate()
+        /// How many entries pass. The advance has index 5.
+        func send(
+            _ indexes: Range<UInt64>, last: UInt64, term: UInt64 = 1, second: UInt64 = 0,
+            has: Bool = false
+        ) -> Int? {
+            let entries = indexes.map {
+                LogEntry(
+                    term: Term(1), index: LogIndex($0), kind: .command,
+                    payload: $0 == 5 ? payload : [])
+            }
+            let previous = LogPosition(index: LogIndex(indexes.lowerBound - 1), term: Term(1))
+            let passed = gate.admit(
+                .append(
+                    term: Term(term), previous: previous, entries: entries, commit: LogIndex(0)),
+                from: ReplicaID(1), term: Term(1),
+                last: LogPosition(index: LogIndex(last), term: Term(1)),
+                now: Instant.origin + .seconds(second), isIngested: { _ in has })
+            guard case .append(_, _, let head, _) = passed else { return nil }
+            return head.count
+        }
+        #expect(send(3..<7, last: 2) == 2)
+        #expect(send(7..<9, last: 4) == nil)
+        #expect(send(5..<9, last: 4) == nil)
+        #expect(gate.blocked?.messages.count == 2)
+        #expect(send(5..<5, last: 4) == nil)
+        #expect(send(5..<5, last: 4, second: 2) == 0)
+        #expect(send(5..<9, last: 4, term: 2) == 0)
+        #expect(gate.blocked?.term == Term(2))
+        gate.open()
+        #expect(send(5..<9, last: 4, has: true) == 4)
+        #expect(send(5..<9, last: 6) == 4, "it is in the log already")
+    }
+}
