@@ -48,14 +48,8 @@ final class FillSource {
 
     func open(_ query: FillQuery) throws(DatabaseError) -> any BlockSource {
         keepJournal(after: .none, for: query.target)
-        let view: StoreView
-        if query.progress.isSettling, let last = kept[query.target]?.view,
-            last.state.applied.index >= query.oldestView
-        {
-            view = last
-        } else {
-            view = try StoreView(of: replica.store)
-        }
+        let view = try StoreView.answering(
+            query, from: replica.store, kept: kept[query.target]?.view)
         kept[query.target] = query.progress.isSettling ? (view, replica.node.now) : nil
         return Pull(
             view: view, query: query, revocation: revocation,

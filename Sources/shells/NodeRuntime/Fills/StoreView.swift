@@ -2,6 +2,7 @@
 
 import KVBase
 import NodeCore
+import ReplicationCore
 import StorageAPI
 
 /// Read by one thread at a time. The engine's view ends with the last reference.
@@ -20,6 +21,15 @@ final class StoreView: FillView, Sendable {
     }
 
     deinit { snapshot.release() }
+
+    /// A fill that is settling stays with the view that was `kept` for it, unless that has become too old.
+    static func answering(
+        _ query: FillQuery, from store: ReplicaStore, kept: StoreView?
+    ) throws(DatabaseError) -> StoreView {
+        guard query.progress.isSettling, let kept, kept.state.applied.index >= query.oldestView
+        else { return try StoreView(of: store) }
+        return kept
+    }
 
     func get(_ key: Bytes, _ body: (UnsafeRawBufferPointer?) -> Void) throws(DatabaseError) {
         try key.withRawBytes { (key) throws(DatabaseError) in try snapshot.get(key, body) }
