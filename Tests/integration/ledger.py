@@ -7,6 +7,7 @@ from itertools import count
 from typing import NamedTuple
 
 import redis
+from ballast import Ballast
 from workload import UNKNOWN, Clients, kind_of, outcome_of
 
 KEYS = 200
@@ -56,6 +57,11 @@ class Ledger:
         if not change.is_certain:
             # It may come about at any time: nobody writes there any more.
             self.keys[place] = next(self._names)
+
+    def add_ballast(self, cluster):
+        start, ballast = time.time(), Ballast(cluster, self.table)
+        for key, value in ballast.records.items():
+            self.changes[key].append(Change(value, ballast.sequencers[key], start, time.time()))
 
     def forget(self, before):
         """Nobody will ask for moments before that time."""

@@ -7,6 +7,7 @@ from itertools import count
 from typing import NamedTuple
 
 import redis
+from ballast import Ballast
 from conftest import wait_for
 from workload import Clients, kind_of
 
@@ -17,13 +18,16 @@ class Kind(NamedTuple):
     reads: tuple = ("", "QUORUM", "STALE 1h", "STALE 200ms")
     #: Reads may miss writes until the owners have converged.
     is_eventual: bool = False
+    #: The number of ballast records, spread among the keys of the clients.
+    ballast: int = 0
 
 
 LEADERLESS = "CONSISTENCY QUORUM VRANGES 2"
 LED = {
-    "mixed-lsm": Kind(""),
-    "mixed-btree": Kind("ENGINE BTREE"),
-    "mixed-hash": Kind("PARTITION HASH VRANGES 8 ACKS LEADER"),
+    "mixed-lsm": Kind("", ballast=80),
+    "mixed-btree": Kind("ENGINE BTREE", ballast=80),
+    # One virtual range moves through the log, two merged ones in slices.
+    "mixed-hash": Kind("PARTITION HASH VRANGES 8 ACKS LEADER", ballast=192),
 }
 STRICT = {
     "mixed-quorum": Kind(LEADERLESS, writes=("",)),
@@ -52,6 +56,9 @@ class MixedLevels(Clients):
         self.writes, self.missed, self.errors = [], [], Counter()
         for table, kind in kinds.items():
             cluster.redis(timeout=60).execute_command("KV.CREATE", table, *kind.options.split())
+        self.ballast = [
+            Ballast(cluster, table, (b"%03d-ballast" % (1000 * number // kind.ballast) for number in range(kind.ballast)))
+            for table, kind in kinds.items() if kind.ballast]
 
     def succeeded(self):
         return len(self.writes)
@@ -104,6 +111,8 @@ class MixedLevels(Clients):
                 wait_for(lambda table=table: has_all(table), 150, f"the convergence of {table}")
             else:
                 has_all(table)
+        for ballast in self.ballast:
+            ballast.check()
 
     def drop(self):
         for table in self.kinds:

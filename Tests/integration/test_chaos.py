@@ -22,6 +22,7 @@ from math import nan
 from pathlib import Path
 
 import pytest
+from ballast import Ballast
 from conftest import Clock, Cluster, StallableCluster, fill_up, is_alive, preloadable, wait_for
 from failover import Prober
 from harness.skips import is_privileged
@@ -96,6 +97,8 @@ class Battered(StallableCluster):
             "KVNODE_DATA_BACKUP_TO": backup, "KVCONTROLLERD_DATA_BACKUP_TO": backup,
             # Whoever was away for long needs a snapshot.
             "KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0",
+            # With the ballast, a copy still takes seconds.
+            "KVNODE_COPY_RATE": "512KiB",
             "LD_PRELOAD": f"{disk_library}:{clock_library}", "STALL_CONTROL": str(self.control),
             "CLOCK_STEPS": str(self.clock("true").path)}
 
@@ -438,6 +441,7 @@ class Round:
         self.clients = (self.traffic.workload, self.traffic.inserts, *self.writers)
         # Too slow to be waited for with the others.
         self.tallies = Tallies(cluster, "tallies", seed, pause=0.2)
+        self.ballast = Ballast(cluster, "tallies")
         self.operator = Everything(cluster, seed, ledgers)
 
     def play(self):
@@ -492,6 +496,7 @@ class Round:
         check_every_replica(cluster, "table", "tallies", *(ledger.table for ledger in self.ledgers))
         self.traffic.check()
         self.tallies.check()
+        self.ballast.check()
         self.mixed.check(self.failovers)
         self.mixed.drop()
         self.names.check()
@@ -551,7 +556,10 @@ def create_lasting_tables(cluster):
     assert cluster.kvctl("table", "create", "tree-ledger", "--engine", "btree").returncode == 0
     for table in (*PROBED["no leader: "], "unled-ledger"):
         cluster.create_unled(table)
-    return [Ledger("ledger"), Ledger("tree-ledger")], Ledger("unled-ledger")
+    ledgers = [Ledger("ledger"), Ledger("tree-ledger")]
+    for ledger in ledgers:
+        ledger.add_ballast(cluster)
+    return ledgers, Ledger("unled-ledger")
 
 
 def lost_seconds():

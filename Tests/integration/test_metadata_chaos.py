@@ -19,6 +19,7 @@ from conftest import is_alive, wait_for
 from test_controllers import NAMES, Controllers
 from test_etcd import ETCD
 from test_split import Traffic, assert_tiled, shards
+from test_storage import fill
 from workload import Inserts, Workload
 
 pytestmark = pytest.mark.fault
@@ -285,6 +286,8 @@ def wait_for_doctor(cluster, seconds=30):
 
 def light_traffic(cluster, seed):
     traffic = Traffic(cluster, records=RECORDS)
+    # More than a block after the registers, so that they move in slices and not through the log.
+    traffic.kept |= fill(cluster.redis(), "table", 40, size=8 << 10, prefix="z")
     traffic.workload = Workload(cluster, "table", threads=3, keys=24, seed=seed, pause=0.01)
     traffic.inserts = Inserts(cluster, "table", threads=1, pause=0.01)
     return traffic
