@@ -155,6 +155,8 @@ lint: .build/venv ## check the format of all Swift sources, and newer Python
 	$(SWIFT) format lint --strict --parallel --recursive $(LINTED)
 	.build/venv/bin/ruff check .
 	.build/venv/bin/mypy --cache-dir .build/mypy --strict scripts/machines.py scripts/bench.py scripts/mutations.py
+	MYPYPATH=scripts .build/venv/bin/mypy --cache-dir .build/mypy-movement --strict --allow-untyped-calls \
+	    --follow-imports silent Tests/integration/movement
 
 .PHONY: format
 format: ## format all Swift sources in place
@@ -196,6 +198,23 @@ scale-metadata: deps build kvsim ## controllers taking over, and a restore, at 1
 bench: build ## puts and gets beside those of etcd and Redis, as far as they are installed; ARGS="--rounds 1"
 	scripts/bench.py --binaries .build/release $(ARGS)
 
+RANGEKEEPER_BIN ?= .build/release
+# Programs from elsewhere are measured as they are.
+MEASURED := $(if $(filter .build/release,$(RANGEKEEPER_BIN)),build) .build/venv
+MOVEMENT := RANGEKEEPER_BIN="$(RANGEKEEPER_BIN)" PYTHONPATH=Tests/integration:scripts .build/venv/bin/python -m movement
+
+.PHONY: bench-operations
+bench-operations: $(MEASURED) ## split, replace, restore and failover, beside Valkey or Redis; ARGS="--rows split"
+	$(MOVEMENT).compare $(ARGS)
+
+.PHONY: bench-delay
+bench-delay: $(MEASURED) ## split and replace with and without network latency; ARGS="--round-trip-ms 40"
+	$(MOVEMENT).delay $(ARGS)
+
+.PHONY: scale-operations
+scale-operations: $(MEASURED) ## split and replace of a large table, with kills; ARGS="--megabytes 5000"
+	$(MOVEMENT).scale $(ARGS)
+
 .PHONY: failover
 failover: build ## how long clients wait when a leader is killed or stopped; ARGS="--kills 100"
 	scripts/failover.py --binaries .build/release $(ARGS)
@@ -212,6 +231,9 @@ figures: deps build .build/venv failover scale scale-metadata ## docs/benchmarks
 	$(MEASURE)_reads.py
 	$(MEASURE)_threads.py
 	$(MEASURE)_operations.py
+	$(MOVEMENT).compare
+	$(MOVEMENT).scale
+	$(MOVEMENT).delay
 	$(MEASURE)_levels.py
 	$(MEASURE)_restore.py --gigabytes 1
 	$(PYTEST) -rP Tests/integration/test_systemd.py

@@ -25,10 +25,11 @@ class Work:
 
 
 @contextlib.contextmanager
-def playground(*flags: str, **environment: str) -> Iterator[Cluster]:
-    """A new one, with the rules off."""
+def playground(*flags: str, tls: bool = False, **environment: str) -> Iterator[Cluster]:
+    """A new one, with the rules off. `tls` applies between its daemons."""
+    flags = flags if tls else ("--open", *flags)
     with tempfile.TemporaryDirectory() as directory:
-        cluster = Cluster(pathlib.Path(directory, "cluster"), "--open", *flags, environment=environment)
+        cluster = Cluster(pathlib.Path(directory, "cluster"), *flags, environment=environment)
         try:
             cluster.up()
             cluster.wait_until_risen()

@@ -1,0 +1,1 @@
+"""Benchmarks of split, replace and restore. docs/benchmarks.md describes the method."""
