@@ -143,8 +143,6 @@ def leave_behind(cluster, small_disk, engine, held, written):
     node = table.followers()[0]
     assert cluster.kvctl("playground", "stop", node).returncode == 0
     directory = Path(cluster.daemons[node]["data"][0])
-    for reserve in directory.glob("*reserve*"):
-        reserve.unlink()
     small_disk(directory, "400m")
     (directory / "other-files").write_bytes(bytes(shutil.disk_usage(directory).free - 68 * MIB))
     table.put(written)
@@ -182,7 +180,7 @@ def test_records_are_dropped_only_beside_a_majority_and_a_kill_loses_nothing(sma
 @pytest.mark.extended
 def test_a_copy_that_cannot_fit_waits_for_room(small_disk, cluster):
     table, node, ballast = leave_behind(cluster, small_disk, "LSM", held=2, written=128)
-    wait_for(lambda: sum(int(shard["bytes"] or 0) for shard in cluster.json("shards", "t")) > 120 * MIB, what="the size")
+    wait_for(lambda: sum(int(shard["bytes"] or 0) for shard in cluster.json("shards", "t")["shards"]) > 120 * MIB, what="the size")
     cluster.start(node)
     wait_for(lambda: "RK015" in cluster.kvctl("doctor").stdout, what="the doctor's finding")
     assert copied(cluster, node) == 0

@@ -37,8 +37,6 @@ final class ReplicaStore {
     private(set) var stateBytes: Int
     /// Of a replica that follows no leader.
     let ranges: RangeStore?
-    /// Where it stood when its shards were last counted; nil: never.
-    private var countedAt: LogIndex?
     /// They hear of every batch. Each takes itself out before it ends.
     var readers: [Unmanaged<SnapshotReader>] = []
     /// While another replica is being filled.
@@ -98,11 +96,6 @@ final class ReplicaStore {
         try engine.get(key) { $0.flatMap { StoredRecord($0) }?.version }
     }
 
-    /// Something was applied since the shards were last counted.
-    var changedShards: Bool { countedAt != contents.state.applied.index }
-    func willCountShards() { countedAt = contents.state.applied.index }
-    func didNotCountShards() { countedAt = nil }
-
     // MARK: Writing
 
     /// What follows is added to `changes`, and to nothing else until it is committed.
@@ -114,8 +107,6 @@ final class ReplicaStore {
     /// Writes the changes in one batch. When that fails everything is as before.
     func commit() throws(DatabaseError) {
         let next = changes.contents
-        let changesNothing =
-            changes.batch.isEmpty && !changes.changedState && !changes.movedCursor
         if let journal, next.state.applied != contents.state.applied, !changes.entersCatalog {
             journal.append(to: changes, after: contents.state.applied)
         }
@@ -143,7 +134,6 @@ final class ReplicaStore {
         ranges?.didCommit()
         sizes.note(changes)
         for reader in readers { reader.takeUnretainedValue().note(changes) }
-        if changesNothing, !changedShards { countedAt = next.state.applied.index }
         contents = next
         guard changes.changedState else { return }
         imports = next.state.imports
