@@ -6,7 +6,6 @@ import signal
 from pathlib import Path
 
 import pytest
-
 from conftest import _running, wait_for
 from test_metrics import scrape
 

@@ -142,7 +142,12 @@ public struct StoreSizes: Sendable {
         for index in entries.indices where entries[index].owned.phase == .owned {
             if let ticks = entries[index].pass?.ticks {
                 entries[index].pass?.ticks = ticks + 1
-                if (ticks + 1) % Self.estimateTicks == 0 { report(index, needsSweep: false) }
+                guard (ticks + 1) % Self.estimateTicks == 0 else { continue }
+                // The deadline of a stale segment may be that of a record that is swept already.
+                let needsSweep = entries[index].segments.all.contains {
+                    !$0.isStale && $0.tally.deadline < time
+                }
+                report(index, needsSweep: needsSweep)
             } else if entries[index].needsPass || entries[index].deadline < time {
                 entries[index].needsPass = false
                 entries[index].pass = Pass(cursor: entries[index].segments.range.start)

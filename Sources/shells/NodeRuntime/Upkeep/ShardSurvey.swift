@@ -86,7 +86,7 @@ extension NodeServer {
     }
 
     private func endSurveyStep(of replica: GroupReplica, _ scans: [SegmentScan]) {
-        replica.disk.scheduler.charge(.scan, bytes: scans.reduce(0) { $0 + $1.bytesRead })
+        replica.disk.scheduler.charge(.scan, bytes: scans.reduce(0) { $0 + $1.chargedBytes })
         for scan in scans { replica.store.sizes.didSurvey(scan) }
         survey.endStep(of: replica.group)
         requestSurveyStep(of: replica)
