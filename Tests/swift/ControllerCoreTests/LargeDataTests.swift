@@ -58,6 +58,23 @@ import Testing
         #expect(simulation.nodes[4...].map(\.replicas.count).sorted() == [0, 2])
     }
 
+    @Test func parallelPartsLeaveATurnForRepair() throws {
+        var options = Base.options(nodes: 6, spares: 2)
+        options.settings.groupsInitial = 4
+        options.settings.replacementsMax = 2
+        let simulation = ClusterSimulation(seed: 4, options)
+        simulation.run(for: .seconds(4))
+        simulation.nodes[6].isDeaf = true
+        simulation.operate(1, .replace(node: "node-1", group: nil, with: "node-7"))
+        let moving = Set(simulation.nodes[0].replicas.map(\.group.id))
+        let victim = simulation.nodes[..<6].firstIndex {
+            moving.isDisjoint(with: $0.replicas.map(\.group.id))
+        }
+        simulation.crash(node: try #require(victim))
+        simulation.run(for: .seconds(18))
+        #expect(Base.steps(simulation) == [.moving, .catchingUp, .catchingUp, .done, .done])
+    }
+
     /// Disks of 1 TiB, and 600 GiB in the only shard of group 1.
     private func largeGroup(mode: String) -> ClusterSimulation {
         let simulation = Base.cluster(seed: 2)

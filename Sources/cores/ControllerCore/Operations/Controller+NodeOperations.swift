@@ -236,7 +236,10 @@ extension Controller {
         var obstacle = ""
         var places = places(now: now)
         var busy = parts.map(\.record.new)
-        search: for group in node.groups where busy.count < runtime[.replacementsMax] {
+        // Disks that become free go to repairs first.
+        let isRepairing = rules.repairClaims.contains { $0.node != record.old.node }
+        let partsMax = isRepairing ? 1 : Int(runtime[.replacementsMax])
+        search: for group in node.groups where busy.count < partsMax {
             guard operations.working(on: group) == nil, let known = groups[group],
                 let index = known.placementIndex(node: record.old.node)
             else {

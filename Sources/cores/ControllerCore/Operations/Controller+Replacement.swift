@@ -219,7 +219,9 @@ extension Controller {
         if let other = before.first(where: { $0.new.sharesDisk(with: record.new) }) {
             return "waits for operation \(other.id), which brings a replica to the same disk"
         }
-        return before.count < runtime[.replacementsMax]
+        let isRepair = record.origin == RuleName.repair.rawValue
+        let taken = isRepair ? Repair.turnsTaken(by: before) : before.count
+        return taken < runtime[.replacementsMax]
             ? nil : "waits for its turn: \(plural(before.count, "new replica")) under way"
     }
 

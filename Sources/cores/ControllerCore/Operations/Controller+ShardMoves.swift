@@ -116,7 +116,7 @@ extension Controller {
                     status.reachedAt = now
                 }
                 operations.copy(id, now: now) {
-                    $0.count(bytes: report.bytes, records: report.records, now: now)
+                    $0.count(bytes: report.storedBytes, records: report.records, now: now)
                 }
             }
             if !report.isWhole {
@@ -137,7 +137,7 @@ extension Controller {
         var record = status.record
         if report != nil, let copied = operations[id]?.copied.bytes { record.work?.bytes = copied }
         advance(
-            record, to: .verifying, report.map { "\(quantity($0.bytes)) are copied" } ?? "",
+            record, to: .verifying, report.map { "\(quantity($0.storedBytes)) are copied" } ?? "",
             now: now, into: &effects)
     }
 

@@ -1,6 +1,7 @@
 // How far the copy of a step has come, and how fast.
 
 import KVBase
+import ShardCore
 
 /// Never goes back: a snapshot that is sent again, or a leader that counts anew, shows nothing before it
 /// has come further.
@@ -57,4 +58,9 @@ public struct CopyProgress: Sendable {
         guard let advancedAt, now - advancedAt <= Self.silenceMax else { return nil }
         return CopyRates.rate(of: older.bytes + newer.bytes, in: older.time + newer.time)
     }
+}
+
+extension CopyReport {
+    /// As `ShardReport.bytes` counts them: with each record's key prefix and header.
+    var storedBytes: UInt64 { bytes + records * (8 + 17) }
 }

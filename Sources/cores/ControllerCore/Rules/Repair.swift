@@ -206,6 +206,11 @@ struct Repair: Sendable {
 
     // MARK: What is done
 
+    /// Of `replacements.max`, for a repair. The parts of one drain count once, or they could keep it waiting for hours.
+    static func turnsTaken(by replacements: [OperationRecord]) -> Int {
+        Set(replacements.map { $0.parent == .none ? $0.id : $0.parent }).count
+    }
+
     private mutating func plan(
         _ damages: [Damage], isSlow: Bool, _ cluster: Controller, now: Instant
     ) {
@@ -225,7 +230,7 @@ struct Repair: Sendable {
         var heirs: [NodeID: NodeID] = [:]
         // A group takes one change at a time.
         var seen: [GroupID] = []
-        var room = Int(cluster.runtime[.replacementsMax]) - open.count
+        var room = Int(cluster.runtime[.replacementsMax]) - Self.turnsTaken(by: open.map(\.record))
         if isSlow {
             room = min(room, 1 - open.count { $0.record.origin == RuleName.repair.rawValue })
         }
