@@ -6,7 +6,7 @@ import time
 
 import pytest
 from conftest import wait_for
-from test_data_backup import BackedUp
+from test_data_backup import BackedUp, text
 from test_metrics import value
 from test_split import shown, wait_for_end
 
@@ -65,8 +65,10 @@ class Table:
         return next(node for node in NODES if node != leader)
 
     def start_restore(self):
+        moment = text(int(time.time() * 1000))
         self.cluster.store_everything(self.name)
-        return self.cluster.json("restore-table", self.name, "--as", self.name + "-copy", "--no-wait")["id"]
+        return self.cluster.json("restore-table", self.name, "--at", moment,
+                                 "--as", self.name + "-copy", "--no-wait")["id"]
 
     def check(self, operation, step="done", suffix=""):
         assert wait_for_end(self.cluster, operation, 120)["step"] == step
@@ -158,7 +160,7 @@ def test_a_cancel_sends_back_only_new_writes(cluster, engine):
     table.change()
 
     def moved():
-        return total(cluster, "kvnode_background_io_bytes_total", **{"class": "move"})
+        return total(cluster, "kvnode_background_bytes_total", **{"class": "move"})
 
     wait_for(lambda: moved() == moved(), what="the pause to stop all replicas")
     before = moved()
