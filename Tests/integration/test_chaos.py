@@ -96,7 +96,7 @@ class Battered(StallableCluster):
         self.environment = ENVIRONMENT | {
             "KVNODE_DATA_BACKUP_TO": backup, "KVCONTROLLERD_DATA_BACKUP_TO": backup,
             # Whoever was away for long needs a snapshot.
-            "KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0",
+            "KVNODE_LOG_CHECKPOINT": "1MiB", "KVNODE_LOG_RETAIN": "0", "KVNODE_LOG_SPILL": "2MiB",
             # With the ballast, a copy still takes seconds.
             "KVNODE_COPY_RATE": "512KiB",
             "LD_PRELOAD": f"{disk_library}:{clock_library}", "STALL_CONTROL": str(self.control),
