@@ -3,6 +3,7 @@
 import KVBase
 import NodeCore
 import StorageAPI
+import Threads
 
 /// Raw values are on the wire: never renumber.
 enum TransferKind: UInt8 {
@@ -37,6 +38,13 @@ struct Pulled: Sendable {
 
 /// Packs the records of one pull into blocks, and hands each over as soon as it is full.
 final class BlockWriter {
+    /// Other pulls wait for the thread, and point reads on a slow disk take long to add up to `bytesMax`.
+    private static let readTimeMax = Nanoseconds.seconds(1)
+    private static let recordsPerClockCheck = 32
+
+    private let deadline = Instant.monotonic + BlockWriter.readTimeMax
+    private var recordCount = 0
+    private var isLate = false
     private let bytesMax: Int
     private let emit: (RecordBlock) -> Void
     private var block = RecordBlock()
@@ -49,17 +57,23 @@ final class BlockWriter {
     }
 
     /// The source should stop. Further records are still sent.
-    var isFull: Bool { byteCount >= bytesMax }
+    var isFull: Bool { byteCount >= bytesMax || isLate }
 
     /// Keys must ascend. A nil value deletes the key.
     func append(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer?) {
         block.append(key: key, value: value)
-        byteCount += key.count + (value?.count ?? 0)
+        pass(bytes: key.count + (value?.count ?? 0))
         if block.byteCount >= RecordBlock.bytesTarget { flush() }
     }
 
     /// Counts bytes that were read but are not sent, so that a pull's work stays bounded.
-    func pass(bytes: Int) { byteCount += bytes }
+    func pass(bytes: Int) {
+        byteCount += bytes
+        recordCount += 1
+        if recordCount.isMultiple(of: Self.recordsPerClockCheck) {
+            isLate = Instant.monotonic > deadline
+        }
+    }
 
     func flush() {
         if !block.isEmpty { emit(exchange(&block, with: RecordBlock())) }

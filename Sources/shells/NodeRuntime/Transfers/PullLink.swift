@@ -25,8 +25,8 @@ final class PullLink {
     typealias Completion = (Result<SealedAnswer, DatabaseError>) -> Void
 
     private static let silenceMax = Nanoseconds.seconds(5)
-    /// For one pull while others make progress: one disk of the source may hang.
-    private static let stallMax = Nanoseconds.seconds(60)
+    /// For one pull while its source answers pings: a disk there may hang.
+    private static let stallMax = Nanoseconds.seconds(30)
     /// A source may exceed the requested size by framing, a few records and the summary.
     private static let answerBytesMax = 4 * PullRequest.bytesMax
 
@@ -68,6 +68,8 @@ final class PullLink {
     /// Also closes a link that is no longer used.
     func closeIfSilent() {
         let now = loop.now
+        // A pull may be queued at a source that is alive.
+        if !pulls.isEmpty { client?.connection?.ping() }
         guard
             now - heard > Self.silenceMax
                 || pulls.values.contains(where: { now - $0.heard > Self.stallMax })
@@ -84,6 +86,10 @@ final class PullLink {
 
 extension PullLink: RPCConnectionDelegate {
     func connectionDidOpen(_ connection: RPCConnection) {
+        connection.didMeasure = { [weak self] _ in
+            guard let self else { return }
+            heard = loop.now
+        }
         for pull in pulls.values {
             connection.send(.pullRequest) { pull.request.encode(into: &$0) }
         }
