@@ -4,6 +4,7 @@
 // the log for every batch. So it takes many batches in one synced transaction.
 
 import CLMDB
+import Glibc
 import KVBase
 import StorageAPI
 import StorageOverlay
@@ -95,6 +96,28 @@ final class TreeStore: BaseStore, @unchecked Sendable {
 
     func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError) {
         try tree.write(writes)
+    }
+
+    /// The tree deletes a range record by record.
+    func firstPart(toClear ranges: [KeyRange]) throws(DatabaseError) -> [KeyRange]? {
+        guard !ranges.isEmpty else { return nil }
+        let reader = try tree.beginRead()
+        defer { mdb_txn_abort(reader) }
+        let cursor = try TreeCursor(tree, reader)
+        let pageBytes = Int(getpagesize())
+        var budget = options.transactionBytesMax
+        for (index, range) in ranges.enumerated() {
+            try range.start.withRawBytes { (start) throws(DatabaseError) in try cursor.seek(start) }
+            while cursor.isValid, range.contains(cursor.key) {
+                budget -= max(pageBytes, cursor.key.count + cursor.value.count)
+                if budget <= 0 {
+                    let last = KeyRange(start: range.start, end: Bytes(cursor.key) + [0])
+                    return Array(ranges[..<index]) + [last]
+                }
+                try cursor.next()
+            }
+        }
+        return nil
     }
 
     func write(_ slice: Slice) throws(DatabaseError) {

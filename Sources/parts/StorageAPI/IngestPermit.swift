@@ -2,7 +2,7 @@
 
 import Synchronization
 
-/// After `revoke`, a slice is either not written, or lies below everything that the engine's owner applies from then on.
+/// Whatever is written of a slice lies below everything that the engine's owner applies after `revoke`.
 public final class IngestPermit: Sendable {
     private let revoked = Atomic<Bool>(false)
 

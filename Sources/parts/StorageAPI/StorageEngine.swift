@@ -59,7 +59,7 @@ public protocol StorageEngine: EngineReader {
     func checkpoint() throws(DatabaseError)
 
     /// Writes a slice durably into the store, below the batches that no checkpoint has written yet. Without `replaces`
-    /// its records replace all stored ones. False: the permit was revoked, and nothing was written.
+    /// its records replace all stored ones. False: the permit was revoked before any record was written; ranges may be partly cleared.
     ///
     /// Not atomic: a crash or an error may leave a prefix of the slice, and until `didIngest` a read may find either
     /// version of a record. A lack of room is a fault that passes; an invalid slice is `.malformed`. Blocks, in turn with

@@ -53,6 +53,9 @@ public protocol BaseStore: BaseReader {
     /// Does the slow work before `write` that need not keep checkpoints waiting.
     func prepare(for slice: Slice)
 
+    /// The first part of `ranges`, if deleting them all at once would keep checkpoints waiting; otherwise nil.
+    func firstPart(toClear ranges: [KeyRange]) throws(DatabaseError) -> [KeyRange]?
+
     /// Makes a valid slice durable; after an error, a prefix of it. Does not wait for room.
     func write(_ slice: Slice) throws(DatabaseError)
 
@@ -80,5 +83,6 @@ public protocol BaseStore: BaseReader {
 
 extension BaseStore {
     public func prepare(for slice: Slice) {}
+    public func firstPart(toClear ranges: [KeyRange]) -> [KeyRange]? { nil }
     public func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]? { nil }
 }

@@ -188,10 +188,14 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
             let isWritten = try checkpointing.withLockIfAvailable {
                 (_) throws(DatabaseError) -> Bool in
                 guard !permit.isRevoked else { return false }
+                if let part = try base.firstPart(toClear: slice.cleared) {
+                    try write(Slice(prefix: [], cleared: part, blocks: []), replaces: nil)
+                    return false
+                }
                 try write(slice, replaces: replaces)
                 return true
             }
-            if let isWritten { return isWritten }
+            if isWritten == true { return true }
             usleep(Self.pauseMicroseconds)
         }
         return false

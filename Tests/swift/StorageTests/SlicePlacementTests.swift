@@ -88,6 +88,22 @@ import Testing
         #expect(engine.statistics.roomBytes == .max)
     }
 
+    @Test func aTreeClearsLargeRangesInParts() throws {
+        var options = BTreeOptions()
+        options.transactionBytesMax = 20 * max(10_003, Int(getpagesize()))
+        let store = try TreeStore(path: directory.path + "/engine", options: options)
+        let engine = OverlaidEngine(above: store, OverlayBounds(bytesMax: 1 << 20))
+        defer { engine.close() }
+        for number in 0..<3 as Range<UInt8> { try engine.ingest(slice(number)) }
+        let cleared = slice(0).cleared + slice(2).cleared
+        let first = try (store as any BaseStore).firstPart(toClear: cleared)
+        #expect(first == [KeyRange(start: [5, 0], end: [5, 0, 19, 0])])
+        let block = RecordBlock([([7], [1])])
+        try engine.ingest(Slice(prefix: [5, 2], cleared: cleared, blocks: [block]))
+        #expect(try engine.records().count == 31)
+        #expect(try engine.records(from: [5, 2]) == [Record(key: [5, 2, 7], value: [1])])
+    }
+
     @Test func theMapIsLargerThanTheFileSystem() {
         let gibibytes: [UInt64] = [0, 100, 1_000, 1_024, 16_384, .max >> 30]
         let tebibytes = gibibytes.map { BTreeOptions.mapBytes(forFileSystemOf: $0 << 30) >> 40 }
