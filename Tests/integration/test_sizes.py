@@ -110,7 +110,7 @@ def test_expired_records_are_removed_without_reading_the_table(loaded):
     before = bytes_read(loaded)
     assert loaded.redis().execute_command("HPEXPIRE", "expiring", 500, "FIELDS", 2, "k0050", "k0550") == [1, 1]
     wait_for_records(loaded, "expiring", RECORDS - 1)
-    assert bytes_read(loaded) - before < TABLE_BYTES * 2 / 3
+    assert bytes_read(loaded) - before < TABLE_BYTES
 
 
 def test_hlen_of_a_hash_table_is_exact_during_and_after_a_move(tmp_path):

@@ -136,7 +136,7 @@ struct ShardSegments: Sendable {
     private mutating func joinIfSmall(_ index: Int, segmentBytes: Int, bytesPerKeyByte: Int) {
         var left = all[index - 1]
         let right = all[index]
-        let keyBytes = left.tally.keyBytes + right.start.count
+        let keyBytes = max(left.tally.keyBytes, right.tally.keyBytes) + right.start.count
         guard left.isCounted, left.isStale == right.isStale, left.leftover == (0, 0),
             left.bytes + right.bytes < max(2 * segmentBytes, keyBytes * bytesPerKeyByte)
         else { return }
