@@ -1,5 +1,5 @@
 """Moves and restores copy records in slices, outside the log. An operation ends as `done` only if the digests of all
-replicas agree, so these tests cover followers too."""
+running replicas agree, so these tests cover followers too."""
 
 import random
 import time
@@ -72,6 +72,18 @@ class Table:
 
     def check(self, operation, step="done", suffix=""):
         assert wait_for_end(self.cluster, operation, 120)["step"] == step
+        self.compare(suffix)
+
+    def read_from(self, node):
+        def leads():
+            group = self.cluster.group_of(self.name)
+            if group["leader"] != node:
+                self.cluster.kvctl("transfer", group["id"], node, "--wait")
+            return group["leader"] == node
+        wait_for(leads, 60, f"{node} to lead")
+        self.compare()
+
+    def compare(self, suffix=""):
         stored = self.cluster.records(self.name + suffix)
         assert not [key for key in stored | self.model if stored.get(key) != self.model.get(key)]
 
@@ -89,6 +101,10 @@ def total(cluster, metric, nodes=NODES, **labels):
 
 def logged(cluster):
     return total(cluster, "kvnode_wal_written_bytes_total") / len(NODES)
+
+
+def moved(cluster):
+    return total(cluster, "kvnode_background_bytes_total", **{"class": "move"})
 
 
 def restart(cluster, *nodes):
@@ -119,11 +135,13 @@ def test_a_follower_that_missed_a_move_pulls_from_the_former_copy(cluster, engin
     cluster.keep_away(away)
     reach(cluster, operation, SIZE * 3 // 4)
     table.change()
-    cluster.start(away)
     table.check(operation)
-    cluster.wait_until_equal()
+    cluster.start(away)
+    cluster.wait_until_equal(60)
     assert total(cluster, "kvnode_wal_written_bytes_total", [away]) < SIZE / 2
     assert total(cluster, "kvnode_snapshot_bytes_total", [away], direction="received") == 0
+    # The move was verified without this replica.
+    table.read_from(away)
 
 
 @pytest.mark.extended
@@ -144,8 +162,9 @@ def test_a_move_resumes_after_kills(cluster, engine):
 @pytest.mark.parametrize("engine", BOTH)
 def test_a_restore_resumes_after_kills(cluster, engine):
     table = Table(cluster, "restored", engine)
+    before = moved(cluster)
     operation = table.start_restore()
-    reach(cluster, operation, SIZE // 4)
+    wait_for(lambda: moved(cluster) > before + SIZE / 4, 60, "the first slices")
     restart(cluster, *NODES)
     table.check(operation, suffix="-copy")
 
@@ -158,16 +177,12 @@ def test_a_cancel_sends_back_only_new_writes(cluster, engine):
     reach(cluster, operation, SIZE // 3)
     cluster.work("ops", "pause", operation)
     table.change()
-
-    def moved():
-        return total(cluster, "kvnode_background_bytes_total", **{"class": "move"})
-
-    wait_for(lambda: moved() == moved(), what="the pause to stop all replicas")
-    before = moved()
+    wait_for(lambda: moved(cluster) == moved(cluster), what="the pause to stop all replicas")
+    before = moved(cluster)
     assert SIZE <= before
     cluster.work("ops", "cancel", operation)
     table.check(operation, "cancelled")
-    assert moved() - before < SIZE / 3
+    assert moved(cluster) - before < SIZE / 3
 
 
 @pytest.mark.extended

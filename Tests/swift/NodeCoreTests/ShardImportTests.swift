@@ -153,6 +153,33 @@ struct ShardImportTests {
         #expect(end(leadsIn: Term(7)) == nil)
     }
 
+    @Test func onlyTheLeaderReadsASourceThatWasFencedAgain() throws {
+        let (first, second) = (
+            Sequencer(time: 1, counter: 0, node: NodeID(1)),
+            Sequencer(time: 2, counter: 0, node: NodeID(1))
+        )
+        var state = GroupState(membership: .empty)
+        func refusal(floor: Sequencer) -> ErrorCode? {
+            let query = SliceQuery(
+                shard: shard.id, epoch: Epoch(3), from: [0], to: .end, floor: floor)
+            do throws(DatabaseError) {
+                _ = try SliceSelection(query, in: state, ingested: nil, leadsIn: nil)
+                return nil
+            } catch {
+                return error.code
+            }
+        }
+        #expect(refusal(floor: first) == .unavailable, "an empty replica cannot tell")
+        _ = try state.apply(
+            LogCommand.createShard(OwnedShard(shard: shard, partitioning: .range)), sequencer: first
+        )
+        _ = try state.apply(
+            ShardCommand.fence(shard.id, shard.epoch, to: GroupID(3)), sequencer: second)
+        #expect(refusal(floor: first) == .fenced)
+        #expect(refusal(floor: second) == nil)
+        #expect(refusal(floor: .zero) == nil)
+    }
+
     @Test func anImportThatHasNotBegunIsNotObsolete() throws {
         let (empty, state) = (GroupState(membership: .empty), try importing())
         #expect(!advance(0, 5).isObsolete(in: empty, applied: LogIndex(2)))

@@ -67,7 +67,13 @@ import Testing
     }
 
     /// A simulation that cannot fail shows nothing.
-    @Test(arguments: MigrationCanary.allCases) func findsWhatIsBroken(canary: MigrationCanary) {
+    @Test(arguments: MigrationCanary.allCases.filter { $0.copying == .logged })
+    func findsWhatIsBroken(canary: MigrationCanary) { expectViolation(with: canary) }
+
+    @Test(arguments: MigrationCanary.allCases.filter { $0.copying != .logged })
+    func findsBrokenSlices(canary: MigrationCanary) { expectViolation(with: canary) }
+
+    private func expectViolation(with canary: MigrationCanary) {
         for seed in 1...400 as ClosedRange<UInt64> {
             var simulation = MigrationSimulation(
                 seed: seed, canary: canary, copying: canary.copying)

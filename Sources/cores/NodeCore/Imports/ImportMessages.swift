@@ -14,10 +14,13 @@ public struct SliceQuery: Hashable, Sendable {
     public var since: Sequencer
     /// The leader of this term has sent the asker an `IngestedRange` that covers the query; else `.none`.
     public var loggedIn: Term
+    /// Unless zero, only a former owner that was fenced with this floor may answer. One that was revived and fenced
+    /// again may have other records, so only the leader reads it, and followers copy the leader.
+    public var floor: Sequencer
 
     public init(
         shard: ShardID, epoch: Epoch, from: Bytes, to: CopyPosition, since: Sequencer = .zero,
-        loggedIn: Term = .none
+        loggedIn: Term = .none, floor: Sequencer = .zero
     ) {
         self.shard = shard
         self.epoch = epoch
@@ -25,6 +28,7 @@ public struct SliceQuery: Hashable, Sendable {
         self.to = to
         self.since = since
         self.loggedIn = loggedIn
+        self.floor = floor
     }
 
     public func encoded() -> Bytes {
@@ -35,6 +39,7 @@ public struct SliceQuery: Hashable, Sendable {
         writer.write(to.key)
         writer.write(since)
         writer.write(loggedIn)
+        writer.write(floor)
         return writer.take()
     }
 
@@ -43,7 +48,7 @@ public struct SliceQuery: Hashable, Sendable {
             SliceQuery(
                 shard: try reader.read(), epoch: try reader.read(), from: try reader.readBytes(),
                 to: CopyPosition(try reader.readOptionalBytes()), since: try reader.readSequencer(),
-                loggedIn: try reader.read())
+                loggedIn: try reader.read(), floor: try reader.readSequencer())
         }
     }
 }

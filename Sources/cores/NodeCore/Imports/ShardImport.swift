@@ -33,6 +33,13 @@ public struct ImportContext: Sendable {
     }
 }
 
+extension SliceSize {
+    /// Bounds the memory of many imports into one disk. Each holds two slices.
+    public static func bytes(rate: UInt64, copied: UInt64, imports: Int) -> Int {
+        min(bytes(rate: rate, copied: copied), max(1 << 20, 4 * bytesMax / max(1, imports)))
+    }
+}
+
 /// Decides what to pull, ingest and log. It lives in memory only: the replicated cursor is the durable progress.
 /// Call `poll` after every event, and regularly. `Block` is opaque here.
 public struct ShardImport<Block: Sendable>: Sendable {
@@ -61,6 +68,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
     public let shard: ShardID
     public let epoch: Epoch
     private let isRestore: Bool
+    private let floor: Sequencer
     private let loggedBytesMax: Int
     private var since: Sequencer
     private var pipeline: SlicePipeline<Block>
@@ -73,7 +81,9 @@ public struct ShardImport<Block: Sendable>: Sendable {
     private var isIngesting = false
     private var isProposing = false
     private var wasLeader = false
-    private var retryAt = Instant.origin
+    /// The earliest next attempts after a failure.
+    private var pullAt = Instant.origin
+    private var ingestAt = Instant.origin
     /// The last one that was sent, or on a follower received.
     private var lease: (terms: ImportLease, at: Instant)?
     private var owesReport = false
@@ -84,6 +94,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
         shard = owned.shard.id
         epoch = owned.shard.epoch
         isRestore = owned.isRestoring
+        if case .importing(_, let given, _) = owned.phase { floor = given } else { floor = .zero }
         self.since = since
         self.loggedBytesMax = loggedBytesMax
         pipeline = SlicePipeline(at: owned.cursor)
@@ -106,7 +117,9 @@ public struct ShardImport<Block: Sendable>: Sendable {
     }
 
     public mutating func didFailToPull(retryAt time: Instant) {
-        (isPulling, retryAt) = (false, time)
+        (isPulling, pullAt) = (false, time)
+        // The only source may be a leader that waits for these records.
+        if usesSlices { pipeline.close() }
     }
 
     public mutating func didCheckpoint() { checkpoint = .done }
@@ -117,7 +130,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
     }
 
     public mutating func didFailToIngest(retryAt time: Instant) {
-        (isIngesting, retryAt) = (false, time)
+        (isIngesting, ingestAt) = (false, time)
     }
 
     /// The proposal was applied, or never will be.
@@ -199,7 +212,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
         to end: CopyPosition, loggedIn term: Term = .none, _ context: ImportContext,
         _ actions: inout [Action]
     ) {
-        guard !isPulling, context.hasRoom, context.now >= retryAt,
+        guard !isPulling, context.hasRoom, context.now >= pullAt,
             pipeline.closed.count < Self.window,
             pipeline.pulled < end, let from = pipeline.pulled.key
         else { return }
@@ -207,7 +220,8 @@ public struct ShardImport<Block: Sendable>: Sendable {
         actions.append(
             .pull(
                 SliceQuery(
-                    shard: shard, epoch: epoch, from: from, to: end, since: since, loggedIn: term)))
+                    shard: shard, epoch: epoch, from: from, to: end, since: since, loggedIn: term,
+                    floor: wasLeader ? .zero : floor)))
     }
 
     private mutating func write(_ context: ImportContext, _ actions: inout [Action]) {
@@ -216,7 +230,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
             checkpoint = .running
             actions.append(.checkpoint)
         }
-        guard checkpoint == .done, !isIngesting, context.now >= retryAt,
+        guard checkpoint == .done, !isIngesting, context.now >= ingestAt,
             let slice = pipeline.closed.first
         else { return }
         isIngesting = true

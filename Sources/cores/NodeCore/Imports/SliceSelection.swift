@@ -1,6 +1,7 @@
 // Which records a replica may send in answer to a pull.
 
 import KVBase
+import ReplicationCore
 import ShardCore
 
 /// The source is a replica of the fenced former owner, or a peer of the asker that has ingested the range.
@@ -22,10 +23,14 @@ public struct SliceSelection: Sendable {
     ) throws(DatabaseError) {
         let gone = DatabaseError(.fenced, "the records of shard \(query.shard) are no longer here")
         let early = DatabaseError(.unavailable, "the records of shard \(query.shard) are not ready")
-        guard let held = state.shards[query.shard] else { throw gone }
+        guard let held = state.shards[query.shard] else {
+            // A new replica has no shards yet.
+            throw state.applied.index == LogIndex.none ? early : gone
+        }
         let from = CopyPosition(query.from)
         switch held.phase {
-        case .fenced(_, _, let isWhole) where held.shard.epoch.next() == query.epoch:
+        case .fenced(_, let floor, let isWhole) where held.shard.epoch.next() == query.epoch:
+            guard query.floor == .zero || query.floor == floor else { throw gone }
             // The importer of a whole shard starts empty, so there is nothing to delete.
             includesTombstones = !isWhole
             end = query.to

@@ -14,7 +14,7 @@ public struct SliceSource: Hashable, Sendable {
 
 /// Stays with a source until it fails. A round ends when all have failed.
 public struct SliceSources: Sendable {
-    /// A new replica of the source also lacks the shard, so a refusal is not believed at once.
+    /// A replica that is far behind may also lack the shard, so a refusal is not believed at once.
     private static let patienceIfGone = Nanoseconds.seconds(1)
     /// Longer than a restart takes: the alternative is a copy of the whole group.
     private static let patience = Nanoseconds.seconds(20)

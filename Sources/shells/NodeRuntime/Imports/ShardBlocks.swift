@@ -8,6 +8,8 @@ import StorageAPI
 struct ShardBlockSource: BlockSource {
     /// Skipping a byte costs about this much less than copying it.
     private static let skipDiscount = 8
+    /// Ends a pull within a long run of deleted keys, before the puller times out.
+    private static let deletedMax = 100_000
 
     let selection: SliceSelection
     let store: StoreID
@@ -18,7 +20,8 @@ struct ShardBlockSource: BlockSource {
         var summary = SliceSummary(end: selection.end)
         var last: Bytes?
         var isDamaged = false
-        try view.scan(StorageLayout.range(store, selection.table, selection.range)) { key, value in
+        let stored = StorageLayout.range(store, selection.table, selection.range)
+        let stop = try view.scan(stored, passing: Self.deletedMax) { key, value in
             let routedKey = UnsafeRawBufferPointer(
                 rebasing: key[StorageLayout.keyPrefixByteCount...])
             if let last {
@@ -42,6 +45,10 @@ struct ShardBlockSource: BlockSource {
         }
         if isDamaged {
             throw DatabaseError(.storageFailed, "a record of table \(selection.table) is damaged")
+        }
+        if let stop {
+            let next = Bytes(stop[StorageLayout.keyPrefixByteCount...]) + [0]
+            if selection.range.contains(next) { summary.end = CopyPosition(next) }
         }
         return summary.encoded()
     }

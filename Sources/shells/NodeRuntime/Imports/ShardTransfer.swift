@@ -20,6 +20,8 @@ final class ShardTransfer {
     private var ingestion: TransferTask?
     private var proposal: (index: LogIndex, summary: SliceSummary)?
     private var pulledBytes: UInt64 = 0
+    /// As of the last pull.
+    private var importsOfDisk = 1
 
     init(_ owned: OwnedShard, for replica: GroupReplica) {
         self.owned = owned
@@ -63,7 +65,8 @@ final class ShardTransfer {
         let context = ImportContext(
             role: role, cursor: cursor, applied: replica.store.state.applied.index,
             hasRoom: hasRoom,
-            sliceBytes: SliceSize.bytes(rate: disk.scheduler.rate(of: .move), copied: pulledBytes),
+            sliceBytes: SliceSize.bytes(
+                rate: disk.scheduler.rate(of: .move), copied: pulledBytes, imports: importsOfDisk),
             now: replica.node.now)
         for action in core.poll(context) { perform(action) }
     }
@@ -95,6 +98,9 @@ final class ShardTransfer {
             return core.didFailToPull(retryAt: replica.node.now + Self.pullRetry)
         }
         pulledBytes += UInt64(pulled.summary.cost)
+        importsOfDisk = replica.node.replicas.elements.reduce(0) {
+            $1.disk === replica.disk ? $0 + $1.shardTransfers.count : $0
+        }
         core.didPull(pulled.blocks, pulled.summary)
         replica.shardTransfers.poll()
     }

@@ -25,6 +25,8 @@ final class ShardTransfers: TransferParty {
         store = replica.store.id
     }
 
+    var count: Int { transfers.count }
+
     // MARK: Other replicas
 
     func open(_ query: Bytes, for asker: NodeID) throws(DatabaseError) -> any BlockSource {
