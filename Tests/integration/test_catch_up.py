@@ -80,6 +80,7 @@ def test_a_returning_follower_receives_what_it_missed(cluster):
     assert from_snapshots == 0 and 3 * MIB < from_files <= 1.5 * 6 * MIB
 
 
+@pytest.mark.parametrize("cluster", [{"KVNODE_LOG_CHECKPOINT": "1MiB"}], indirect=True, ids=["1MiB"])
 def test_the_entries_survive_a_leader_change_and_restarts(cluster):
     absence = Absence(cluster)
     # More than a segment of the shared log, so that a restart does not find the entries there.
@@ -90,9 +91,9 @@ def test_the_entries_survive_a_leader_change_and_restarts(cluster):
         cluster.start(node)
     cluster.wait_until_caught_up_but(absence.away, 60)
     absence.transfer(successor)
-    absence.miss(2 * MIB)
+    absence.miss(4 * MIB)
     from_files, from_snapshots = absence.end()
-    assert from_snapshots == 0 and 36 * MIB < from_files <= 1.5 * 74 * MIB
+    assert from_snapshots == 0 and 36 * MIB < from_files <= 1.5 * 76 * MIB
 
 
 @pytest.mark.extended

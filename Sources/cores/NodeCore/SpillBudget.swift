@@ -8,10 +8,14 @@ public struct SpillBudget: Sendable {
     /// What all groups together may add. Negative if they keep too much.
     private let headroom: Int
 
-    /// `configured`: the setting `log.spill`. `used`: what all groups on the disk keep now.
-    public init(configured: Int, used: Int, totalBytes: UInt64, freeBytes: UInt64) {
+    /// `configured`: the setting `log.spill`. `used`: what all groups on the disk keep now. `shortfall`: what a
+    /// snapshot lacks to fit on the disk; the files make way if that helps.
+    public init(
+        configured: Int, used: Int, totalBytes: UInt64, freeBytes: UInt64, shortfall: UInt64 = 0
+    ) {
         let room = Int(clamping: freeBytes) - Int(DiskSpace.spare(of: totalBytes))
-        headroom = room < 0 ? -used : min(min(configured, Int(totalBytes / 10)) - used, room)
+        let makesWay = room < 0 || (shortfall > 0 && shortfall <= UInt64(used))
+        headroom = makesWay ? -used : min(min(configured, Int(totalBytes / 10)) - used, room)
     }
 
     /// The limit for a group that keeps `kept` bytes. Beyond the group's size a snapshot is cheaper; the size is

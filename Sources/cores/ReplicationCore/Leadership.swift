@@ -210,8 +210,8 @@ struct Leadership: Sendable {
         into effects: inout Effects
     ) -> LogIndex {
         var floor = commit
-        for follower in followers where follower.needsAbove >= max(oldest, LogIndex(1)) {
-            floor = min(floor, follower.needsAbove)
+        for follower in followers {
+            floor = min(floor, follower.needsAbove(oldest: max(oldest, LogIndex(1))) ?? floor)
         }
         for place in followers.indices {
             if let last = followers[place].announced, last.floor == floor,

@@ -53,8 +53,12 @@ public struct FollowerProgress: Sendable {
         self.activeAt = now
     }
 
-    /// It will ask for the entries above this; `.none` for a new replica that has not begun a snapshot.
-    var needsAbove: LogIndex { max(match, presumedMatch, keptFrom ?? .none) }
+    /// It may ask for the entries above the result. Nil if that is below `oldest`, where the leader's log starts.
+    func needsAbove(oldest: LogIndex) -> LogIndex? {
+        // One that requested a snapshot may still go on with the log instead.
+        let index = max(match, presumedMatch, match >= oldest ? LogIndex.none : keptFrom ?? .none)
+        return index >= oldest ? index : nil
+    }
 
     mutating func didSend(through last: LogIndex, bytes: Int, now: Instant) {
         next = last.next()
@@ -124,11 +128,17 @@ public struct FollowerProgress: Sendable {
     }
 
     /// Accepted an append, and holds `log` up to `index`.
-    mutating func accepted(upTo index: LogIndex, of log: EntryLog, now: Instant) {
+    mutating func accepted(
+        upTo index: LogIndex, of log: EntryLog, _ spilled: SpilledLog, now: Instant
+    ) {
+        let hasAdvanced = index > match
         matched(index, now: now)
         switch state {
         case .probe: replicate()
-        case .snapshot: if match >= log.compacted.index { replicate() }
+        case .snapshot:
+            if match >= (hasAdvanced ? spilled.start(with: log) : log.compacted.index) {
+                replicate()
+            }
         case .replicate: break
         }
     }

@@ -179,7 +179,7 @@ extension Replica {
             match <= log.lastIndex
         else { return }
         if accepted {
-            leadership?.followers[place].accepted(upTo: match, of: log, now: now)
+            leadership?.followers[place].accepted(upTo: match, of: log, retention.spilled, now: now)
             maybeCommit(now: now, into: &effects)
             // Commit may have ended the leadership or the follower's membership.
             guard let place = leadership?.place(of: from) else { return }

@@ -122,6 +122,8 @@ public struct Replica: Sendable {
     @inlinable public var lastPosition: LogPosition { log.last }
     /// The last position whose entry is no longer held.
     public var compacted: LogPosition { log.compacted }
+    /// The entries after it can be sent, from memory or from spill files.
+    public var logStart: LogIndex { retention.spilled.start(with: log) }
     /// In force: the latest one in the log, committed or not.
     public var membership: Membership { memberships.current }
     /// Payload bytes of the entries held in memory.

@@ -292,6 +292,20 @@ struct CatchUpTests {
         #expect(group.snapshots == [ReplicaID(3)])
     }
 
+    @Test func aFollowerThatRequestedASnapshotMayGoOnWithTheFiles() {
+        let group = afterAbsence()
+        let follower = group[3]
+        follower.stalledTickets = []
+        group.bringBack(3)
+        group.step(1, .snapshotRequested(by: ReplicaID(3)))
+        group.beat()
+        let tickets = follower.stalledTickets ?? []
+        follower.stalledTickets = nil
+        for ticket in tickets { group.step(3, .persisted(ticket)) }
+        group.beat()
+        #expect(follower.stored.applied == group[1].replica.lastPosition)
+    }
+
     @Test func aReplicaThatDroppedItsRecordsOwesItsLog() {
         let group = Group()
         let before = group[3].replica

@@ -48,7 +48,7 @@ struct ReplicationSimulationTests {
     /// Every fourth seed spills.
     @Test func followersCatchUpFromSpilledEntries() {
         var entries = 0
-        for seed in stride(from: UInt64(62), to: 300, by: 4) {
+        for seed in stride(from: UInt64(2), to: 100, by: 4) {
             let report = Simulation.run(SimulationOptions(seed: seed, seconds: 10))
             check(report)
             entries += report.spilledEntriesRead

@@ -53,10 +53,11 @@ final class LogSpills {
     func enforceLimits(on disk: Disk, of node: NodeServer) {
         // At shutdown all replicas stop, and the next process needs their files.
         guard !node.isStopping else { return }
+        let shortfall = kept.isEmpty ? 0 : Self.snapshotShortfall(on: disk, of: node)
         // The largest gives way first.
         for (owner, _) in kept.sorted(by: { $0.value > $1.value }) {
             if let replica = running(owner, in: node) {
-                updateLimit(of: replica)
+                updateLimit(of: replica, shortfall: shortfall)
             } else {
                 account(0, to: owner)
                 thread.submit { [files] in files.removeAll(of: owner) }
@@ -151,12 +152,24 @@ final class LogSpills {
         replica.step(.spill(.failed))
     }
 
-    private func updateLimit(of replica: GroupReplica) {
+    /// The fewest bytes that would let a waiting snapshot start; 0 if none waits.
+    private static func snapshotShortfall(on disk: Disk, of node: NodeServer) -> UInt64 {
+        let missing = node.replicas.elements.compactMap { replica -> UInt64? in
+            guard replica.disk === disk, let shortage = replica.fills.space.shortage else {
+                return nil
+            }
+            return shortage.neededBytes - min(shortage.neededBytes, shortage.availableBytes)
+        }
+        return missing.min() ?? 0
+    }
+
+    private func updateLimit(of replica: GroupReplica, shortfall: UInt64 = 0) {
         guard replica.isLed, replica.node.level >= .sixth else { return }
         let (size, store) = (replica.disk.size, replica.store)
         let budget = SpillBudget(
             configured: queuedBytes > Self.queuedBytesMax ? 0 : replica.node.settings.spillBytes,
-            used: keptBytes, totalBytes: size.totalBytes, freeBytes: size.freeBytes)
+            used: keptBytes, totalBytes: size.totalBytes, freeBytes: size.freeBytes,
+            shortfall: shortfall)
         let limit = budget.limit(kept: replica.core.retention.spilledBytes) {
             store.engine.estimatedBytes(in: [StorageLayout.range(store.id)])?.first
                 ?? store.engine.statistics.diskBytes
