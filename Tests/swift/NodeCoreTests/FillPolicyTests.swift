@@ -1,6 +1,7 @@
 import KVBase
 import NodeCore
 import ReplicationCore
+import ShardCore
 import Testing
 
 struct FillPolicyTests {
@@ -41,6 +42,61 @@ struct FillPolicyTests {
         #expect(room.verdict == .doesNotFit)
         room.engineKeepsSpace = true
         #expect(room.verdict == .fitsWithoutOldRecords)
+    }
+
+    @Test(arguments: ["none", "majority", "size", "pause", "another fill", "room"])
+    func anObstacleRestartsTheWaitBeforeRecordsAreDropped(obstacle: String) {
+        var admission = FillAdmission()
+        var firstDrop: UInt64?
+        for second: UInt64 in 1...9 {
+            let present = second == 3 ? obstacle : "none"
+            var lease = FillLease()
+            lease.groupBytes = 60 << 20
+            lease.hasMajority = present != "majority"
+            lease.isSizeComplete = present != "size"
+            lease.isPaused = present == "pause"
+            var room = FillRoom()
+            room.freeBytes = present == "room" ? 90 << 20 : 40 << 20
+            room.oldBytes = 60 << 20
+            admission.review(
+                lease, room: room, copiedBytes: 0, otherClaims: present == "another fill" ? 1 : 0,
+                now: at(second))
+            if admission.shouldDropRecords, firstDrop == nil { firstDrop = second }
+        }
+        let expected: UInt64 = obstacle == "none" ? 4 : 7
+        #expect(firstDrop == expected)
+    }
+
+    @Test func aCopyClaimsItsRestAndLeavesOtherClaimsAlone() {
+        let unit: UInt64 = 1 << 20
+        var (admission, lease, room) = (FillAdmission(), FillLease(), FillRoom())
+        (lease.groupBytes, room.freeBytes) = (60 * unit, 100 * unit)
+        admission.review(lease, room: room, copiedBytes: 0, otherClaims: 50 * unit, now: at(1))
+        #expect(admission.claimedBytes == 0 && admission.shortage != nil)
+        // A new leader has counted nothing yet.
+        lease.groupBytes = 0
+        admission.review(lease, room: room, copiedBytes: 20 * unit, otherClaims: 0, now: at(2))
+        #expect(admission.claimedBytes == 40 * unit)
+    }
+
+    @Test func onlyResponsiveVotersThatAreUpToDateMakeAMajority() {
+        let all = (UInt32(1)...5).map { Member(replica: ReplicaID($0), node: NodeID($0)) }
+        func renewed(
+            _ place: Int, match: UInt64 = 20, silence: UInt64 = 0, outgoing: [Member] = []
+        ) -> FillLease {
+            var lease = FillLease()
+            (lease.leader, lease.floor) = (ReplicaID(1), LogIndex(5))
+            lease.renew(
+                [.init(member: all[place], match: LogIndex(match), silence: .seconds(silence))],
+                in: Membership(voters: Array(all[..<3]), outgoing: outgoing, learners: [all[4]]),
+                logStart: LogIndex(10), memoryStart: LogIndex(20))
+            return lease
+        }
+        #expect(renewed(1).hasMajority && renewed(1).floor == LogIndex(10))
+        #expect(!renewed(1, match: 19).hasMajority)
+        #expect(renewed(1, silence: 2).followers.isEmpty)
+        #expect(!renewed(4).hasMajority && renewed(4).followers == [NodeID(5)])
+        #expect(!renewed(1, outgoing: [all[0], all[2], all[3]]).hasMajority)
     }
 
     @Test func aFailedSourceIsAvoidedWhileThereAreOthers() {

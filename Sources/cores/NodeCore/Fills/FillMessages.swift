@@ -91,6 +91,8 @@ public struct FillLease: Hashable, Sendable {
     public var followers: [NodeID] = []
     /// Estimated disk space of a replica.
     public var groupBytes: UInt64 = 0
+    /// Otherwise the leader has yet to count some shards.
+    public var isSizeComplete = false
     public var isPaused = false
     /// A majority responds and is up to date without the target.
     public var hasMajority = false
@@ -125,6 +127,7 @@ public enum FillNotice: Hashable, Sendable {
             writer.write(lease.floor)
             writer.write(list: lease.followers) { writer, node in writer.write(node) }
             writer.write(lease.groupBytes)
+            writer.write(lease.isSizeComplete)
             writer.write(lease.isPaused)
             writer.write(lease.hasMajority)
         case .progress(let lease, let view, let bytes):
@@ -166,6 +169,7 @@ public enum FillNotice: Hashable, Sendable {
                 (reader) throws(DatabaseError) in try reader.read(NodeID.self)
             }
             lease.groupBytes = min(try reader.readUInt64(), bytesMax)
+            lease.isSizeComplete = try reader.readBool()
             lease.isPaused = try reader.readBool()
             lease.hasMajority = try reader.readBool()
             self = .lease(lease)

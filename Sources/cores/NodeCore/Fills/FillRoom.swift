@@ -1,5 +1,8 @@
 // Whether the rest of a fill fits on the target's disk.
 
+import KVBase
+import ShardCore
+
 public struct FillRoom: Sendable {
     public enum Verdict: Sendable { case fits, fitsWithoutOldRecords, doesNotFit }
 
@@ -25,5 +28,42 @@ public struct FillRoom: Sendable {
         var after = self
         if engineKeepsSpace { after.reusableBytes += oldBytes } else { after.freeBytes += oldBytes }
         return neededBytes <= after.availableBytes ? .fitsWithoutOldRecords : .doesNotFit
+    }
+}
+
+/// Decides, lease by lease, whether a fill copies, waits, or first drops the replica's old records.
+public struct FillAdmission: Sendable {
+    /// Asked for even when the estimate of the group's size is used up.
+    private static let neededBytesMin: UInt64 = 1 << 20
+    /// A shorter lack of room, as during a compaction, costs no records.
+    private static let dropAfter = Nanoseconds.seconds(3)
+
+    /// What other fills must leave to this one; 0 while it may not copy.
+    public private(set) var claimedBytes: UInt64 = 0
+    public private(set) var shortage: SpaceShortage?
+    public private(set) var shouldDropRecords = false
+    private var groupBytes: UInt64 = 0
+    private var droppableSince: Instant?
+
+    public init() {}
+
+    /// Sets `room.neededBytes` itself. `copiedBytes`: the disk space of the copy so far. `otherClaims`: on the same disk.
+    public mutating func review(
+        _ lease: FillLease, room: FillRoom, copiedBytes: UInt64, otherClaims: UInt64, now: Instant
+    ) {
+        groupBytes = lease.isSizeComplete ? lease.groupBytes : max(groupBytes, lease.groupBytes)
+        var room = room
+        room.neededBytes = max(Self.neededBytesMin, groupBytes - min(groupBytes, copiedBytes))
+        let available = room.availableBytes - min(room.availableBytes, otherClaims)
+        let fits = room.neededBytes <= available
+        claimedBytes = fits ? room.neededBytes : 0
+        shortage =
+            fits ? nil : SpaceShortage(neededBytes: room.neededBytes, availableBytes: available)
+        // Other fills free their old records when they end.
+        let isDroppable =
+            room.verdict == .fitsWithoutOldRecords && otherClaims == 0 && lease.hasMajority
+            && lease.isSizeComplete && !lease.isPaused
+        droppableSince = isDroppable ? droppableSince ?? now : nil
+        shouldDropRecords = now - (droppableSince ?? now) >= Self.dropAfter
     }
 }

@@ -53,8 +53,11 @@ final class ChangeJournal {
         ).encode(into: &record)
         for range in changes.ingested { record.write(changedRange: range) }
         for applied in changes.commands {
-            guard let dropped = applied.effect.garbage?.shard else { continue }
-            record.write(changedRange: StorageLayout.range(store, dropped.table, dropped.range))
+            var affected = applied.effect.garbage
+            // Records that were ingested ahead of a cursor take effect then.
+            if case .shard(.adopt) = applied.command { affected = applied.effect.restored }
+            guard let shard = affected?.shard else { continue }
+            record.write(changedRange: StorageLayout.range(store, shard.table, shard.range))
         }
         changes.batch.forEachOperation { operation in
             switch operation {

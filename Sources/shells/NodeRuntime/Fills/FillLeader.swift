@@ -7,8 +7,6 @@ import ShardCore
 
 final class FillLeader {
     private static let silenceMax = Nanoseconds.seconds(20)
-    /// A follower that has not answered a heartbeat for so long is no source, and does not count for a majority.
-    private static let followerSilenceMax = Nanoseconds.seconds(1)
     private static let sizeInterval = Nanoseconds.seconds(2)
 
     private struct Order {
@@ -95,33 +93,31 @@ final class FillLeader {
     private func renew(_ target: ReplicaID) {
         guard var order = orders[target], replica.isLeader else { return }
         let now = replica.node.now
-        let floor = max(order.lease.floor, replica.core.compacted.index)
-        let following = replica.core.progress.filter { follower in
+        let replicating = replica.core.progress.compactMap { follower -> FillLease.Follower? in
             guard follower.state == .replicate, let heard = follower.acknowledgedAt else {
-                return false
+                return nil
             }
-            return follower.match >= floor && now - heard <= Self.followerSilenceMax
-        }.map(\.member)
-        let (membership, leader) = (replica.core.membership, replica.id)
-        order.lease.hasMajority = [membership.voters, membership.outgoing].allSatisfy { voters in
-            let count = voters.count { $0.replica == leader || following.contains($0) }
-            return voters.isEmpty || count > voters.count / 2
+            return .init(member: follower.member, match: follower.match, silence: now - heard)
         }
-        order.lease.floor = floor
-        order.lease.followers = following.map(\.node)
+        order.lease.renew(
+            replicating, in: replica.core.membership, logStart: replica.core.logStart,
+            memoryStart: replica.core.compacted.index)
         order.lease.isPaused = isHeld(target)
         if order.sizeDue <= now {
-            (order.lease.groupBytes, order.sizeDue) = (groupBytes, now + Self.sizeInterval)
+            (order.lease.groupBytes, order.lease.isSizeComplete) = groupSize
+            order.sizeDue = now + Self.sizeInterval
         }
         orders[target] = order
         replica.fills.send(.lease(order.lease), about: target, to: replica.nodeOf(target))
     }
 
     /// The lower of two estimates: the survey ignores compression, and the engine counts overwritten records.
-    private var groupBytes: UInt64 {
+    private var groupSize: (UInt64, isComplete: Bool) {
         let shards = replica.store.state.shards.elements
         let counted = shards.compactMap { replica.node.survey.reports[$0.shard.id]?.bytes }
         let (sum, stored) = (counted.reduce(0, +), replica.store.estimatedDiskBytes)
-        return counted.count == shards.count ? min(sum, stored ?? sum) : stored ?? sum
+        if let stored { return (counted.count == shards.count ? min(sum, stored) : stored, true) }
+        let reports = replica.node.survey.reports
+        return (sum, shards.allSatisfy { $0.phase != .owned || reports[$0.shard.id] != nil })
     }
 }

@@ -85,7 +85,9 @@ final class FillSource {
         kept = kept.filter { now - $0.value.usedAt < FillLease.duration }
         readers.expire(replica.core.membership, now: now)
         guard let journal = store.journal else { return }
-        let bytesMax = max(4 << 20, disk.lackOfRoom == nil ? disk.size.totalBytes / 20 : 0)
+        // Above what is written between two rounds of changes, unless the disk has no room even for that.
+        let share = disk.lackOfRoom == nil ? disk.size.totalBytes / 20 : 0
+        let bytesMax: UInt64 = disk.isSpent ? 4 << 20 : max(64 << 20, share)
         let isTooLarge = journal.untrimmedBytes > bytesMax
         if isTooLarge {
             replica.node.log.warning(

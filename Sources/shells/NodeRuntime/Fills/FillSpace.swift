@@ -8,66 +8,47 @@ import StorageAPI
 import SystemdSupport
 
 final class FillSpace {
-    /// Asked for even when the estimate of the group's size is used up.
-    private static let neededBytesMin: UInt64 = 1 << 20
-    /// A shorter lack of room, as during a compaction, costs no records.
-    private static let dropAfter = Nanoseconds.seconds(3)
-
     private unowned let replica: GroupReplica
-    /// While the copy does not fit.
-    private(set) var shortage: SpaceShortage?
+    private var admission = FillAdmission()
+    private var measurement: StoreMeasurement?
     /// Copies that have room on this disk, including this one.
     private(set) var fillCount = 1
     /// The replica must take no entries and no votes meanwhile.
     private(set) var isDroppingRecords = false
-    /// What other fills must leave to this one; 0 while it has no room.
-    private var claimedBytes: UInt64 = 0
-    private var droppableSince: Instant?
 
     init(_ replica: GroupReplica) { self.replica = replica }
 
-    /// Between two reviews a fast copy can use up a small disk.
-    var allowsPull: Bool { claimedBytes > 0 && room.availableBytes > 0 }
+    /// While the copy does not fit.
+    var shortage: SpaceShortage? { admission.shortage }
 
-    func release() { (shortage, claimedBytes, droppableSince) = (nil, 0, nil) }
+    /// Between two reviews a fast copy can use up a small disk.
+    var allowsPull: Bool { admission.claimedBytes > 0 && room.availableBytes > 0 }
+
+    func release() { (admission, measurement) = (FillAdmission(), nil) }
 
     /// Called with each lease, so that its word about the majority is fresh.
-    func review(_ lease: FillLease, copiedBytes: UInt64) {
+    func review(_ lease: FillLease, for copy: FillCopy) {
         let (node, disk) = (replica.node, replica.disk)
         let claims = node.replicas.elements.filter { $0.disk === disk && $0 !== replica }
-            .map(\.fills.space.claimedBytes).filter { $0 > 0 }
+            .map(\.fills.space.admission.claimedBytes).filter { $0 > 0 }
         fillCount = claims.count + 1
+        let wasShort = shortage != nil
         var room = room
-        room.neededBytes = max(
-            Self.neededBytesMin, lease.groupBytes - min(lease.groupBytes, copiedBytes))
-        let available = room.availableBytes - min(room.availableBytes, claims.reduce(0, +))
-        guard room.neededBytes > available else {
-            release()
-            claimedBytes = room.neededBytes
-            return
-        }
-        if shortage == nil {
+        if wasShort { room.oldBytes = measureOldRecords() } else { measurement = nil }
+        let stored = replica.store.engine.estimatedBytes(in: [StorageLayout.records(copy.store)])
+        admission.review(
+            lease, room: room, copiedBytes: stored?.first ?? copy.pipeline.pulled.bytes,
+            otherClaims: claims.reduce(0, +), now: node.now)
+        if let shortage, !wasShort {
             node.log.warning(
                 "a snapshot does not fit on the disk",
                 [
                     LogField("group", replica.group), LogField("path", disk.path),
-                    LogField("needed_bytes", room.neededBytes),
-                    LogField("available_bytes", available),
+                    LogField("needed_bytes", shortage.neededBytes),
+                    LogField("available_bytes", shortage.availableBytes),
                 ])
         }
-        claimedBytes = 0
-        shortage = SpaceShortage(neededBytes: room.neededBytes, availableBytes: available)
-        room.oldBytes = oldBytes(ofGroup: lease.groupBytes)
-        // Other fills free their old records when they end.
-        guard room.verdict == .fitsWithoutOldRecords, claims.isEmpty, lease.hasMajority,
-            !lease.isPaused, replica.store.garbage.isEmpty
-        else {
-            droppableSince = nil
-            return
-        }
-        let since = droppableSince ?? node.now
-        droppableSince = since
-        if node.now - since >= Self.dropAfter { dropRecords() }
+        if admission.shouldDropRecords { dropRecords() }
     }
 
     private var room: FillRoom {
@@ -84,11 +65,13 @@ final class FillSpace {
         return room
     }
 
-    /// Where the engine cannot tell, the replica is taken to be as large as its group.
-    private func oldBytes(ofGroup groupBytes: UInt64) -> UInt64 {
+    /// 0 while garbage is being deleted, which may make room by itself.
+    private func measureOldRecords() -> UInt64 {
         let store = replica.store
-        guard store.state.shards.count > 0 else { return 0 }
-        return store.estimatedDiskBytes ?? min(groupBytes, store.engine.statistics.liveBytesOnDisk)
+        guard store.state.shards.count > 0, store.garbage.isEmpty else { return 0 }
+        if let estimate = store.estimatedDiskBytes { return estimate }
+        if measurement?.store != store.id { measurement = StoreMeasurement(replica) }
+        return measurement?.bytes ?? 0
     }
 
     /// Leaves the replica as if its engine were put back from an empty copy: it votes as if it still had its log, and
@@ -110,7 +93,7 @@ final class FillSpace {
                 replica.backlog.removeAll()
                 replica.step(.recordsDropped(membership))
             }
-            isDroppingRecords = true
+            (isDroppingRecords, measurement) = (true, nil)
         } catch {
             disk.report(error)
         }

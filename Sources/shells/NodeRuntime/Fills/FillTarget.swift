@@ -86,7 +86,7 @@ final class FillTarget {
         replica.dropPushedSnapshot()
         if copy == nil { begin(into: replica.disk.allocateStore(), from: FillProgress()) }
         guard case .copying = phase, let copy else { return }
-        space.review(lease, copiedBytes: copy.pipeline.pulled.bytes)
+        space.review(lease, for: copy)
         if !hasLoggedStart, allowance != nil {
             hasLoggedStart = true
             replica.node.log.notice(

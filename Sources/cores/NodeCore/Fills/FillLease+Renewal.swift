@@ -1,0 +1,36 @@
+// What a leader tells the target of a fill about its log and its other followers.
+
+import KVBase
+import ReplicationCore
+
+extension FillLease {
+    /// A follower that is being sent entries.
+    public struct Follower: Sendable {
+        var member: Member
+        var match: LogIndex
+        /// Since the last heartbeat that it has answered.
+        var silence: Nanoseconds
+
+        public init(member: Member, match: LogIndex, silence: Nanoseconds) {
+            (self.member, self.match, self.silence) = (member, match, silence)
+        }
+    }
+
+    private static let silenceMax = Nanoseconds.seconds(1)
+
+    /// The leader has the entries after `logStart`, and those after `memoryStart` in memory.
+    public mutating func renew(
+        _ replicating: [Follower], in membership: Membership, logStart: LogIndex,
+        memoryStart: LogIndex
+    ) {
+        floor = max(floor, logStart)
+        let (needed, leader) = (max(floor, memoryStart), leader)
+        let upToDate = replicating.filter { $0.match >= needed && $0.silence <= Self.silenceMax }
+            .map(\.member)
+        followers = upToDate.map(\.node)
+        hasMajority = [membership.voters, membership.outgoing].allSatisfy { voters in
+            let count = voters.count { $0.replica == leader || upToDate.contains($0) }
+            return voters.isEmpty || count > voters.count / 2
+        }
+    }
+}

@@ -1,0 +1,56 @@
+// Adds up the records of a store in the background, for an engine that cannot estimate their size.
+
+import KVBase
+import NodeCore
+
+/// Ends when it is released.
+final class StoreMeasurement {
+    let store: StoreID
+    /// So far, and therefore a lower bound.
+    private(set) var bytes: UInt64 = 0
+    private unowned let replica: GroupReplica
+
+    init(_ replica: GroupReplica) {
+        self.replica = replica
+        store = replica.store.id
+        request(StorageLayout.records(store))
+    }
+
+    private func request(_ range: KeyRange) {
+        replica.disk.scheduler.request(.repair) { [weak self] grant in
+            self?.measure(range, bytesMax: grant.bytes)
+        }
+    }
+
+    private func measure(_ range: KeyRange, bytesMax: Int) {
+        let (disk, taken) = (replica.disk, replica.store)
+        let view = Result { () throws(DatabaseError) in try StoreView(of: taken) }
+        replica.node.surveys.fetch(on: disk.transferThreads.reader) {
+            Result { () throws(DatabaseError) in try Self.read(range, of: view.get(), bytesMax) }
+        } then: { [weak self] (result: Result<(Int, Bytes?), DatabaseError>) in
+            switch result {
+            case .failure(let error):
+                disk.report(error)
+                self?.request(range)
+            case .success((let read, let last)):
+                disk.scheduler.charge(.repair, bytes: read)
+                self?.bytes += UInt64(read)
+                if let last { self?.request(KeyRange(start: last + [0], end: range.end)) }
+            }
+        }
+    }
+
+    /// Returns the bytes, and the last key unless the range has ended.
+    private static func read(
+        _ range: KeyRange, of view: StoreView, _ bytesMax: Int
+    ) throws(DatabaseError) -> (Int, Bytes?) {
+        var bytes = 0
+        var last: Bytes?
+        let passed = try view.scan(range) { key, value in
+            bytes += key.count + value.count
+            if bytes >= bytesMax { last = Bytes(key) }
+            return last == nil
+        }
+        return (bytes, last ?? passed)
+    }
+}
