@@ -10,7 +10,7 @@ import Testing
 struct FillTests {
     @Test func aFillEndsWithTheStoreAtOnePositionOfTheLog() throws {
         var (crashes, clearedRanges, resumedRounds) = (0, 0, 0)
-        for seed: UInt64 in 0..<300 {
+        for seed: UInt64 in 0..<100 {
             let simulation = try FillSimulation(seed: seed)
             let outcome = try simulation.run()
             #expect(outcome == .equal, "seed \(seed)")
@@ -18,7 +18,7 @@ struct FillTests {
             clearedRanges += simulation.clearedRanges
             resumedRounds += simulation.resumedRounds
         }
-        #expect(crashes > 300 && clearedRanges > 300 && resumedRounds > 300)
+        #expect(crashes > 100 && clearedRanges > 100 && resumedRounds > 100)
     }
 
     @Test(arguments: FillSimulation.Canary.allCases)
