@@ -11,11 +11,13 @@ public struct CopyRates: Sendable {
 
     /// With fewer bytes, fixed costs such as waiting for a heartbeat dominate a short time.
     private static let significantBytes: UInt64 = 8 << 20
+    /// Keeps the arithmetic from overflowing, whatever nodes report.
+    private static let bytesMax: UInt64 = 1 << 50
 
     /// Nil if the sample is too small.
     static func rate(of bytes: UInt64, in time: Nanoseconds) -> UInt64? {
         guard time >= .milliseconds(bytes < significantBytes ? 900 : 250) else { return nil }
-        return max(1, bytes * 1_000 / (time.count / 1_000_000))
+        return max(1, min(bytes, bytesMax) * 1_000 / (time.count / 1_000_000))
     }
 
     mutating func didVerify(_ bytes: UInt64, in time: Nanoseconds) {
@@ -27,14 +29,15 @@ public struct CopyRates: Sendable {
     public func seconds(toCopy bytes: UInt64, at rate: UInt64, verify verified: UInt64 = 0)
         -> UInt64
     {
-        let time = Double(bytes) / Double(rate) + timeToVerify(verified, copiedAt: rate)
-        return max(1, UInt64(time.rounded()))
+        Self.rounded(
+            milliseconds: Self.milliseconds(for: bytes, at: rate)
+                + millisecondsToVerify(verified, copiedAt: rate))
     }
 
     /// Of a verification that has run for `elapsed`.
     public func seconds(toVerify bytes: UInt64, after elapsed: Nanoseconds) -> UInt64 {
-        let left = timeToVerify(bytes, copiedAt: shard ?? 0) - Double(elapsed.count) / 1e9
-        return UInt64(max(1, left.rounded()))
+        let total = millisecondsToVerify(bytes, copiedAt: shard ?? 0)
+        return Self.rounded(milliseconds: total - min(total, elapsed.count / 1_000_000))
     }
 
     /// To copy and verify a shard.
@@ -51,7 +54,15 @@ public struct CopyRates: Sendable {
 
     /// Until one was timed, it is assumed to take a quarter of the copy's time, since it only reads. A slow copy
     /// is probably held back by `copy.rate`, which does not apply to it.
-    private func timeToVerify(_ bytes: UInt64, copiedAt rate: UInt64) -> Double {
-        Double(bytes) / Double(verification ?? max(4 * rate, 96 << 20))
+    private func millisecondsToVerify(_ bytes: UInt64, copiedAt rate: UInt64) -> UInt64 {
+        Self.milliseconds(for: bytes, at: verification ?? max(4 * rate, 96 << 20))
+    }
+
+    private static func milliseconds(for bytes: UInt64, at rate: UInt64) -> UInt64 {
+        min(bytes, bytesMax) * 1_000 / max(1, rate)
+    }
+
+    private static func rounded(milliseconds: UInt64) -> UInt64 {
+        max(1, (milliseconds + 500) / 1_000)
     }
 }
