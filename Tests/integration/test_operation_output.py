@@ -122,12 +122,11 @@ def test_no_time_is_named_where_nothing_moves(entry, words):
     assert not any(" left" in line and "unknown" not in line for line in lines), lines
 
 
-def test_a_throttled_copy_shows_its_pace_and_no_end():
+def test_a_throttled_copy_shows_its_pace_and_its_end():
     progress = Progress((0, copying(4 * MIB, throttled=True)), (2, operation("done")))
     with FakeController(ops_show=progress) as fake:
         lines, _, _ = screens(fake, "ops", "watch", "7")
-    assert re.search(r"MiB/s, throttled$", lines[-1]), lines
-    assert not any("left" in line for line in lines), lines
+    assert re.search(r"MiB/s, .* left, throttled$", lines[-1]), lines
 
 
 def test_a_narrow_terminal_cuts_the_line():

@@ -141,9 +141,11 @@ public struct IOBudget: Sendable {
         return max(1, min(limit, rate * kind.discount))
     }
 
-    /// Client latency or a higher class holds it back.
+    /// Client latency or a higher class holds it back. A copy that leaves its rate unused is slow for another reason.
     public func isThrottled(_ kind: IOClass) -> Bool {
-        rate(of: kind) < min(Self.fullSpeed, limit(of: kind, peerLimit: self[kind].peerLimit))
+        let rate = rate(of: kind)
+        return self[kind].used.rate >= rate / 2
+            && rate < min(Self.fullSpeed, limit(of: kind, peerLimit: self[kind].peerLimit))
     }
 
     /// The most to serve in one answer. A receiver learns this node's limit only from that answer.

@@ -117,6 +117,6 @@ struct OperationWatch {
         guard let pace = OperationReport.pace(operation) else {
             return isThrottled ? "throttled" : "time left unknown"
         }
-        return isThrottled ? "\(pace.rate), throttled" : "\(pace.rate), \(pace.left)"
+        return "\(pace.rate), \(pace.left)" + (isThrottled ? ", throttled" : "")
     }
 }

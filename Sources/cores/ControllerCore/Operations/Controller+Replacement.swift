@@ -157,7 +157,9 @@ extension Controller {
         let (start, present) = (status.record.changedAt + silence.count / 1_000_000, wallClock(now))
         let stored = min(
             present - min(present, start), NewReplicaWatch.patienceMax.count / 1_000_000)
-        return max(status.copied.runningTime, .milliseconds(stored))
+        // The stored time includes pauses. No repair is paced below 8 MiB/s.
+        let plausible = status.copied.bytes / ((8 << 20) / 1_000)
+        return max(status.copied.runningTime, .milliseconds(min(stored, plausible)))
     }
 
     /// Why a new replica will never be ready, or nil.

@@ -110,7 +110,7 @@ extension Controller {
         }
         if serving(work.target) == nil { operations.copy(id, now: now) { $0.interrupt() } }
         if let report {
-            if report.bytes != status.reached || report.isThrottled {
+            if report.bytes != status.reached {
                 operations.update(id) { status in
                     status.reached = report.bytes
                     status.reachedAt = now
@@ -122,10 +122,11 @@ extension Controller {
             if !report.isWhole {
                 let silence = (now - status.reachedAt).count / 1_000_000_000
                 return operations.note(
-                    report.isThrottled
-                        ? "the copy rests: requests on the nodes involved take too long"
-                        : now - status.reachedAt > settings.stallTimeout
-                            ? "nothing was copied for \(silence) s" : "", of: id)
+                    report.bytes == status.reached && now - status.reachedAt > settings.stallTimeout
+                        ? "nothing was copied for \(silence) s"
+                        : report.isThrottled
+                            ? "the copy rests: requests on the nodes involved take too long" : "",
+                    of: id)
             }
         } else {
             guard serving(work.target) != nil else {

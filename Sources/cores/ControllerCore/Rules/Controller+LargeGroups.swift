@@ -5,7 +5,10 @@ import ShardCore
 
 extension Controller {
     mutating func relieveLargeGroups(now: Instant, into effects: inout ControllerEffects) {
-        guard mode(of: .largeShard) != .off, hasRoomToAct(.largeShard) else { return }
+        // Below that level, moves go through the log.
+        guard level >= .sixth, mode(of: .largeShard) != .off, hasRoomToAct(.largeShard) else {
+            return
+        }
         // One plan in a look: each walks over all shards.
         let next = largeGroups.first { large in
             let id = large.group

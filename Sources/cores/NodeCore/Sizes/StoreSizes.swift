@@ -136,6 +136,15 @@ public struct StoreSizes: Sendable {
 
     public var isSurveying: Bool { entries.contains { $0.pass != nil } }
 
+    /// What the scheduler is charged for a step that read `bytes`. Its cap is meant for rescans, which never end. A first
+    /// count gets four times that rate, because the shard has no size and no expiry sweep until then.
+    public func charge(forReading bytes: Int) -> Int {
+        let isFirst = entries.contains {
+            $0.pass != nil && !$0.segments.all.allSatisfy(\.isCounted)
+        }
+        return isFirst ? bytes / 4 : bytes
+    }
+
     /// Called once a second. Begins a pass over each owned shard that has changed or holds something expired.
     public mutating func tick(at time: Moment) {
         self.time = time

@@ -60,8 +60,9 @@ final class DiskScheduler {
     }
 
     /// Records what a step really used. Charging zero bytes hands an unused grant to the next in line at once.
-    func charge(_ kind: IOClass, bytes: Int, peer: PeerLoad? = nil) {
-        budget.charge(kind, bytes: bytes, peer: peer, now: EventLoop.monotonicNow())
+    /// `cost`: what counts against the budget, if not all of `bytes`.
+    func charge(_ kind: IOClass, bytes: Int, cost: Int? = nil, peer: PeerLoad? = nil) {
+        budget.charge(kind, bytes: cost ?? bytes, peer: peer, now: EventLoop.monotonicNow())
         metrics.bytes[kind.rawValue].increment(by: UInt64(max(0, bytes)))
         scheduleDispatch()
     }

@@ -86,7 +86,9 @@ extension NodeServer {
     }
 
     private func endSurveyStep(of replica: GroupReplica, _ scans: [SegmentScan]) {
-        replica.disk.scheduler.charge(.scan, bytes: scans.reduce(0) { $0 + $1.chargedBytes })
+        let bytes = scans.reduce(0) { $0 + $1.chargedBytes }
+        replica.disk.scheduler.charge(
+            .scan, bytes: bytes, cost: replica.store.sizes.charge(forReading: bytes))
         for scan in scans { replica.store.sizes.didSurvey(scan) }
         survey.endStep(of: replica.group)
         requestSurveyStep(of: replica)
