@@ -35,6 +35,7 @@ class Table:
         self.cluster, self.client = cluster, cluster.redis(timeout=30)
         self.random, self.records = random.Random(1), {}
         self.client.execute_command("KV.CREATE", "t", "ENGINE", engine)
+        self.group = cluster.group_of("t")["id"]
 
     def put(self, mebibytes):
         for first in range(0, 16 * mebibytes, 16):
@@ -57,7 +58,7 @@ class Table:
     def check(self, node):
         self.cluster.wait_until_equal(60)
         wait_for(lambda: self.cluster.group_of("t")["leader"] == node
-                 or self.cluster.kvctl("transfer", 1, node, "--wait").returncode == 0, what=f"{node} as leader")
+                 or self.cluster.kvctl("transfer", self.group, node, "--wait").returncode == 0, what=f"{node} as leader")
         held = dict(self.client.hscan_iter("t", count=16))
         assert not [key for key in held.keys() | self.records.keys() if held.get(key) != self.records.get(key)]
 
@@ -77,7 +78,7 @@ def progress_files(cluster, node):
 
 def start_replace(cluster, table):
     """Returns the operation once its copy has stored some progress."""
-    operation = cluster.json("replace", "--group", 1, "--replica", table.followers()[0], "--no-wait")["id"]
+    operation = cluster.json("replace", "--group", table.group, "--replica", table.followers()[0], "--no-wait")["id"]
     wait_for(lambda: copied(cluster, "node-4") > 10 * MIB, what="a part of the copy")
     return operation
 
