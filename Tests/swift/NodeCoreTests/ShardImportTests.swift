@@ -153,7 +153,30 @@ struct ShardImportTests {
         #expect(end(leadsIn: Term(7)) == nil)
     }
 
-    @Test func onlyTheLeaderReadsASourceThatWasFencedAgain() throws {
+    @Test func aReversalOmitsRecordsOnlyUpToTheFloorOfTheImport() throws {
+        let first = Sequencer(time: 1, counter: 0, node: NodeID(1))
+        let second = Sequencer(time: 2, counter: 0, node: NodeID(1))
+        var state = GroupState(membership: .empty)
+        var hints = ImportHints()
+        let activate = ShardCommand.activate(shard, .range, from: GroupID(1), floor: first)
+        let fence = ShardCommand.fence(shard.id, shard.epoch, to: GroupID(1))
+        for command in [activate, fence, fence] {
+            let before = state.shards[shard.id]
+            _ = try state.apply(command, sequencer: second)
+            hints.didChange(shard.id, from: before, to: state.shards[shard.id])
+        }
+        func allows(_ known: ImportHints, since: Sequencer) -> Bool {
+            let query = SliceQuery(
+                shard: shard.id, epoch: Epoch(3), from: [0], to: .end, since: since)
+            return (try? known.checkSince(of: query, in: state)) != nil
+        }
+        #expect(allows(hints, since: first))
+        #expect(!allows(hints, since: second))
+        #expect(!allows(ImportHints(), since: first))
+        #expect(allows(ImportHints(), since: .zero))
+    }
+
+    @Test func aSourceThatWasFencedAgainRefusesSlices() throws {
         let (first, second) = (
             Sequencer(time: 1, counter: 0, node: NodeID(1)),
             Sequencer(time: 2, counter: 0, node: NodeID(1))
@@ -175,7 +198,7 @@ struct ShardImportTests {
         )
         _ = try state.apply(
             ShardCommand.fence(shard.id, shard.epoch, to: GroupID(3)), sequencer: second)
-        #expect(refusal(floor: first) == .fenced)
+        #expect(refusal(floor: first) == .refused)
         #expect(refusal(floor: second) == nil)
         #expect(refusal(floor: .zero) == nil)
     }

@@ -10,6 +10,8 @@ public struct ImportHints: Sendable {
         case noTombstones
         /// A reversed move: the group had the whole shard when it was fenced with this floor.
         case wholeThrough(Sequencer)
+        /// The other side of a reversed move: the import that was fenced had this floor.
+        case importedThrough(Sequencer)
     }
 
     /// For look-up only.
@@ -19,6 +21,12 @@ public struct ImportHints: Sendable {
 
     /// A command has turned the shard `before` into `after`.
     public mutating func didChange(_ id: ShardID, from before: OwnedShard?, to after: OwnedShard?) {
+        if case .fenced = after?.phase {
+            if case .importing(_, let floor, _) = before?.phase {
+                hints[id] = .importedThrough(floor)
+            }
+            return
+        }
         guard after?.isImporting == true else {
             hints[id] = nil
             return
@@ -42,5 +50,15 @@ public struct ImportHints: Sendable {
     /// See `SliceQuery.since`.
     public func since(_ id: ShardID) -> Sequencer {
         if case .wholeThrough(let floor) = hints[id] { floor } else { .zero }
+    }
+
+    /// Throws `.refused` unless a fenced source can rely on `query.since`. An asker that was revived and fenced again
+    /// names a later floor, and lacks what this group wrote before it.
+    public func checkSince(of query: SliceQuery, in state: GroupState) throws(DatabaseError) {
+        guard query.since != .zero, case .fenced = state.shards[query.shard]?.phase,
+            hints[query.shard] != Hint.importedThrough(query.since)
+        else { return }
+        throw DatabaseError(
+            .refused, "cannot tell which records of shard \(query.shard) the other group lacks")
     }
 }

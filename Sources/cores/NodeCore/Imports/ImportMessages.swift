@@ -15,7 +15,7 @@ public struct SliceQuery: Hashable, Sendable {
     /// The leader of this term has sent the asker an `IngestedRange` that covers the query; else `.none`.
     public var loggedIn: Term
     /// Unless zero, only a former owner that was fenced with this floor may answer. One that was revived and fenced
-    /// again may have other records, so only the leader reads it, and followers copy the leader.
+    /// again may have other records, and all slices of a range must be equal.
     public var floor: Sequencer
 
     public init(

@@ -102,6 +102,9 @@ public struct ShardImport<Block: Sendable>: Sendable {
 
     public var ingested: Range<CopyPosition> { pipeline.ingested }
 
+    /// As of the last poll, the cursor has passed all that was pulled.
+    public var isDrained: Bool { pipeline.open == nil && pipeline.ends.isEmpty }
+
     /// Whether the entry may be appended. `cursor`: as applied here.
     public func covers(_ range: IngestedRange, cursor: CopyPosition) -> Bool {
         let from = max(CopyPosition(range.from), cursor)
@@ -121,6 +124,9 @@ public struct ShardImport<Block: Sendable>: Sendable {
         // The only source may be a leader that waits for these records.
         if usesSlices { pipeline.close() }
     }
+
+    /// No more records will come. Those pulled so far are kept, because a peer may have ingested them.
+    public mutating func didExhaustSources() { pipeline.close() }
 
     public mutating func didCheckpoint() { checkpoint = .done }
 
@@ -221,7 +227,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
             .pull(
                 SliceQuery(
                     shard: shard, epoch: epoch, from: from, to: end, since: since, loggedIn: term,
-                    floor: wasLeader ? .zero : floor)))
+                    floor: floor)))
     }
 
     private mutating func write(_ context: ImportContext, _ actions: inout [Action]) {

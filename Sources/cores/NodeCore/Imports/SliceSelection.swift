@@ -17,7 +17,8 @@ public struct SliceSelection: Sendable {
     private var includesTombstones = true
 
     /// `ingested`: what this replica has ingested of the shard. `leadsIn`: its term, if it is the leader.
-    /// Throws `.fenced` if the records are no longer here, and `.unavailable` if they may still come.
+    /// Throws `.fenced` if the records are no longer here, `.unavailable` if they may still come, and `.refused` if
+    /// they must be copied through the log.
     public init(
         _ query: SliceQuery, in state: GroupState, ingested: Range<CopyPosition>?, leadsIn: Term?
     ) throws(DatabaseError) {
@@ -30,7 +31,9 @@ public struct SliceSelection: Sendable {
         let from = CopyPosition(query.from)
         switch held.phase {
         case .fenced(_, let floor, let isWhole) where held.shard.epoch.next() == query.epoch:
-            guard query.floor == .zero || query.floor == floor else { throw gone }
+            guard query.floor == .zero || query.floor == floor else {
+                throw DatabaseError(.refused, "shard \(query.shard) was fenced again")
+            }
             // The importer of a whole shard starts empty, so there is nothing to delete.
             includesTombstones = !isWhole
             end = query.to

@@ -25,12 +25,10 @@ extension GroupReplica {
 
     /// Called every tick on the leader, and on every replica when a shard or a cursor has changed.
     func continueCopies() {
-        if node.level < .sixth {
-            continueChunks()
-        } else {
-            copies.chunks.removeAll()
-        }
-        shardTransfers.poll()
+        let transfers = shardTransfers
+        copies.chunks.removeAll { !transfers.usesLog($0.shard) }
+        continueChunks()
+        transfers.poll()
     }
 
     /// The cursor has passed these records.

@@ -19,6 +19,10 @@ final class ShardPuller {
     private var task: TransferTask?
     private var problem = "no replica of the source is known"
     private var hasWarned = false
+    /// Since the last successful pull.
+    private var wasRefused = false
+    /// As the leader, it found that the former owner refuses slices and that no peer has any more.
+    private(set) var needsLog = false
 
     init(_ owned: OwnedShard, for replica: GroupReplica) {
         self.owned = owned
@@ -79,12 +83,13 @@ final class ShardPuller {
                 let checked = try ShardBlocks(pulled, answering: query, in: owned.shard.range)
                 replica.disk.scheduler.charge(kind, bytes: checked.summary.cost, peer: pulled.load)
                 sources.didSucceed()
-                hasWarned = false
+                (hasWarned, wasRefused, needsLog) = (false, false, false)
                 completion(checked)
             } catch {
                 let isOrigin = owned.isRestoring || source.group != replica.group
                 if isOrigin { problem = error.message }
-                sources.didFail(source, isGone: isOrigin && error.code == .fenced)
+                if source.group != replica.group, error.code == .refused { wasRefused = true }
+                sources.didFail(source, isGone: wasRefused || isOrigin && error.code == .fenced)
                 ask(query, bytesMax: bytesMax, completion)
             }
         }
@@ -92,13 +97,16 @@ final class ShardPuller {
 
     /// Pulls go on all the same: a source may return before the group is copied.
     private func giveUp(_ query: SliceQuery) {
-        if !exchange(&hasWarned, with: true) {
-            replica.node.log.notice(
-                "no replica can send the records of a shard",
-                [
-                    LogField("shard", query.shard), LogField("group", replica.group),
-                    LogField("reason", problem),
-                ])
+        let fields = [
+            LogField("shard", query.shard), LogField("group", replica.group),
+            LogField("reason", problem),
+        ]
+        if wasRefused, replica.isLeader {
+            if !exchange(&needsLog, with: true) {
+                replica.node.log.notice("the rest of a shard is copied through the log", fields)
+            }
+        } else if !exchange(&hasWarned, with: true) {
+            replica.node.log.notice("no replica can send the records of a shard", fields)
         }
         if query.loggedIn != Term.none { replica.fills.requestFill() }
     }

@@ -32,6 +32,9 @@ final class ShardTransfer {
             loggedBytesMax: RecordBlock.bytesTarget)
     }
 
+    /// The leader logs the remaining records.
+    var usesLog: Bool { puller.needsLog && core.isDrained && proposal == nil }
+
     func cancel() {
         puller.cancel()
         ingestion?.cancel()
@@ -95,6 +98,7 @@ final class ShardTransfer {
 
     private func didPull(_ pulled: ShardBlocks?) {
         guard let pulled else {
+            if puller.needsLog { core.didExhaustSources() }
             return core.didFailToPull(retryAt: replica.node.now + Self.pullRetry)
         }
         pulledBytes += UInt64(pulled.summary.cost)

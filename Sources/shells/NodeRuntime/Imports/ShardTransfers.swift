@@ -6,6 +6,7 @@ import NodeCore
 import ReplicationCore
 import ShardCore
 import StorageAPI
+import SystemdSupport
 
 /// Starts and ends a `ShardTransfer` for each import, gates the log on them, and serves pulls. Owned by the loop.
 final class ShardTransfers: TransferParty {
@@ -27,6 +28,11 @@ final class ShardTransfers: TransferParty {
 
     var count: Int { transfers.count }
 
+    /// Whether the leader copies the shard through the log instead.
+    func usesLog(_ shard: ShardID) -> Bool {
+        replica.node.level < .sixth || transfers[shard]?.usesLog == true
+    }
+
     // MARK: Other replicas
 
     func open(_ query: Bytes, for asker: NodeID) throws(DatabaseError) -> any BlockSource {
@@ -37,6 +43,7 @@ final class ShardTransfers: TransferParty {
         let selection = try SliceSelection(
             query, in: replica.store.state, ingested: transfers[query.shard]?.core.ingested,
             leadsIn: replica.isLeader ? replica.core.term : nil)
+        try replica.store.contents.importHints.checkSince(of: query, in: replica.store.state)
         return ShardBlockSource(
             selection: selection, store: store, view: try replica.store.engine.snapshot())
     }
@@ -86,6 +93,18 @@ final class ShardTransfers: TransferParty {
             transfer.cancel()
             transfers[shard] = nil
         }
+        if replica.node.level >= .sixth, state.membership.all.count > 1 { reportAdoptions() }
+    }
+
+    /// Adopting a partial copy exposes whatever each replica has ingested above the cursor.
+    private func reportAdoptions() {
+        for applied in replica.store.changes.commands {
+            guard case .shard(.adopt) = applied.command, let partial = applied.effect.finished
+            else { continue }
+            replica.node.log.warning(
+                "a partly copied shard was adopted: its replicas may differ",
+                [LogField("shard", partial.shard.id), LogField("group", replica.group)])
+        }
     }
 
     /// Forgets all progress. Must precede the replacement or deletion of the replica's store.
@@ -108,7 +127,7 @@ final class ShardTransfers: TransferParty {
             guard let cursor = replica.store.state.shards[shard]?.cursor else { continue }
             if leads {
                 // A new leader's cursor is outdated until it has applied its predecessor's entries.
-                guard replica.mayCopy else { continue }
+                guard replica.mayCopy, !transfer.usesLog else { continue }
                 let role = ImportContext.Role.leader(
                     replica.node.cluster.node, replica.core.membership,
                     isPaused: replica.isCopyHeld(of: shard),
