@@ -12,8 +12,9 @@ from test_split import shown, wait_for_end
 
 pytestmark = pytest.mark.fault
 
-RECORDS, VALUE_BYTES = 256, 16 << 10
-SIZE = RECORDS * VALUE_BYTES
+RECORDS, SIZE = 256, 4 << 20
+#: For tests whose commands must arrive during the copy.
+LARGE = 24 << 20
 NODES = ("node-1", "node-2", "node-3")
 BOTH = ["lsm", "btree"]
 
@@ -33,14 +34,16 @@ def cluster(tmp_path_factory):
 class Table:
     """A table of one shard, and a model of it."""
 
-    def __init__(self, cluster, name, engine):
+    def __init__(self, cluster, name, engine, size=SIZE):
         self.cluster, self.name, self.random = cluster, f"{name}-{engine}", random.Random(1)
         cluster.wait_until_caught_up()
         cluster.work("table", "create", self.name, "--engine", engine)
         self.client = cluster.redis(timeout=60)
-        self.model = {b"k%03d" % number: self.random.randbytes(VALUE_BYTES) for number in range(RECORDS)}
+        self.model = {b"k%03d" % number: self.random.randbytes(size // RECORDS) for number in range(RECORDS)}
         self.model |= {key + b"-count": b"7" for key in self.model}
-        self.client.hset(self.name, mapping=self.model)
+        records = list(self.model.items())
+        for start in range(0, len(records), 32):
+            self.client.hset(self.name, mapping=dict(records[start:start + 32]))
         cluster.wait_until_equal()
 
     def start_move(self):
@@ -172,29 +175,34 @@ def test_a_restore_resumes_after_kills(cluster, engine):
 @pytest.mark.extended
 @pytest.mark.parametrize("engine", BOTH)
 def test_a_cancel_sends_back_only_new_writes(cluster, engine):
-    table = Table(cluster, "cancelled", engine)
+    table = Table(cluster, "cancelled", engine, LARGE)
+    initial = moved(cluster)
     operation = table.start_move()
     reach(cluster, operation, SIZE // 3)
     cluster.work("ops", "pause", operation)
     table.change()
     wait_for(lambda: moved(cluster) == moved(cluster), what="the pause to stop all replicas")
     before = moved(cluster)
-    assert SIZE <= before
+    assert SIZE <= before - initial
     cluster.work("ops", "cancel", operation)
     table.check(operation, "cancelled")
-    assert moved(cluster) - before < SIZE / 3
+    assert moved(cluster) - before < (before - initial) / 4
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize("engine", BOTH)
 def test_a_follower_whose_source_is_gone_gets_a_snapshot(cluster, engine):
-    table = Table(cluster, "gone", engine)
+    table = Table(cluster, "gone", engine, LARGE)
     operation = table.start_move()
     away = table.follower()
     cluster.keep_away(away)
-    reach(cluster, operation, SIZE // 3)
+    # Beyond the slices that the follower may have.
+    reach(cluster, operation, (shown(cluster, operation).get("bytesDone") or 0) + SIZE)
     cluster.work("ops", "cancel", operation)
     table.check(operation, "cancelled")
+    log = cluster.directory / "logs" / f"{away}.log"
+    snapshots = log.read_text().count("snapshot installed")
     cluster.start(away)
     cluster.wait_until_equal(120)
+    assert log.read_text().count("snapshot installed") > snapshots
     table.check(table.start_move())
