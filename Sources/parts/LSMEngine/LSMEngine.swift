@@ -26,6 +26,13 @@ public final class LSMEngine: OverlaidEngine, @unchecked Sendable {
     /// Recent writes are enough for a table file. Cheap, unlike `statistics`.
     public var hasTableOfWrites: Bool { unflushedBytes >= store.options.tableBytesDue }
 
+    /// Defers compactions for a while. A slice in the key range of a running compaction goes to level 0, where every fourth
+    /// one would start the next compaction. For any thread.
+    public func expectSlices() {
+        let until = Instant.monotonic + store.options.deferral.sliceInterval
+        store.slicesExpectedUntil.withLock { $0 = until }
+    }
+
     /// Only checkpoints end that, those that have little or nothing to write.
     public var defersCompactions: Bool { store.defersCompactions.load(ordering: .relaxed) }
 }

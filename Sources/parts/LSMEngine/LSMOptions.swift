@@ -2,6 +2,7 @@
 
 import CRocksDB
 import CRocksDBExtras
+import KVBase
 
 /// The memory of decompressed blocks, indexes and filters. Engines that share one are bounded
 /// together.
@@ -34,6 +35,8 @@ struct CompactionDeferral: Sendable {
     var storeBytesMin: UInt64 = 512 << 20
     /// For the files that wait, and for the larger compaction.
     var freeBytesMin: UInt64 = 4 << 30
+    /// For so long after `expectSlices`, the first two conditions do not apply.
+    var sliceInterval = Nanoseconds.seconds(15)
 }
 
 /// The defaults keep an engine's own memory near 100 MiB, plus the caches.

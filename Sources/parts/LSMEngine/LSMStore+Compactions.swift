@@ -5,22 +5,35 @@ import Glibc
 import KVBase
 import StorageAPI
 import Synchronization
+import Threads
 
 extension LSMStore {
+    /// Called before a file is added, which could otherwise start a compaction.
+    func deferCompactionsIfSlicesAreExpected() throws(DatabaseError) {
+        guard expectsSlices, !defersForSlices.load(ordering: .relaxed) else { return }
+        try didCheckpoint(bytes: 0)
+    }
+
+    private var expectsSlices: Bool { Instant.monotonic < slicesExpectedUntil.withLock { $0 } }
+
     func didCheckpoint(bytes: Int) throws(DatabaseError) {
         let bounds = options.deferral
-        let defers =
+        let isTransfer = expectsSlices
+        let isHeavy =
             bytes >= bounds.checkpointBytesMin
             && property("rocksdb.live-sst-files-size") >= bounds.storeBytesMin
+        let defers =
+            (isTransfer || isHeavy)
             && (FileSystemSize(at: path)?.freeBytes ?? 0) >= bounds.freeBytesMin && !isCacheCrowded
         guard defers || defersCompactions.load(ordering: .relaxed) else { return }
         // A compaction ends by the settings that it began with, so the next checkpoint has to set them again.
         let mayBeUndone = property("rocksdb.num-running-compactions") > 0
         // The smaller figures are RocksDB's own, with which it is opened.
         try set([
-            "level0_file_num_compaction_trigger": defers ? 16 : 4,
+            "level0_file_num_compaction_trigger": !defers ? 4 : isTransfer ? 24 : 16,
             "max_bytes_for_level_base": (defers ? 384 : 256) << 20,
         ])
+        defersForSlices.store(defers && isTransfer && !mayBeUndone, ordering: .relaxed)
         defersCompactions.store(defers || mayBeUndone, ordering: .relaxed)
     }
 

@@ -28,8 +28,10 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     private let isEnding = Atomic<Bool>(false)
     /// The place in RocksDB's order of the last table file that deleted a range.
     let lastRangeDeletion = Atomic<UInt64>(0)
-    /// Changed by checkpoints alone.
+    /// Both change only under the engine's checkpoint lock.
     let defersCompactions = Atomic<Bool>(false)
+    let defersForSlices = Atomic<Bool>(false)
+    let slicesExpectedUntil = Mutex(Instant.origin)
     /// Of threads that have read ahead for the owner.
     let countsOfOthers = Mutex(LSMReadCounts())
 
@@ -111,6 +113,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     func write(_ writes: FrozenWrites, waitsForRoom: Bool) throws(DatabaseError) {
         awaitCompaction(before: writes.size.memoryBytes)
+        try deferCompactionsIfSlicesAreExpected()
         let deleted = Array(writes.deleted.ranges).filter(mayHaveRecords)
         let records = RecentCursor([writes], from: UnsafeRawBufferPointer(start: nil, count: 0))
         guard let file = try makeTable(of: records, deleting: deleted, waitsForRoom: waitsForRoom)
@@ -131,7 +134,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     /// Opens a gap in the last level for a slice into an empty range, and so for the slices that follow it.
     func prepare(for slice: Slice) {
         let bytes = slice.byteCount
-        awaitCompaction(before: bytes)
+        awaitCompaction(before: bytes, filesMax: options.levelZeroSlowdownFiles * 4 / 5)
         guard bytes >= Self.splitSliceBytesMin, let span = slice.span, !hasOldSnapshot,
             !FileSystemSize.lacks(Self.splitFreeBytesMin, at: path), !mayHaveRecords(in: span)
         else { return }
@@ -150,6 +153,7 @@ final class LSMStore: BaseStore, @unchecked Sendable {
     }
 
     func write(_ slice: Slice) throws(DatabaseError) {
+        try deferCompactionsIfSlicesAreExpected()
         let deleted = Self.join(slice.cleared, across: { _ in false }).filter(mayHaveRecords)
         guard
             let file = try makeTable(of: SliceCursor(slice), deleting: deleted, waitsForRoom: false)
@@ -262,11 +266,12 @@ final class LSMStore: BaseStore, @unchecked Sendable {
 
     /// Where compactions are behind, each further file makes reads slower: they get time first. Not if they lack
     /// room: this file may have the deletion that frees it.
-    private func awaitCompaction(before bytes: Int) {
+    /// `filesMax`, of level 0: slices wait early, so that they rarely slow down checkpoints.
+    private func awaitCompaction(before bytes: Int, filesMax: Int = .max) {
         var left = bytes / Self.bytesPerPause
         while !isEnding.load(ordering: .relaxed),
             rangekeeper_patience_compactions_rest(patience) == 0,
-            isStopped || (isSlowed && left > 0)
+            isStopped || (left > 0 && (isSlowed || levelZeroFiles >= filesMax))
         {
             usleep(Self.pauseMicroseconds)
             left -= 1

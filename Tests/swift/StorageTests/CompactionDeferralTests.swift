@@ -4,6 +4,7 @@ import Glibc
 import KVBase
 import StorageAPI
 import StorageOverlay
+import Synchronization
 import TestKit
 import Testing
 
@@ -46,6 +47,19 @@ import Testing
         #expect(!engine.defersCompactions)
         #expect(compacts(engine))
         #expect(try engine.records().map(\.value) == [Bytes(repeating: 12, count: 1_000)])
+    }
+
+    @Test func filesWaitUntilATransferEnds() throws {
+        let engine = try open {
+            $0.deferral = CompactionDeferral(freeBytesMin: 1, sliceInterval: .seconds(3_600))
+        }
+        defer { engine.close() }
+        engine.expectSlices()
+        try write(files: 20, to: engine)
+        #expect(engine.defersCompactions && engine.store.levelZeroFiles >= 18)
+        engine.store.slicesExpectedUntil.withLock { $0 = .origin }
+        try engine.checkpoint()
+        #expect(compacts(engine))
     }
 
     @Test func sixteenFilesDoNotWait() throws {

@@ -144,6 +144,10 @@ final class Disk {
 
     var allEngines: [any StorageEngine] { engines.map(\.engine) }
 
+    func expectSlices(in engine: any StorageEngine) {
+        if engine === lsm { lsm.expectSlices() }
+    }
+
     var wantsReadAhead: Bool { engines.contains { $0.engine.wantsReadAhead } }
 
     /// What the loop's own counts lack: records from the cache, and blocks that other threads read ahead.

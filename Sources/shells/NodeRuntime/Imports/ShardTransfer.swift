@@ -78,6 +78,7 @@ final class ShardTransfer {
         switch action {
         case .pull(let query): puller.pull(query) { [weak self] in self?.didPull($0) }
         case .checkpoint:
+            replica.disk.expectSlices(in: replica.store.engine)
             replica.disk.checkpoint(replica.store.engine) { [weak self] in
                 guard let self else { return }
                 core.didCheckpoint()

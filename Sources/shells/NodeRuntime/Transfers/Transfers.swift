@@ -69,6 +69,7 @@ final class Transfers {
         afterwards: (@Sendable () throws(DatabaseError) -> Void)? = nil,
         then completion: @escaping (DatabaseError?) -> Void
     ) -> TransferTask {
+        if slice.blocks.count > 1 { disk.expectSlices(in: engine) }
         let permit = IngestPermit()
         let task = TransferTask(permit: permit)
         node.surveys.fetch(on: disk.transferThreads.writer) { () -> DatabaseError? in
