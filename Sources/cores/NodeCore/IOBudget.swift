@@ -14,7 +14,11 @@ public struct IOBudget: Sendable {
     /// Backups recur and nobody waits for them, so they give way further than moves.
     static let backupFloor: UInt64 = 1 << 20
     /// Scans never end under scattered writes, so they are capped even on an idle node.
-    static let scanRateMax: (idle: UInt64, busy: UInt64) = (128 << 20, 16 << 20)
+    static let scanRateMax: (idle: UInt64, busy: UInt64, copying: UInt64) = (
+        128 << 20, 16 << 20, 4 << 20
+    )
+    /// A record costs about as much CPU time as so many bytes. That counts for client latency, not for `copy.rate`.
+    private static let recordCost = 96
     /// A class that may go this fast is not reported as throttled.
     private static let fullSpeed: UInt64 = 64 << 20
     /// Two calls of `advance`, allowing for jitter: a change of rate takes that long to show in the p99.
@@ -105,7 +109,9 @@ public struct IOBudget: Sendable {
     }
 
     /// Records work that was done, with or without a grant. `peer`: the other end of a copy.
-    public mutating func charge(_ kind: IOClass, bytes: Int, peer: PeerLoad?, now: Instant) {
+    public mutating func charge(
+        _ kind: IOClass, bytes: Int, records: Int = 0, peer: PeerLoad?, now: Instant
+    ) {
         if let peer { observe(peerStrain: peer.strain, now: now) }
         self[kind].reservedUntil = .origin
         guard bytes > 0 else { return }
@@ -113,7 +119,11 @@ public struct IOBudget: Sendable {
         self[kind].used.bytes += UInt64(bytes)
         // The step itself took time, and timers fire late. Longer idle time earns no credit.
         let start = max(self[kind].paidAt, Instant.origin + (now - Instant.origin - Self.grantTime))
-        let duration = Self.duration(bytes, at: rate(of: kind))
+        var duration = Self.duration(bytes, at: rate(of: kind))
+        if records > 0 {
+            let work = bytes + records * Self.recordCost
+            duration = max(duration, Self.duration(work, at: pace.rate * kind.discount))
+        }
         self[kind].paidAt = start + duration
     }
 
@@ -144,7 +154,7 @@ public struct IOBudget: Sendable {
     /// Client latency or a higher class holds it back. A copy that leaves its rate unused is slow for another reason.
     public func isThrottled(_ kind: IOClass) -> Bool {
         let rate = rate(of: kind)
-        return self[kind].used.rate >= rate / 2
+        return self[kind].used.rate >= rate / 4
             && rate < min(Self.fullSpeed, limit(of: kind, peerLimit: self[kind].peerLimit))
     }
 
@@ -164,7 +174,9 @@ public struct IOBudget: Sendable {
         case .repair: max(Self.repairLimitMin, min(load.limit, peerLimit))
         case .move, .backup: min(load.limit, peerLimit)
         case .verify: Self.unlimited
-        case .scan: load.strain == 0 ? Self.scanRateMax.idle : Self.scanRateMax.busy
+        case .scan where load.strain == 0: Self.scanRateMax.idle
+        case .scan:
+            total(\.rate) > IOPace.negligible ? Self.scanRateMax.copying : Self.scanRateMax.busy
         }
     }
 

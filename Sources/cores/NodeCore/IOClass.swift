@@ -28,7 +28,7 @@ public enum IOClass: Int, CaseIterable, Sendable {
     var isCopy: Bool { self != .verify && self != .scan }
 
     /// How many of its bytes cost about as much as one copied byte.
-    var discount: UInt64 { isCopy ? 1 : 4 }
+    var discount: UInt64 { isCopy ? 1 : self == .verify ? 2 : 4 }
 }
 
 /// Permission for one step of background work.

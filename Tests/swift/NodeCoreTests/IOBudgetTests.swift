@@ -152,7 +152,7 @@ private let mebibyte: UInt64 = 1 << 20
         let disk = Disk()
         disk.run([], strain: 500)
         let floors = IOClass.allCases.map { disk.budget.rate(of: $0) >> 20 }
-        #expect(floors == [24, 64, 16, 1, 16])
+        #expect(floors == [24, 32, 16, 1, 16])
     }
 
     @Test func aSlowMoveDelaysNoOtherClassAndANewLimitEndsItsWait() {
@@ -166,6 +166,26 @@ private let mebibyte: UInt64 = 1 << 20
         #expect(disk.grant(.scan)?.bytes == 8 << 20)
         disk.budget.setLimit(mebibyte)
         #expect(disk.grant(.move)?.bytes == 64 << 10)
+    }
+
+    @Test(arguments: [0, 500] as [UInt32]) func smallRecordsCostMoreOnlyBesideClients(
+        strain: UInt32
+    ) {
+        let waits = [0, 100_000].map { records in
+            let disk = Disk(limit: 16 * mebibyte)
+            disk.run([], strain: strain)
+            disk.budget.charge(.move, bytes: 8 << 20, records: records, peer: nil, now: disk.now)
+            return disk.budget.readyAt(.move) - disk.now
+        }
+        #expect(strain == 0 ? waits[1] == waits[0] : waits[1] > waits[0] * 2)
+    }
+
+    @Test func aStalledCopyIsNotThrottled() {
+        let disk = Disk()
+        disk.run([.move], strain: 300)
+        #expect(disk.budget.isThrottled(.move) && disk.budget.rate(of: .scan) == 4 * mebibyte)
+        disk.run([], strain: 300)
+        #expect(!disk.budget.isThrottled(.move))
     }
 
     @Test func servingDoesNotSlowReceiving() {

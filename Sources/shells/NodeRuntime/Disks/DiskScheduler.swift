@@ -61,8 +61,11 @@ final class DiskScheduler {
 
     /// Records what a step really used. Charging zero bytes hands an unused grant to the next in line at once.
     /// `cost`: what counts against the budget, if not all of `bytes`.
-    func charge(_ kind: IOClass, bytes: Int, cost: Int? = nil, peer: PeerLoad? = nil) {
-        budget.charge(kind, bytes: cost ?? bytes, peer: peer, now: EventLoop.monotonicNow())
+    func charge(
+        _ kind: IOClass, bytes: Int, records: Int = 0, cost: Int? = nil, peer: PeerLoad? = nil
+    ) {
+        budget.charge(
+            kind, bytes: cost ?? bytes, records: records, peer: peer, now: EventLoop.monotonicNow())
         metrics.bytes[kind.rawValue].increment(by: UInt64(max(0, bytes)))
         scheduleDispatch()
     }

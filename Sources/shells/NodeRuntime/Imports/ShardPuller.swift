@@ -57,7 +57,8 @@ final class ShardPuller {
     ) {
         let scheduler = replica.disk.scheduler
         let finish: Completion = { pulled in
-            scheduler.charge(.move, bytes: pulled?.summary.cost ?? 0, peer: nil)
+            scheduler.charge(
+                .move, bytes: pulled?.summary.cost ?? 0, records: pulled?.summary.records ?? 0)
             completion(pulled)
         }
         task = replica.node.restores.pull(
@@ -81,7 +82,9 @@ final class ShardPuller {
             do throws(DatabaseError) {
                 let pulled = try result.get()
                 let checked = try ShardBlocks(pulled, answering: query, in: owned.shard.range)
-                replica.disk.scheduler.charge(kind, bytes: checked.summary.cost, peer: pulled.load)
+                replica.disk.scheduler.charge(
+                    kind, bytes: checked.summary.cost, records: checked.summary.records,
+                    peer: pulled.load)
                 sources.didSucceed()
                 (hasWarned, wasRefused, needsLog) = (false, false, false)
                 completion(checked)

@@ -142,6 +142,7 @@ extension NodeServer {
             guard let digestion = nextDigestion(on: disk) else {
                 return endSlice(on: disk, bytes: 0)
             }
+            let recordsBefore = digestion.current.digest.records
             surveys.fetch(on: disk.surveyor) {
                 digestion.digestSlice(bytesMax: grant.bytes)
             } then: { [unowned self] (bytes: Int) in
@@ -153,7 +154,8 @@ extension NodeServer {
                     finish(digestion, progress.digest)
                     digests.remove(digestion)
                 }
-                endSlice(on: disk, bytes: bytes)
+                endSlice(
+                    on: disk, bytes: bytes, records: Int(progress.digest.records - recordsBefore))
             }
         }
     }
@@ -167,8 +169,8 @@ extension NodeServer {
         return nil
     }
 
-    private func endSlice(on disk: Disk, bytes: Int) {
-        disk.scheduler.charge(.verify, bytes: bytes)
+    private func endSlice(on disk: Disk, bytes: Int, records: Int = 0) {
+        disk.scheduler.charge(.verify, bytes: bytes, records: records)
         digests.endSlice(on: disk.index)
         continueDigests(on: disk)
     }
