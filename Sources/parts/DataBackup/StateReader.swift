@@ -21,6 +21,8 @@ public struct StateReader {
     private var piece = 0
     private var rows: RowCursor?
     private var isDone = false
+    /// Merged but not returned yet: all changes between two records of pages come at once.
+    private var surplus: ArraySlice<RecordChange> = []
 
     public init(_ archive: DataArchive, _ plan: RestorePlan) {
         self.init(archive, plan, changesBytesMax: Self.changesBytesMax)
@@ -37,10 +39,14 @@ public struct StateReader {
     public mutating func next(_ bytesMax: Int) throws(DatabaseError) -> [RecordChange] {
         var records: [RecordChange] = []
         var bytes = 0
+        var surplus = exchange(&self.surplus, with: [])
+        defer { self.surplus = surplus.isEmpty ? [] : surplus }
         func take(_ record: RecordChange) {
+            guard bytes < bytesMax else { return surplus.append(record) }
             records.append(record)
             bytes += record.byteCount
         }
+        while bytes < bytesMax, let record = surplus.popFirst() { take(record) }
         while bytes < bytesMax, !isDone {
             guard let pass else {
                 try begin(at: nil)

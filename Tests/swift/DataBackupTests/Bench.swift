@@ -5,6 +5,7 @@ import ObjectStore
 import ReplicationCore
 import ShardCore
 import Synchronization
+import Testing
 
 /// Objects in memory.
 final class MemoryStore: ObjectStore {
@@ -152,6 +153,7 @@ struct Bench {
         while true {
             let more = try reader.next(2_000)
             if more.isEmpty { return records }
+            #expect(more.dropLast().reduce(0) { $0 + $1.byteCount } < 2_000)
             records += more
         }
     }
