@@ -98,14 +98,13 @@ def test_a_replace_resumes_after_a_pause_and_kills_of_every_party(slow_cluster, 
         return copied(cluster, "node-4") == before
     wait_for(stands_still, what="the pause")
     assert not logged(cluster, "node-4", "snapshot installed"), "the pause did not stop the copy"
-    assert cluster.kvctl("ops", "resume", operation).returncode == 0
 
-    source = max(set(table.followers()) - {"node-4"}, key=lambda node: copied(cluster, node, "sent"))
-    assert copied(cluster, source, "sent") > 0
-    leader = cluster.group_of("t")["leader"]
     first = copied(cluster, "node-4")
-    for victim in ("node-4", source, leader):
+    # The leader is also the source.
+    for victim in ("node-4", cluster.group_of("t")["leader"]):
         cluster.kill(victim)
+        if victim == "node-4":
+            assert cluster.kvctl("ops", "resume", operation).returncode == 0
         table.change_both_ends()
         cluster.start(victim)
         goal = copied(cluster, "node-4") + MIB

@@ -99,6 +99,13 @@ struct FillPolicyTests {
         #expect(!renewed(1, outgoing: [all[0], all[2], all[3]]).hasMajority)
     }
 
+    @Test(arguments: [false, true]) func aNewReplicaPullsOnlyFromTheLeader(isNew: Bool) {
+        let sources = FillSources.candidates(
+            leader: NodeID(1), followers: [NodeID(2), NodeID(3)], isNewReplica: isNew,
+            isNear: { $0 == NodeID(3) })
+        #expect(sources.map(\.rawValue) == (isNew ? [1] : [3, 2, 1]))
+    }
+
     @Test func aFailedSourceIsAvoidedWhileThereAreOthers() {
         let nodes = [NodeID(1), NodeID(2)]
         var sources = FillSources()

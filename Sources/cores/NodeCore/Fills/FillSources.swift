@@ -11,6 +11,15 @@ public struct FillSources: Sendable {
 
     public init() {}
 
+    /// The best first, the leader last. A new replica trusts only the leader: it may replace a follower because that
+    /// one's records are wrong, and nodes do not know which follower that is.
+    public static func candidates(
+        leader: NodeID, followers: [NodeID], isNewReplica: Bool, isNear: (NodeID) -> Bool
+    ) -> [NodeID] {
+        isNewReplica
+            ? [leader] : followers.filter(isNear) + followers.filter { !isNear($0) } + [leader]
+    }
+
     /// `candidates`: the best first. `staysWithLast`: that one keeps a view for this fill. Nil: try again later.
     public func choose(from candidates: [NodeID], staysWithLast: Bool, now: Instant) -> NodeID? {
         if staysWithLast, last != .none, failures[last] == nil { return last }

@@ -126,10 +126,12 @@ final class FillTarget {
             space.allowsPull, !replica.isInstallingSnapshot
         else { return nil }
         let (nodes, own) = (replica.node.cluster.map.nodes, replica.node.cluster.node)
-        let near = lease.followers.filter { nodes[$0]?.zone == nodes[own]?.zone }
-        let far = lease.followers.filter { !near.contains($0) }
+        let sources = FillSources.candidates(
+            leader: leader, followers: lease.followers,
+            isNewReplica: !replica.core.membership.isVoter(replica.id),
+            isNear: { nodes[$0]?.zone == nodes[own]?.zone })
         return FillCopy.Allowance(
-            term: lease.term, floor: lease.floor, sources: near + far + [leader],
+            term: lease.term, floor: lease.floor, sources: sources,
             fillCount: space.fillCount)
     }
 
