@@ -203,6 +203,7 @@ extension Lag {
         _ member: MemberReport, _ entries: UInt64, bound: UInt64, now: Instant
     ) {
         isMoving = member.match > match
+        let wasStalled = movedAt < since
         if isMoving { movedAt = now }
         match = member.match
         self.entries = entries
@@ -226,7 +227,7 @@ extension Lag {
             snapshots = 0
         } else if entries + max(1, lowest / 500) <= lowest {
             restart(now: now)
-        } else if lowest <= bound {
+        } else if lowest <= bound || wasStalled {
             // Back after an interruption: it has to come closer than it is now, not than it was before.
             lowest = entries
         }
