@@ -207,10 +207,10 @@ private final class CopyBench {
         var rates = CopyRates()
         #expect(rates.seconds(toMove: 1 << 30) == nil)
         (rates.shard, rates.replica) = (32 << 20, 32 << 20)
-        #expect(rates.seconds(toMove: 1 << 30) == 40)
-        rates.didVerify(64 << 20, in: .seconds(1))
-        rates.didVerify(1_000, in: .seconds(1))
         #expect(rates.seconds(toMove: 1 << 30) == 48)
+        rates.didVerify(128 << 20, in: .seconds(1))
+        rates.didVerify(1_000, in: .seconds(1))
+        #expect(rates.seconds(toMove: 1 << 30) == 40)
         let disks: [UInt8] = [0, 1, 2, 0]
         let plans = disks.map {
             Replacement(

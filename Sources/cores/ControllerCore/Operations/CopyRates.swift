@@ -52,10 +52,10 @@ public struct CopyRates: Sendable {
         return longest == 0 ? 0 : replica.map { seconds(toCopy: longest, at: $0) }
     }
 
-    /// Until one was timed, it is assumed to take a quarter of the copy's time, since it only reads. A slow copy
+    /// Until one was timed, it is assumed to take half of the copy's time, since it only reads. A slow copy
     /// is probably held back by `copy.rate`, which does not apply to it.
     private func millisecondsToVerify(_ bytes: UInt64, copiedAt rate: UInt64) -> UInt64 {
-        Self.milliseconds(for: bytes, at: verification ?? max(4 * rate, 96 << 20))
+        Self.milliseconds(for: bytes, at: verification ?? max(2 * rate, 32 << 20))
     }
 
     private static func milliseconds(for bytes: UInt64, at rate: UInt64) -> UInt64 {
