@@ -267,8 +267,10 @@ import Testing
         }
         simulation.lostPerMille = 0
         for index in simulation.nodes.indices { simulation.start(node: index) }
+        // A request is lost while the controller restarts.
+        simulation.run(for: .seconds(5))
         simulation.operate(902, .configure(name: "hold.cancel", value: "0s"))
-        simulation.run(for: .seconds(10))
+        simulation.run(for: .seconds(5))
         for status in simulation.controller?.operations.open ?? [] where status.record.isPaused {
             simulation.operate(950 + UInt64(status.record.id.rawValue), .resume(status.record.id))
         }

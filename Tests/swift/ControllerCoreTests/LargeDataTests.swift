@@ -78,6 +78,7 @@ import Testing
     /// Disks of 1 TiB, and 600 GiB in the only shard of group 1.
     private func largeGroup(mode: String) -> ClusterSimulation {
         let simulation = Base.cluster(seed: 2)
+        simulation.controller?.rise = LevelRise(level: .sixth)
         simulation.operate(1, .configure(name: "split.bytes", value: "1TiB"))
         simulation.operate(2, .configure(name: "split.large", value: mode))
         for index in simulation.nodes.indices { simulation.nodes[index].freeBytes = 1_000 << 30 }

@@ -31,6 +31,8 @@ import Testing
             groups: [], shards: [],
             heat: [ShardHeat(shard: ShardID(1), heat: Heat(reads: 1))])
         copy.members[0].heartbeat.backup = BackupReport()
+        copy.members[0].heartbeat.replicas[0].shortage = SpaceShortage(
+            neededBytes: 2, availableBytes: 1)
         func bytes(more: Bytes) -> Bytes {
             var (heartbeat, whole) = (ByteWriter(), ByteWriter())
             copy.members[0].heartbeat.encode(into: &heartbeat)
