@@ -23,6 +23,8 @@ public struct Reclaims: Sendable {
     public init() {}
 
     public mutating func add(_ range: KeyRange, of engine: EngineKind) {
+        // The last round found no room. This range may be the very data that it had to rewrite.
+        if !hasUntried, !waiting.isEmpty { pauseEnd = .origin }
         waiting[engine, default: []].append(range)
         hasUntried = true
         isSaved = false
@@ -50,8 +52,9 @@ public struct Reclaims: Sendable {
         waiting.merge(round.work.filter { failed.contains($0.key) }, uniquingKeysWith: +)
         // The time of a round that waited for room says nothing of its work.
         let worked = round.lacksRoom ? .zero : now - round.began
+        let wouldRepeat = !failed.isEmpty && !hasUntried
         pauseEnd =
-            now + (failed.isEmpty ? min(worked * Self.pauseFactor, Self.pauseMax) : Self.pauseMax)
+            now + (wouldRepeat ? Self.pauseMax : min(worked * Self.pauseFactor, Self.pauseMax))
     }
 
     /// All that a restart would have to reclaim; nil if that has not changed since the last call.

@@ -52,6 +52,16 @@ import Testing
         #expect(isDue(afterRound(of: 30, lackedRoom: true), at: 30, lacksRoom: false))
     }
 
+    @Test(arguments: [false, true]) func aDeletionThatMadeRoomEndsTheWait(isDuringRound: Bool) {
+        var reclaims = Reclaims()
+        reclaims.add(ranges[0], of: .lsm)
+        _ = reclaims.begin(at: second(0), lacksRoom: true)
+        if isDuringRound { reclaims.add(ranges[1], of: .lsm) }
+        reclaims.end(at: second(1), failed: [.lsm])
+        if !isDuringRound { reclaims.add(ranges[1], of: .lsm) }
+        #expect(isDue(reclaims, at: 2, lacksRoom: false))
+    }
+
     @Test func whatFoundNoRoomIsTriedAgainAfterAMinuteOrWithSomethingNew() {
         var reclaims = Reclaims()
         reclaims.add(ranges[0], of: .lsm)
