@@ -10,6 +10,7 @@ import urllib.request
 import pytest
 
 from conftest import Cluster, free_port_base, run, wait_for
+from live_backup import copy_backup
 from s3_double import PAGE, S3Double
 from test_controllers import NAMES, Controllers
 
@@ -96,7 +97,7 @@ def test_a_flipped_bit_in_any_file_is_found_and_named(backed_up, tmp_path):
     wait_for(lambda: cluster.json("backup", "status")["revision"]
              == cluster.json("status")["revision"], 15, "everything in the backup")
     copy = tmp_path / "copy"
-    shutil.copytree(place, copy)
+    copy_backup(place, copy)
     names = sorted(path.name for path in copy.iterdir())
     assert len(names) >= 3
     for name in names:

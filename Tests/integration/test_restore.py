@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from conftest import Cluster, run, wait_for
+from live_backup import copy_backup
 from test_backup import create, metrics
 from test_controllers import NAMES, Controllers
 
@@ -129,7 +130,7 @@ def test_an_older_backup_and_the_groups_give_the_metadata_back(restored):
     told = cluster.json("story", "--steps", "--since", "1h")["entries"]
     before(cluster)
     old = cluster.place.with_name("old")
-    shutil.copytree(cluster.place, old)
+    copy_backup(cluster.place, old)
     change_much(cluster)
     for key in [key for key in cluster.acknowledged if key[0] == "doomed"]:
         del cluster.acknowledged[key]
