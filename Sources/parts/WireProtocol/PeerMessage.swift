@@ -99,7 +99,7 @@ extension Message {
             writer.write(term)
             writer.write(position)
         case .retain(let term, let floor):
-            // Only sent once level 6 is in force.
+            // Sent only from format version 6 on.
             writer.write(UInt8(13))
             writer.write(term)
             writer.write(floor)

@@ -120,7 +120,7 @@ final class ShardTransfers: TransferParty {
         defer { setTimer() }
         guard prepare() else { return }
         continueLog()
-        // The level was in force for the leader that started a follower's transfer.
+        // Followers need no check of the format version: only a leader starts their transfers.
         let leads = replica.isLeader && replica.node.level >= .sixth
         if leads, replica.mayCopy { startTransfers() }
         for (shard, transfer) in transfers {
