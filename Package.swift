@@ -123,10 +123,13 @@ package.targets += libraries(
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "BackupCore",
         ],
         "RouterCore": ["KVBase", "QuorumCore", "ShardCore", "ValueCore"],
-        "ControllerCore": ["KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore"],
+        "BalanceCore": ["KVBase"],
+        "ControllerCore": [
+            "KVBase", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore", "BalanceCore",
+        ],
         "MetadataCore": ["KVBase", "ReplicationCore"],
         "BackupCore": ["KVBase", "ReplicationCore", "QuorumCore", "ShardCore"],
-        "FleetCore": ["KVBase", "ShardCore", "ControllerCore"],
+        "FleetCore": ["KVBase", "ShardCore", "BalanceCore", "ControllerCore"],
     ])
 
 package.targets += libraries(
@@ -203,7 +206,7 @@ package.targets += libraries(
             "ReplicatedLog", "MetadataStore", "EtcdMetadata", "ObjectStore", "MetadataBackup",
             "BackupCore", "DataBackup", "WireProtocol", "EventLoop", "RPC", "Metrics", "Daemon",
             "Trust", "AdminHTTP", "Configuration", "SystemdSupport", "FleetCore", "OperatorClient",
-            "CConsole",
+            "CConsole", "BalanceCore",
         ],
         "OperatorClient": [
             "KVBase", "Threads", "ShardCore", "SecurityCore", "Cryptography", "SecurityFiles",
@@ -228,7 +231,7 @@ package.targets += programs([
     "kvsim": [
         "KVBase", "ReplicationCore", "ShardCore", "ControllerCore", "FleetCore", "MetadataCore",
         "MetadataStore", "ReplicatedLog", "ObjectStore", "MetadataBackup", "WireProtocol",
-        "SimulationKit",
+        "SimulationKit", "Scoreboard",
     ],
 ])
 
@@ -244,6 +247,7 @@ package.targets += libraries(
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",
             "NodeCore", "ControllerCore",
         ],
+        "Scoreboard": ["KVBase", "ShardCore", "BalanceCore", "ControllerCore", "FleetCore"],
         "TestKit": ["KVBase"],
     ])
 
@@ -269,8 +273,10 @@ package.targets += tests([
     "RouterCoreTests": ["KVBase", "ShardCore", "ValueCore", "NodeCore", "RouterCore"],
     "ControllerCoreTests": [
         "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "ValueCore", "SecurityCore",
-        "NodeCore", "ControllerCore", "Cryptography", "ControllerKit", "TestKit",
+        "NodeCore", "ControllerCore", "Cryptography", "ControllerKit", "TestKit", "BalanceCore",
     ],
+    "BalanceCoreTests": ["KVBase", "BalanceCore"],
+    "ScoreboardTests": ["KVBase", "Scoreboard"],
     "FleetCoreTests": ["KVBase", "ShardCore", "ControllerCore", "FleetCore"],
     "ReplicatedLogTests": ["KVBase", "Checksum", "ReplicationCore", "ReplicatedLog", "TestKit"],
     "StorageTests": [
