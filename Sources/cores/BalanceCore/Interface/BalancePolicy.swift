@@ -1,0 +1,31 @@
+// The operator's settings, as far as they concern balancing.
+
+import KVBase
+
+public struct BalancePolicy: Hashable, Sendable {
+    public enum Mode: Hashable, Sendable { case off, propose, auto }
+
+    /// The cost from which a node of average weight is worth copying data for at once.
+    public var busyCost: Int
+    /// Bytes that may be copied per hour, counted once per move.
+    public var budget: Int
+    /// For splits and shard moves that relieve a busy node.
+    public var relief = Mode.auto
+    /// For leader transfers, replica moves, and all steps while no node is busy.
+    public var rebalance = Mode.auto
+    /// How long a node must be busy before data is copied; nil leaves it to the balancer.
+    public var reliefSustain: Nanoseconds?
+    /// How long a lighter load must be uneven before data is copied.
+    public var rebalanceSustain = Nanoseconds.seconds(300)
+    /// Requests per second above which no step may push a group.
+    public var groupRateMax: Int?
+    /// How many more splits and shard moves may start now.
+    public var shardSlots = Int.max
+    /// How many more replica moves may start now.
+    public var replicaSlots = Int.max
+
+    public init(busyCost: Int, budget: Int) {
+        self.busyCost = busyCost
+        self.budget = budget
+    }
+}

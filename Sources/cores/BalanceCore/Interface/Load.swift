@@ -1,0 +1,47 @@
+// The unit of balancing.
+
+/// What the requests to a group or shard cost, in estimated CPU microseconds per second.
+public struct Load: Hashable, Sendable {
+    public static let zero = Load(leader: 0, follower: 0, requests: 0)
+
+    public var leader: Int
+    /// On each follower. In a group without a leader: on each member.
+    public var follower: Int
+    /// Per second.
+    public var requests: Int
+
+    public init(leader: Int, follower: Int, requests: Int) {
+        self.leader = leader
+        self.follower = follower
+        self.requests = requests
+    }
+
+    static func + (a: Load, b: Load) -> Load {
+        Load(
+            leader: a.leader + b.leader, follower: a.follower + b.follower,
+            requests: a.requests + b.requests)
+    }
+
+    /// Stops at zero.
+    static func - (a: Load, b: Load) -> Load {
+        Load(
+            leader: max(0, a.leader - b.leader), follower: max(0, a.follower - b.follower),
+            requests: max(0, a.requests - b.requests))
+    }
+
+    func scaled(_ part: Int, of whole: Int = 1_000) -> Load {
+        Load(
+            leader: leader.scaled(part, of: whole), follower: follower.scaled(part, of: whole),
+            requests: requests.scaled(part, of: whole))
+    }
+}
+
+extension Int {
+    /// Multiplies by a fraction, by default in thousandths, without overflow. Zero if `whole` is.
+    func scaled(_ part: Int, of whole: Int = 1_000) -> Int {
+        guard whole != 0 else { return 0 }
+        let (product, overflows) = multipliedReportingOverflow(by: part)
+        return overflows
+            ? Int(clamping: Int128(self) * Int128(part) / Int128(whole)) : product / whole
+    }
+}

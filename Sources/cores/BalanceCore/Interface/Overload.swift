@@ -1,0 +1,40 @@
+// A node that stays busy, and what prevents relief.
+
+import KVBase
+
+public enum Obstacle: Hashable, Sendable {
+    /// One key has `share` thousandths of the shard's load.
+    case hotKey(ShardID, share: Int)
+    /// Keys are accessed in order, as by an appending writer.
+    case sequentialKeys(ShardID)
+    /// `_keys` is kept together.
+    case keyspace(ShardID)
+    /// The shard changed recently, or an operator stopped work on it.
+    case held(ShardID)
+    /// No cut is known that divides the shard's load.
+    case indivisible(ShardID)
+    case budget
+    /// An earlier round did not bring what it predicted.
+    case backoff(until: Instant)
+    case modeOff
+    case awaitingApproval
+    /// The controller refused a step, with this message.
+    case refused(String)
+    case noEligibleNode
+    case allNodesBusy
+}
+
+public struct Overload: Hashable, Sendable {
+    public var node: NodeLoad
+    /// In thousandths of one core: measured if known, otherwise estimated.
+    public var utilization: Int
+    public var since: Instant
+    public var obstacle: Obstacle
+
+    public init(node: NodeLoad, utilization: Int, since: Instant, obstacle: Obstacle) {
+        self.node = node
+        self.utilization = utilization
+        self.since = since
+        self.obstacle = obstacle
+    }
+}

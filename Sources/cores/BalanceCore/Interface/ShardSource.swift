@@ -1,0 +1,60 @@
+// What the balancer asks about shards. It asks only while load is uneven, so that a settled cluster
+// costs nothing per shard.
+
+import KVBase
+
+public protocol ShardSource {
+    /// The shards that are in the group now and whose load is reported or estimated.
+    func shards(in group: GroupID) -> [LoadedShard]
+    /// Asked only for shards that might be split.
+    func keys(of shard: ShardID) -> KeyProfile
+}
+
+public struct LoadedShard: Sendable {
+    public var id: ShardID
+    public var epoch: Epoch
+    /// As last reported, not smoothed.
+    public var load: Load
+    public var bytes: Int
+    /// False while `load` is from before the shard's last split or move.
+    public var isMeasured = true
+    /// Why it may not move; nil if it may.
+    public var moveObstacle: Obstacle?
+    /// Why it may not be split; nil if it may.
+    public var splitObstacle: Obstacle?
+
+    public init(id: ShardID, epoch: Epoch, load: Load, bytes: Int) {
+        self.id = id
+        self.epoch = epoch
+        self.load = load
+        self.bytes = bytes
+    }
+}
+
+/// Where in a shard its load falls. Shares are in thousandths of the shard.
+public struct KeyProfile: Sendable {
+    public struct Cut: Hashable, Sendable {
+        public var key: Bytes
+        public var loadBelow: Int
+        public var bytesBelow: Int
+
+        public init(key: Bytes, loadBelow: Int, bytesBelow: Int) {
+            self.key = key
+            self.loadBelow = loadBelow
+            self.bytesBelow = bytesBelow
+        }
+    }
+
+    /// Valid cuts in key order, including those just before and just after the hottest key.
+    public var cuts: [Cut]
+    /// The share of the hottest key; 0 if none stands out.
+    public var hotKeyShare: Int
+    /// Keys are accessed in order, so the load moves on towards the end of the shard.
+    public var isSequential: Bool
+
+    public init(cuts: [Cut] = [], hotKeyShare: Int = 0, isSequential: Bool = false) {
+        self.cuts = cuts
+        self.hotKeyShare = hotKeyShare
+        self.isSequential = isSequential
+    }
+}
