@@ -9,6 +9,8 @@ public struct KeySpread: Hashable, Sendable {
     public static let whole: UInt64 = 1_000
     /// The weight is parted in so many about equal parts.
     public static let parts: UInt64 = 4
+    /// The number of parts for the load of a node's costliest shards, which may be cut several ways.
+    public static let fineParts: UInt64 = 16
 
     public struct Mark: Hashable, Sendable {
         public var key: Bytes
@@ -30,7 +32,7 @@ public struct KeySpread: Hashable, Sendable {
     /// key that has any weight.
     public init(
         _ candidates: some Sequence<(key: Bytes, below: UInt64)>, greatest: Bytes, own: UInt64,
-        of total: UInt64
+        of total: UInt64, parts: UInt64 = KeySpread.parts
     ) {
         guard total > 0 else {
             marks = []
@@ -39,10 +41,10 @@ public struct KeySpread: Hashable, Sendable {
         func share(_ part: UInt64) -> UInt16 { UInt16(Self.whole.share(part, of: total)) }
         var chosen: [Mark] = []
         var part: UInt64 = 1
-        for (key, below) in candidates where part < Self.parts {
-            guard below >= total.share(part, of: Self.parts) else { continue }
+        for (key, below) in candidates where part < parts {
+            guard below >= total.share(part, of: parts) else { continue }
             chosen.append(Mark(key: key, below: share(below)))
-            while part < Self.parts, below >= total.share(part, of: Self.parts) { part += 1 }
+            while part < parts, below >= total.share(part, of: parts) { part += 1 }
         }
         if chosen.last.map({ compareBytes($0.key, greatest) < 0 }) ?? true {
             chosen.append(Mark(key: greatest, below: share(total - min(own, total))))

@@ -7,11 +7,14 @@ public struct GroupLoad: Hashable, Sendable {
     public var group: GroupID
     public var reads: UInt32
     public var writes: UInt32
+    public var cost: LoadCost
 
-    public init(group: GroupID, reads: UInt32, writes: UInt32) {
+    /// Without a `cost`, the requests are assumed to be small.
+    public init(group: GroupID, reads: UInt32, writes: UInt32, cost: LoadCost? = nil) {
         self.group = group
         self.reads = reads
         self.writes = writes
+        self.cost = cost ?? LoadCost(reads: UInt64(reads), writes: UInt64(writes))
     }
 
     public var operations: UInt64 { UInt64(reads) + UInt64(writes) }
@@ -33,12 +36,15 @@ public struct ShardLoad: Hashable, Sendable {
     public var hottest: Bytes?
     /// The share of `hottest`, in percent.
     public var hottestPercent: UInt8
-    /// Of the requests, by the samples.
+    /// Of the cost, according to the samples.
     public var spread: KeySpread
+    public var cost: LoadCost
 
+    /// Without a `cost`, the requests are assumed to be small.
     public init(
         shard: ShardID, epoch: Epoch, reads: UInt32, writes: UInt32, median: Bytes? = nil,
-        hottest: Bytes? = nil, hottestPercent: UInt8 = 0, spread: KeySpread = KeySpread()
+        hottest: Bytes? = nil, hottestPercent: UInt8 = 0, spread: KeySpread = KeySpread(),
+        cost: LoadCost? = nil
     ) {
         self.shard = shard
         self.epoch = epoch
@@ -48,6 +54,7 @@ public struct ShardLoad: Hashable, Sendable {
         self.hottest = hottest
         self.hottestPercent = hottestPercent
         self.spread = spread
+        self.cost = cost ?? LoadCost(reads: UInt64(reads), writes: UInt64(writes))
     }
 
     public var operations: UInt64 { UInt64(reads) + UInt64(writes) }
@@ -59,18 +66,48 @@ public struct LoadReport: Hashable, Sendable {
     public static let shardsMax = 64
     /// Of these less is told, so there may be more.
     public static let heatMax = 1_024
+    /// The spreads of this many of the costliest shards have `KeySpread.fineParts` parts.
+    public static let fineSpreadsMax = 8
 
     public var groups: [GroupLoad]
-    /// Busiest first; shards without a request are left out.
+    /// Costliest first; shards without a request are left out.
     public var shards: [ShardLoad]
     /// Of the shards that took up most time, every ten seconds. Stands at the end of the heartbeat; nodes of 0.1
     /// tell nothing of it.
     public var heat: [ShardHeat]
+    /// Nil below level 6.
+    public var vitals: NodeVitals?
 
-    public init(groups: [GroupLoad], shards: [ShardLoad], heat: [ShardHeat] = []) {
+    public init(
+        groups: [GroupLoad], shards: [ShardLoad], heat: [ShardHeat] = [], vitals: NodeVitals? = nil
+    ) {
         self.groups = groups
         self.shards = shards
         self.heat = heat
+        self.vitals = vitals
+    }
+
+    /// Whether the report holds more than a reader can derive from the request counts.
+    var hasCosts: Bool {
+        func isDerived(_ cost: LoadCost, _ reads: UInt32, _ writes: UInt32) -> Bool {
+            cost == LoadCost(reads: UInt64(reads), writes: UInt64(writes))
+        }
+        return vitals != nil || !groups.allSatisfy { isDerived($0.cost, $0.reads, $0.writes) }
+            || !shards.allSatisfy { isDerived($0.cost, $0.reads, $0.writes) }
+    }
+
+    /// The fields of level 6, at the end of the heartbeat: a cost for each group and shard, then the vitals.
+    func encodeCosts(into writer: inout ByteWriter) {
+        for group in groups { group.cost.encode(into: &writer) }
+        for shard in shards { shard.cost.encode(into: &writer) }
+        writer.write(vitals != nil)
+        vitals?.encode(into: &writer)
+    }
+
+    mutating func readCosts(from reader: inout ByteReader) throws(DatabaseError) {
+        for index in groups.indices { groups[index].cost = try LoadCost(from: &reader) }
+        for index in shards.indices { shards[index].cost = try LoadCost(from: &reader) }
+        vitals = try reader.readBool() ? try NodeVitals(from: &reader) : nil
     }
 
     func encode(into writer: inout ByteWriter) {

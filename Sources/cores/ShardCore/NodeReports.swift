@@ -456,8 +456,9 @@ public struct NodeHeartbeat: Hashable, Sendable {
         }
         let heat = load?.heat ?? []
         let shortages = replicas.compactMap { report in report.shortage.map { (report.group, $0) } }
-        // Fields are positional: an empty backup report stands in for none if shortages follow.
-        let backup = self.backup ?? (shortages.isEmpty ? nil : BackupReport())
+        let hasCosts = load?.hasCosts ?? false
+        // Fields are positional: an empty backup report stands in for none if later fields follow.
+        let backup = self.backup ?? (shortages.isEmpty && !hasCosts ? nil : BackupReport())
         guard !datedAhead.isEmpty || !heat.isEmpty || backup != nil else { return }
         writer.write(list: datedAhead) { writer, dated in
             writer.write(dated.group)
@@ -472,12 +473,13 @@ public struct NodeHeartbeat: Hashable, Sendable {
             writer.write(copy.shard)
             writer.write(copy.problem)
         }
-        guard !shortages.isEmpty else { return }
+        guard !shortages.isEmpty || hasCosts else { return }
         writer.write(self.backup != nil)
         writer.write(list: shortages) { writer, entry in
             writer.write(entry.0)
             entry.1.encode(into: &writer)
         }
+        if hasCosts { load?.encodeCosts(into: &writer) }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -577,6 +579,8 @@ public struct NodeHeartbeat: Hashable, Sendable {
             guard let place = replicas.firstIndex(where: { $0.group == group }) else { continue }
             replicas[place].shortage = shortage
         }
+        guard !reader.isAtEnd else { return }
+        try load?.readCosts(from: &reader)
     }
 }
 

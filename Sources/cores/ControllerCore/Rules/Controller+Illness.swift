@@ -90,7 +90,7 @@ extension Controller {
         }
         let isIll = nodes[id]?.illness
         if let isIll, wasIll == nil {
-            lastUnrest = now
+            nodes.update(id) { $0.unsettledAt = now }
             let isRelapse = node.recoveredAt.map { now - $0 < Self.relapseMax } ?? false
             nodes.update(id) { $0.relapses = isRelapse ? $0.relapses + 1 : 0 }
             decide(
@@ -98,7 +98,7 @@ extension Controller {
                 into: &effects)
             moveLeaders(off: id, now: now, into: &effects)
         } else if isIll == nil, let wasIll {
-            lastUnrest = now
+            nodes.update(id) { $0.unsettledAt = now }
             nodes.update(id) { $0.recoveredAt = now }
             // Those nominated in place of a leader here that stayed.
             for group in node.groups where groups[group]?.leader.node == id { endAttempt(group) }

@@ -28,7 +28,7 @@ extension Controller {
                     + (silence < settings.nodeSuspectAfter
                         ? "" : ", after \(Self.counted(silence.count / 1_000_000)) ms"),
                 kind: .daemon, nodes: [id], now: now, into: &effects)
-            lastUnrest = now
+            nodes.update(id) { $0.unsettledAt = now }
         }
         let isFirst = !node.hasReported
         if isFirst || node.health != .up { owners.wake() }
@@ -122,7 +122,7 @@ extension Controller {
                     node.health = .down
                     node.downSince = now
                 }
-                lastUnrest = now
+                nodes.update(id) { $0.unsettledAt = now }
                 decide(
                     "\(node.record.name) is down: no heartbeat for "
                         + "\(silence.count / 1_000_000) ms", kind: .daemon, nodes: [id], now: now,
@@ -140,7 +140,7 @@ extension Controller {
             node.health = .suspect
             node.reporters = []
         }
-        lastUnrest = now
+        nodes.update(id) { $0.unsettledAt = now }
         decide(
             "\(node.record.name) is suspect: \(reason)", kind: .daemon, nodes: [id],
             groups: node.groups.filter { groups[$0]?.leader.node == id }, now: now, into: &effects)

@@ -57,6 +57,10 @@ public struct NodeStatus: Sendable {
     /// When it was well again last, and how often it fell ill again soon after that.
     var recoveredAt: Instant?
     var relapses = 0
+    /// When it last connected, fell silent, fell ill or recovered.
+    var unsettledAt = Instant.origin
+    /// From its latest load report; nil below level 6.
+    public internal(set) var vitals: NodeVitals?
     /// Its wall clock is too far ahead; see `Controller+Clocks`.
     var isClockAhead = false
     /// Groups that it leads whose records are dated ahead of the clocks.
@@ -85,6 +89,16 @@ public struct NodeStatus: Sendable {
     public var isLive: Bool { connection != nil && health == .up }
 
     public var isInMaintenance: Bool { maintenanceEnd != nil }
+
+    /// Whether rules may move leaders to it.
+    public var mayLead: Bool {
+        isLive && hasReported && !isIll && !isInMaintenance && !isClockAhead
+    }
+
+    /// Whether its health, good or bad, has not changed for `duration`.
+    public func isSettled(for duration: Nanoseconds, now: Instant) -> Bool {
+        now - unsettledAt >= duration
+    }
 
     /// `up`, `ill`, `suspect`, `down`, `spare`, `draining` or `maintenance`, as operators read it. One that is worked
     /// on may be off.
@@ -172,7 +186,7 @@ public struct Nodes: RecordKeeper, Sendable {
     public func id(on connection: ConnectionID) -> NodeID? { connections[connection] }
 
     mutating func add(_ record: Node, now: Instant) {
-        let status = NodeStatus(record: record, lastHeard: now)
+        let status = NodeStatus(record: record, lastHeard: now, unsettledAt: now)
         records.set(status, for: record.id)
         pulses.set(Pulse(status), for: record.id)
     }
@@ -221,6 +235,7 @@ public struct Nodes: RecordKeeper, Sendable {
             node.health = .up
             node.downSince = nil
             node.lastHeard = now
+            node.unsettledAt = now
             node.hasReported = false
             node.reporters = []
             node.unreached = nil

@@ -1,0 +1,34 @@
+// What a node measures about its own process.
+
+import KVBase
+
+/// How much CPU time a node used since its previous load report, and how much time it lost.
+public struct NodeVitals: Hashable, Sendable {
+    private static let windowMax = Nanoseconds.seconds(3_600)
+
+    /// The time that the figures cover, normally one second.
+    public var window: Nanoseconds
+    /// CPU time of request handling, in thousandths of one core.
+    public var cpu: UInt32
+    /// Thousandths of the window in which the process was due to run but did not: it was stopped, throttled
+    /// by a CPU quota, or its machine was paused.
+    public var stalled: UInt32
+
+    public init(window: Nanoseconds = .seconds(1), cpu: UInt32 = 0, stalled: UInt32 = 0) {
+        self.window = window
+        self.cpu = cpu
+        self.stalled = stalled
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(window.count)
+        writer.write(UInt16(clamping: cpu))
+        writer.write(UInt16(clamping: stalled))
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        window = Nanoseconds(try reader.readAmount(Self.windowMax.count))
+        cpu = UInt32(try reader.readUInt16())
+        stalled = UInt32(min(try reader.readUInt16(), 1_000))
+    }
+}
