@@ -96,6 +96,10 @@ public enum FrameKind: UInt8, Sendable {
     case pullAnswer = 60
     /// Node to node: replicas of one group coordinate a bulk transfer.
     case transferNotice = 61
+    /// Controller to router: its part of every quota, a sequence of `QuotaShare`.
+    case quotaShares = 62
+    /// Router to controller, while it has quotas: a sequence of `QuotaUsage`, without the idle ones.
+    case quotaUsage = 63
 }
 
 /// A frame is a header of 12 bytes (body length 4, CRC32C of the rest of header and body 4, kind 1,

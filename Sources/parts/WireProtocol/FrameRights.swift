@@ -28,8 +28,8 @@ public enum FrameRights {
         case .watchMap, .unreachable:
             receiver == .controller && (sender == .node || sender == .router)
         case .mapUpdate: sender == .controller && (receiver == .node || receiver == .router)
-        case .tableRequest, .clientHeat: way == (.router, .controller)
-        case .tableResponse: way == (.controller, .router)
+        case .tableRequest, .clientHeat, .quotaUsage: way == (.router, .controller)
+        case .tableResponse, .quotaShares: way == (.controller, .router)
         case .standing, .security: sender == .controller && receiver.isDaemon
         case .introduction, .introduced: way == (.controller, .controller)
         case .adminRequest: way == (.operatorTool, .controller)

@@ -107,14 +107,17 @@ private final class Talker: RPCConnectionDelegate {
             .node, .controller,
             [.register, .nodeHeartbeat, .commandOutcomes, .unreachable, .watchMap, .admission]
         ),
-        (.router, .controller, [.watchMap, .unreachable, .tableRequest, .clientHeat, .admission]),
+        (
+            .router, .controller,
+            [.watchMap, .unreachable, .tableRequest, .clientHeat, .quotaUsage, .admission]
+        ),
         (
             .controller, .node,
             [.registered, .nodeCommands, .mapUpdate, .standing, .security, .admitted]
         ),
         (
             .controller, .router,
-            [.mapUpdate, .standing, .tableResponse, .security, .admitted]
+            [.mapUpdate, .standing, .tableResponse, .quotaShares, .security, .admitted]
         ),
         (
             .controller, .controller,
