@@ -56,7 +56,9 @@ public struct Controller: Sendable {
     var runtime: RuntimeSettings
     var configured: RuntimeSettings
     /// What the rules remember.
-    var rules = RuleState()
+    var rules = RuleSet()
+    var refusals = Refusals()
+    var leaderTransfers = LeaderTransfers()
     /// The time of the step under way.
     var stepTime: Instant = .origin
 
@@ -230,6 +232,7 @@ public struct Controller: Sendable {
         judgeLags(now: now, into: &effects)
         repair(now: now, into: &effects)
         keepSubstitutes(now: now, into: &effects)
+        evaluateRules(into: &effects)
         applyRules(now: now, into: &effects)
         for operation in operations.open {
             pump(operation.record.id, now: now, into: &effects)

@@ -63,23 +63,6 @@ extension Controller {
         return nil
     }
 
-    /// After this a group without a live majority keeps nothing else waiting.
-    private static let hopeMax = Nanoseconds.seconds(600)
-
-    /// Whether the group lost its majority so long ago that it may never have one again.
-    func isGivenUp(_ id: GroupID) -> Bool {
-        guard let group = groups[id], !group.hasLeader, let since = group.leaderlessSince,
-            stepTime - since >= Self.hopeMax
-        else { return false }
-        let places = group.record.placements
-        return places.count { place in
-            guard let node = nodes[place.node] else { return false }
-            // Nobody says since when one that is not led has lost its majority.
-            return node.isLive
-                || !group.record.isLed && stepTime - node.lastHeard < Self.hopeMax
-        } <= places.count / 2
-    }
-
     // MARK: Replicas over nodes
 
     /// Whether a replica on `from` would be better off on `to`: `to` stays the less filled one.

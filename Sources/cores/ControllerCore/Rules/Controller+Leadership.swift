@@ -153,6 +153,28 @@ extension Controller {
         groups.updateAttempt(of: id) { $0.deadline = deadline }
     }
 
+    // MARK: Transfers
+
+    /// Asks the leader to hand over. The reason is logged with the change of leader.
+    mutating func transferLeader(
+        of id: GroupID, to node: NodeID, because reason: String,
+        into effects: inout ControllerEffects
+    ) {
+        guard let group = groups[id], group.hasLeader, group.leader.node != node,
+            let index = group.placementIndex(node: node)
+        else { return }
+        let command = outbox.command(
+            group.leader.node, .transferLeadership(id, to: group.record.placements[index].replica),
+            .transfer(id))
+        let request = LeaderTransfers.Request(
+            group: id, to: node, reason: reason, command: command, at: now)
+        if let old = leaderTransfers.begin(request) { outbox.forget(old.command) }
+        effects.append(
+            .decided(
+                "moves the leader of group \(id) from node \(group.leader.node) to node \(node): "
+                    + reason))
+    }
+
     // MARK: Balance
 
     /// Moves one leader from a node that leads more than the least to one of its followers.
@@ -163,8 +185,8 @@ extension Controller {
         rules.leadersLookAt = now + settings.rebalanceInterval
         if let move = rules.leaderMove { outbox.forget(move.command) }
         rules.leaderMove = nil
-        let kept = transferred(now: now)
-        let best = leaderToMove { leader in !kept.contains(leader) }
+        let kept = pinnedLeaders
+        let best = leaderToMove { leader in !kept.contains(leader.group) }
         guard let best, let leader = groups[best.group]?.leader.node else { return }
         let sent = outbox.command(
             leader, .transferLeadership(best.group, to: best.placement.replica),
@@ -186,19 +208,10 @@ extension Controller {
             guard
                 isAllowed(
                     GroupLeader(group: group.record.id, term: .none, node: group.leader.node)),
-                let from = nodes[group.leader.node],
-                let leaderIndex = group.placementIndex(node: group.leader.node),
-                let leading = group.reports[leaderIndex],
-                !leading.members.contains(where: { isCatchingUp($0, with: from) })
+                let from = nodes[group.leader.node]
             else { continue }
-            for (index, placement) in group.record.placements.enumerated()
-            where index != leaderIndex {
-                guard let to = nodes[placement.node], to.isFit(disk: placement.disk), !to.isHeld,
-                    !to.isInMaintenance, !to.isClockAhead || from.isClockAhead,
-                    let report = group.reports[index],
-                    report.role == .follower, report.state == .active,
-                    report.lastIndex >= leading.commit
-                else { continue }
+            for placement in successors(in: group) {
+                guard let to = nodes[placement.node] else { continue }
                 let gain = from.leaders - to.leaders
                 if gain > 1, gain > best?.gain ?? 1, from.hears(placement.replica) {
                     best = (gain, group.record.id, placement)
@@ -206,22 +219,6 @@ extension Controller {
             }
         }
         return best
-    }
-
-    /// Another leader has neither its snapshot nor the entries that are kept for it, and would copy everything again.
-    private func isCatchingUp(_ member: MemberReport, with leader: NodeStatus) -> Bool {
-        guard member.snapshotBytes == nil else { return true }
-        return leader.hears(member.replica) && !isLagging(member.replica)
-            && (member.role == .learner || !isUpToDate(member.replica))
-    }
-
-    /// Leaders that an operator has put where they are, a short while ago; without terms. A group
-    /// that lost that leader since is balanced like the others.
-    private func transferred(now: Instant) -> [GroupLeader] {
-        let hold = runtime.time(.holdAfterTransfer)
-        return operations.elements.filter {
-            $0.record.kind == .transfer && $0.record.step == .done && age($0, now: now) < hold
-        }.map { GroupLeader(group: $0.record.group, term: .none, node: $0.record.new.node) }
     }
 
     // MARK: Helpers

@@ -193,24 +193,4 @@ extension Controller {
         else { return false }
         return isGood(index, in: group)
     }
-
-    /// Whether a repair of the group has failed a short while ago.
-    func hasFailedRepair(_ group: GroupID, now: Instant) -> Bool {
-        let hold = runtime.time(.holdAfterCancel)
-        return operations.elements.contains {
-            $0.record.step == .failed && $0.record.group == group
-                && $0.record.origin == RuleName.repair.rawValue && age($0, now: now) < hold
-        }
-    }
-
-    /// Whether an operator has changed where the group's replicas are a short while ago. Who empties a node leaves that
-    /// to the controller.
-    func hasPlacedReplica(of group: GroupID, now: Instant) -> Bool {
-        let hold = runtime.time(.holdAfterTransfer)
-        return operations.elements.contains {
-            $0.record.step == .done && $0.record.group == group && $0.record.kind.bringsReplica
-                && $0.record.origin == OperationRecord.operatorOrigin
-                && $0.record.parent == .none && age($0, now: now) < hold
-        }
-    }
 }

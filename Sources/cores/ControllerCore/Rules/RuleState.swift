@@ -82,7 +82,6 @@ struct RuleState: Sendable {
     var dutiesAt: Instant = .origin
     /// Since when the load of the groups is far apart.
     var unevenSince: Instant?
-    var refusals = Refusals()
     /// The next look at how leaders are spread, and the one that is on its way for that.
     var leadersLookAt: Instant = .origin
     var leaderMove: (group: GroupID, to: NodeID, command: UInt64)?

@@ -3,7 +3,48 @@
 import KVBase
 import ShardCore
 
-extension Controller {
+extension Controller: ClusterView {
+    var now: Instant { stepTime }
+    var histories: SortedRecords<ShardID, ShardHistory> { rules.histories }
+
+    /// Evaluates the rules that are due, and executes their proposals.
+    mutating func evaluateRules(into effects: inout ControllerEffects) {
+        for (index, slot) in RuleSet.order.enumerated() {
+            guard rules.takeTurn(index, settings, now: now) else { continue }
+            let (proposals, keepState) = slot.evaluate(self)
+            keepState(&rules)
+            for proposal in proposals { execute(proposal, into: &effects) }
+        }
+    }
+
+    mutating func execute(_ proposal: Proposal, into effects: inout ControllerEffects) {
+        let mode = proposal.origin.map(mode(of:)) ?? .auto
+        let reason = proposal.reason
+        var origin: RuleName {
+            guard let origin = proposal.origin else { preconditionFailure("no origin: \(reason)") }
+            return origin
+        }
+        switch proposal.action {
+        case .refusal(let subject): refuse(origin, subject, reason, now: now, into: &effects)
+        case .noteOnce(let subject, let nodes):
+            sayOnce(origin, subject, reason, nodes: nodes, now: now, into: &effects)
+        case .note(let nodes, let group):
+            decide(reason, nodes: nodes, group: group, now: now, into: &effects)
+        case _ where mode == .off: break
+        case .shards(let plan):
+            start(
+                plan, origin: origin.rawValue, reason: reason, isProposal: mode == .propose,
+                now: now, into: &effects)
+        case .replica(let plan) where mode == .propose:
+            propose(plan, origin: origin.rawValue, reason: reason, now: now, into: &effects)
+        case .replica(let plan):
+            start(plan, origin: origin.rawValue, reason: reason, now: now, into: &effects)
+        case .transferLeader(let group, let node):
+            transferLeader(of: group, to: node, because: reason, into: &effects)
+        case .nominate(let group): nominate(group, now: now)
+        }
+    }
+
     /// One look of every rule, once a second. What it costs hangs on what is hot, large or proposed,
     /// not on the number of shards; a plan that is made walks over all shards once or twice.
     mutating func applyRules(now: Instant, into effects: inout ControllerEffects) {
@@ -32,28 +73,11 @@ extension Controller {
             now: now, into: &effects)
     }
 
-    /// Whether rules may start another operation on shards; proposals cost nothing.
-    func hasRoomToAct(_ rule: RuleName) -> Bool {
-        if mode(of: rule) == .propose { return true }
-        return operations.onShards.count < runtime[.movesMax]
-    }
-
-    func isProposed(_ rule: RuleName, where matches: (OperationRecord) -> Bool) -> Bool {
-        operations.open.contains {
-            $0.isProposed && $0.record.origin == rule.rawValue && matches($0.record)
-        }
-    }
-
     // MARK: Refusals
-
-    /// Whether a rule leaves something alone because it could not act on it in the last minute.
-    func isRefused(_ rule: RuleName, _ subject: Refusals.Subject) -> Bool {
-        rules.refusals.isRecent(rule, subject, now: stepTime)
-    }
 
     /// How often the refusal that a decision tells was the same since.
     public func repeats(of decision: UInt64) -> Int {
-        rules.refusals.list.first { $0.decision == decision }?.repeats ?? 0
+        refusals.list.first { $0.decision == decision }?.repeats ?? 0
     }
 
     /// Notes in the decision log why a rule does nothing.
@@ -71,7 +95,7 @@ extension Controller {
         now: Instant, into effects: inout ControllerEffects
     ) {
         guard
-            rules.refusals.take(
+            refusals.take(
                 rule, subject, text, decision: log.next, oldest: log.oldest, now: now)
         else { return }
         var group = GroupID.none
@@ -88,30 +112,6 @@ extension Controller {
         decide(text, nodes: nodes, group: group, shard: shard, now: now, into: &effects)
     }
 
-    /// The operation for which a rule leaves something alone, because an operator stopped it.
-    func stopped(
-        _ rule: RuleName, now: Instant, where matches: (OperationRecord) -> Bool
-    ) -> OperationID? {
-        stops(of: rule, now: now).last(where: matches)?.id
-    }
-
-    /// What operators stopped of what a rule did, as long as the rule leaves that alone.
-    func stops(of rule: RuleName, now: Instant) -> [OperationRecord] {
-        let hold = runtime.time(.holdAfterCancel)
-        return operations.elements.filter {
-            $0.record.isFinished && $0.record.isStopped && $0.record.origin == rule.rawValue
-                && age($0, now: now) < hold
-        }.map(\.record)
-    }
-
-    /// Time since an operation ended.
-    func age(_ status: OperationStatus, now: Instant) -> Nanoseconds {
-        let ended = status.record.endedAt
-        let passed = wallClock(now)
-        guard ended != 0, passed >= ended else { return now - status.reachedAt }
-        return .milliseconds(passed - ended)
-    }
-
     // MARK: Load
 
     /// Since when groups are above their rating. A change of leader begins anew.
@@ -126,23 +126,6 @@ extension Controller {
         }
     }
 
-    /// Requests per second of a group; nil when its leader has not told lately.
-    func rate(of group: GroupID, now: Instant) -> UInt64? {
-        guard let leader = serving(group), loads.isRecent(leader, now: now) else { return nil }
-        return loads.operations(of: group)
-    }
-
-    /// The shards of a group that its leader named, busiest first. Empty when the report is old.
-    func reportedShards(of group: GroupID, now: Instant) -> [(load: ShardLoad, shard: Shard)] {
-        guard rate(of: group, now: now) != nil, let leader = serving(group) else { return [] }
-        return loads.shards(namedBy: leader).compactMap { id in
-            guard let load = loads.shards[id], let shard = shards[id], shard.group == group,
-                shard.epoch == load.epoch
-            else { return nil }
-            return (load, shard)
-        }
-    }
-
     // MARK: Words
 
     /// `5,210`.
@@ -154,9 +137,5 @@ extension Controller {
             text.append(digit)
         }
         return text
-    }
-
-    func title(of shard: Shard) -> String {
-        "shard \(shard.id) of table \(tables[shard.table]?.name ?? "\(shard.table)")"
     }
 }

@@ -1,0 +1,102 @@
+// What keeps balancing away from a node or a group. Trouble on one node concerns only the groups that it is part of.
+
+import KVBase
+import ShardCore
+
+extension ClusterView {
+    /// What is wrong with a node, so that its groups are not balanced; nil if nothing is.
+    func obstacle(on node: NodeStatus) -> String? {
+        if !node.isLive { return "\(node.record.name) is \(node.health.rawValue)" }
+        if node.failedSince != nil { return "a disk or replica of \(node.record.name) failed" }
+        if node.isSlow { return "\(node.record.name) is ill" }
+        return node.isInMaintenance ? "\(node.record.name) is in maintenance" : nil
+    }
+
+    /// Why balancing copies nothing into, out of or within a group; nil if it may.
+    func obstacle(in group: GroupStatus) -> String? {
+        for place in group.record.placements {
+            if let node = nodes[place.node], let obstacle = obstacle(on: node) { return obstacle }
+        }
+        guard group.record.state == .active, group.stored.isComplete else {
+            return "group \(group.record.id) is being formed"
+        }
+        return serves(group) ? nil : lackOfService(group)
+    }
+
+    /// After this a group without a live majority keeps nothing else waiting.
+    private static var hopeMax: Nanoseconds { .seconds(600) }
+
+    /// Whether the group lost its majority so long ago that it may never have one again.
+    func isGivenUp(_ id: GroupID) -> Bool {
+        guard let group = groups[id], !group.hasLeader, let since = group.leaderlessSince,
+            now - since >= Self.hopeMax
+        else { return false }
+        let places = group.record.placements
+        return places.count { place in
+            guard let node = nodes[place.node] else { return false }
+            // Nobody says since when one that is not led has lost its majority.
+            return node.isLive
+                || !group.record.isLed && now - node.lastHeard < Self.hopeMax
+        } <= places.count / 2
+    }
+
+    // MARK: Leaders
+
+    /// The followers to which balancing may transfer the leadership now: healthy and caught up.
+    func successors(in group: GroupStatus) -> [Placement] {
+        guard group.isServing, !leaderTransfers.isPending(group.record.id),
+            let from = nodes[group.leader.node],
+            let leaderIndex = group.placementIndex(node: group.leader.node),
+            let leading = group.reports[leaderIndex],
+            !leading.members.contains(where: { isCatchingUp($0, with: from) })
+        else { return [] }
+        return zip(group.record.placements, group.reports).compactMap { place, report in
+            guard let to = nodes[place.node], to.isFit(disk: place.disk), !to.isHeld,
+                !to.isInMaintenance, !to.isClockAhead || from.isClockAhead,
+                let report, report.role == .follower, report.state == .active,
+                from.hears(place.replica)
+            else { return nil }
+            // Under writes, a follower's own report is behind whenever it is older than the leader's.
+            let match = leading.members.first { $0.replica == place.replica }?.match ?? .none
+            return max(report.lastIndex, match) >= leading.commit ? place : nil
+        }
+    }
+
+    /// Another leader has neither its snapshot nor the entries that are kept for it, and would copy everything again.
+    private func isCatchingUp(_ member: MemberReport, with leader: NodeStatus) -> Bool {
+        guard member.snapshotBytes == nil else { return true }
+        return leader.hears(member.replica) && !isLagging(member.replica)
+            && (member.role == .learner || !isUpToDate(member.replica))
+    }
+
+    // MARK: Holds
+
+    /// Groups that are still led from where an operator put their leader less than `hold.transfer` ago.
+    var pinnedLeaders: [GroupID] {
+        let hold = runtime.time(.holdAfterTransfer)
+        return operations.elements.filter {
+            $0.record.kind == .transfer && $0.record.step == .done && age($0, now: now) < hold
+                && groups[$0.record.group]?.leader.node == $0.record.new.node
+        }.map(\.record.group)
+    }
+
+    /// Whether a repair of the group has failed a short while ago.
+    func hasFailedRepair(_ group: GroupID, now: Instant) -> Bool {
+        let hold = runtime.time(.holdAfterCancel)
+        return operations.elements.contains {
+            $0.record.step == .failed && $0.record.group == group
+                && $0.record.origin == RuleName.repair.rawValue && age($0, now: now) < hold
+        }
+    }
+
+    /// Whether an operator has changed where the group's replicas are a short while ago. Who empties a node leaves that
+    /// to the controller.
+    func hasPlacedReplica(of group: GroupID, now: Instant) -> Bool {
+        let hold = runtime.time(.holdAfterTransfer)
+        return operations.elements.contains {
+            $0.record.step == .done && $0.record.group == group && $0.record.kind.bringsReplica
+                && $0.record.origin == OperationRecord.operatorOrigin
+                && $0.record.parent == .none && age($0, now: now) < hold
+        }
+    }
+}

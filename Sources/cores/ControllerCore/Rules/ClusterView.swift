@@ -1,0 +1,156 @@
+// What rules can read of the cluster.
+
+import KVBase
+import ShardCore
+
+/// Read-only. A rule must not keep a view: the controller would copy its state at the next write.
+protocol ClusterView {
+    var settings: ControllerSettings { get }
+    var runtime: RuntimeSettings { get }
+    var level: Level { get }
+    var keyspace: KeyspacePolicy { get }
+    func mode(of rule: RuleName) -> RuleMode
+
+    // MARK: Time
+
+    var now: Instant { get }
+    var actingSince: Instant { get }
+    var clock: (at: Instant, milliseconds: UInt64)? { get }
+    func wallClock(_ now: Instant) -> UInt64
+    func isPast(_ at: UInt64, by time: Nanoseconds, now: Instant) -> Bool
+
+    // MARK: State
+
+    var nodes: Nodes { get }
+    var groups: Groups { get }
+    var tables: Tables { get }
+    var shards: Shards { get }
+    var owners: Owners { get }
+    var loads: Loads { get }
+    var operations: Operations { get }
+    var leftovers: Leftovers { get }
+    var dataBackup: DataBackup { get }
+    var histories: SortedRecords<ShardID, ShardHistory> { get }
+    var leaderTransfers: LeaderTransfers { get }
+    var refusals: Refusals { get }
+    /// For what other rules publish.
+    var rules: RuleSet { get }
+
+    // MARK: Health and capacity
+
+    var hasDataBackup: Bool { get }
+    var lagging: [Lag] { get }
+    var largeGroups: [GroupCapacity] { get }
+    func serving(_ group: GroupID) -> NodeID?
+    func serves(_ group: GroupStatus) -> Bool
+    func isLagging(_ replica: ReplicaID) -> Bool
+    func isUpToDate(_ replica: ReplicaID) -> Bool
+    func isLost(extra place: Placement) -> Bool
+    func isHeldUp(_ status: OperationStatus) -> Bool
+    func capacity(of id: GroupID) -> GroupCapacity?
+    func groupsFormed(of kind: GroupKind) -> Int
+    func rate(ofNode id: NodeID) -> UInt64
+
+    // MARK: Plans
+
+    func places(now: Instant) -> ReplicaPlaces
+    func plan(split: SplitRequest, now: Instant) throws(DatabaseError) -> ShardPlan
+    func plan(moveOf id: ShardID, to target: MoveTarget, now: Instant) throws(DatabaseError)
+        -> ShardPlan
+    func plan(mergeOf id: ShardID, now: Instant) throws(DatabaseError) -> ShardPlan
+    func choose(
+        _ target: MoveTarget, for table: Table, from source: GroupID, bytes: UInt64,
+        operations: UInt64, isForRelief: Bool, now: Instant
+    ) throws(DatabaseError) -> TargetChoice
+    func choose(
+        _ id: GroupID, replacing old: Placement, _ preference: ReplicaPlaces.Preference,
+        with only: NodeID, _ room: ReplicaPlaces.Room, avoiding avoided: [NodeID], heir: NodeID?,
+        bytes: UInt64?, in places: ReplicaPlaces
+    ) -> Result<Replacement, DatabaseError>
+
+    // MARK: Text
+
+    func name(_ node: NodeID) -> String
+    func keyText(_ key: Bytes, of table: TableID) -> String
+    func lackOfService(_ group: GroupStatus) -> String
+}
+
+extension ClusterView {
+    /// Why some rule forbids the change now, or nil.
+    func veto(_ change: LayoutChange) -> String? {
+        let view: any ClusterView = self
+        return rules.firstAnswer { $0.veto(change, in: view) }
+    }
+
+    /// Chooses the node that takes a replica over: `only`, if that is given.
+    func replacement(
+        of old: Placement, in group: GroupID, _ preference: ReplicaPlaces.Preference,
+        with only: NodeID = .none, heir: NodeID? = nil, among places: ReplicaPlaces
+    ) -> Result<Replacement, DatabaseError> {
+        choose(
+            group, replacing: old, preference, with: only, .beyondReserve, avoiding: [], heir: heir,
+            bytes: nil, in: places)
+    }
+
+    /// Whether rules may start another operation on shards; proposals cost nothing.
+    func hasRoomToAct(_ rule: RuleName) -> Bool {
+        if mode(of: rule) == .propose { return true }
+        return operations.onShards.count < runtime[.movesMax]
+    }
+
+    func isProposed(_ rule: RuleName, where matches: (OperationRecord) -> Bool) -> Bool {
+        operations.open.contains {
+            $0.isProposed && $0.record.origin == rule.rawValue && matches($0.record)
+        }
+    }
+
+    /// Whether a rule leaves something alone because it could not act on it in the last minute.
+    func isRefused(_ rule: RuleName, _ subject: Refusals.Subject) -> Bool {
+        refusals.isRecent(rule, subject, now: now)
+    }
+
+    /// The operation for which a rule leaves something alone, because an operator stopped it.
+    func stopped(
+        _ rule: RuleName, now: Instant, where matches: (OperationRecord) -> Bool
+    ) -> OperationID? {
+        stops(of: rule, now: now).last(where: matches)?.id
+    }
+
+    /// What operators stopped of what a rule did, as long as the rule leaves that alone.
+    func stops(of rule: RuleName, now: Instant) -> [OperationRecord] {
+        let hold = runtime.time(.holdAfterCancel)
+        return operations.elements.filter {
+            $0.record.isFinished && $0.record.isStopped && $0.record.origin == rule.rawValue
+                && age($0, now: now) < hold
+        }.map(\.record)
+    }
+
+    /// Time since an operation ended.
+    func age(_ status: OperationStatus, now: Instant) -> Nanoseconds {
+        let ended = status.record.endedAt
+        let passed = wallClock(now)
+        guard ended != 0, passed >= ended else { return now - status.reachedAt }
+        return .milliseconds(passed - ended)
+    }
+
+    /// Requests per second of a group; nil when its leader has not told lately.
+    func rate(of group: GroupID, now: Instant) -> UInt64? {
+        guard let leader = serving(group), loads.isRecent(leader, now: now) else { return nil }
+        return loads.operations(of: group)
+    }
+
+    /// The shards of a group that its leader named, busiest first. Empty when the report is old.
+    func reportedShards(of group: GroupID, now: Instant) -> [(load: ShardLoad, shard: Shard)] {
+        guard rate(of: group, now: now) != nil, let leader = serving(group) else { return [] }
+        return loads.shards(namedBy: leader).compactMap { id in
+            guard let load = loads.shards[id], let shard = shards[id], shard.group == group,
+                shard.epoch == load.epoch
+            else { return nil }
+            return (load, shard)
+        }
+    }
+
+    func title(of shard: Shard) -> String {
+        "shard \(shard.id) of table \(tables[shard.table]?.name ?? "\(shard.table)")"
+    }
+}

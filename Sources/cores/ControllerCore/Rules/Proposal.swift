@@ -1,0 +1,32 @@
+// What a rule asks the controller to do.
+
+import BalanceCore
+import KVBase
+import ShardCore
+
+struct Proposal: Sendable {
+    enum Action: Sendable {
+        /// Splits, moves or merges.
+        case shards(ShardPlan)
+        /// Replaces or adds a replica.
+        case replica(Replacement)
+        /// The reason is logged with the change of leader, once that has happened.
+        case transferLeader(GroupID, to: NodeID)
+        /// Holds an election although the group has a leader.
+        case nominate(GroupID)
+        /// Logs "ORIGIN does nothing: REASON" once. `isRefused` is then true for a minute.
+        case refusal(Refusals.Subject)
+        /// Like `refusal`, but logs the reason alone.
+        case noteOnce(Refusals.Subject, nodes: [NodeID] = [])
+        /// Logs the reason.
+        case note(nodes: [NodeID] = [], group: GroupID = .none)
+    }
+
+    var action: Action
+    /// Its mode decides whether the action is started, waits for `kvctl apply`, or is dropped. Nil for what no mode governs;
+    /// operations and refusals need one.
+    var origin: RuleName?
+    var reason = ""
+    /// Stored with the decision that the action logs.
+    var check: DecisionCheck?
+}

@@ -1,0 +1,48 @@
+// The interface between the controller and its rules.
+
+import KVBase
+import ShardCore
+
+/// A policy with private state. It reads the cluster and returns proposals; only the controller acts.
+protocol Rule: Sendable {
+    /// The least time between two evaluations. A second by default; `.zero` for every tick.
+    func interval(_ settings: ControllerSettings) -> Nanoseconds
+
+    /// Also called while the rule's mode is `off`, so that it can keep its state current. The proposals are executed in
+    /// order, before the next rule is evaluated. Meanwhile `cluster.rules` has this rule's previous state.
+    mutating func evaluate(_ cluster: any ClusterView) -> [Proposal]
+
+    /// Why an operation that waits for `kvctl apply` is to be withdrawn. Every rule is asked about every such operation,
+    /// and returns nil for those of other rules.
+    func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String?
+
+    /// Why another rule must not make this change now, or nil.
+    func veto(_ change: LayoutChange, in cluster: any ClusterView) -> String?
+
+    mutating func observe(_ event: RuleEvent, now: Instant)
+}
+
+extension Rule {
+    func interval(_ settings: ControllerSettings) -> Nanoseconds { settings.commandTimeout }
+    func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String? { nil }
+    func veto(_ change: LayoutChange, in cluster: any ClusterView) -> String? { nil }
+    mutating func observe(_ event: RuleEvent, now: Instant) {}
+}
+
+/// What happened between two evaluations.
+enum RuleEvent: Sendable {
+    /// The group lost its leader, or has a new one.
+    case leaderChanged(GroupID)
+    case operationEnded(OperationRecord)
+    case groupDissolved(GroupID)
+}
+
+/// An optional change, which a rule proposes only if no other rule vetoes it.
+enum LayoutChange: Hashable, Sendable {
+    case leader(GroupID, to: NodeID)
+    case replica(GroupID, from: NodeID, to: NodeID)
+    case shard(ShardID, to: GroupID)
+    /// If they are in different groups, the upper shard first moves to the lower one.
+    case merge(lower: ShardID, upper: ShardID)
+    case dissolve(GroupID)
+}

@@ -1,0 +1,63 @@
+// Tells the changes of leader that the controller asked for from those that just happened.
+
+import KVBase
+import ShardCore
+
+/// The old leader answers the command, and reports that it stepped down, before or after the new one reports. So a request
+/// is remembered until a leader is installed, whatever the command's outcome.
+struct LeaderTransfers: Sendable {
+    struct Request: Sendable {
+        let group: GroupID
+        let to: NodeID
+        let reason: String
+        let command: UInt64
+        let at: Instant
+        /// The leader gave up. The follower may still win.
+        var hasFailed = false
+    }
+
+    /// A transfer takes half a second at most; the rest is for late reports.
+    private static let timeout = Nanoseconds.seconds(5)
+
+    private var requests = SortedRecords<GroupID, Request>()
+    private var unplannedAt = SortedRecords<GroupID, Instant>()
+
+    /// Transfers in flight, in order of groups.
+    var pending: [Request] { requests.elements.filter { !$0.hasFailed } }
+
+    func isPending(_ group: GroupID) -> Bool { requests[group]?.hasFailed == false }
+
+    /// Whether the group has had neither an unplanned change of leader nor a failed transfer for so long.
+    func isSettled(_ group: GroupID, for time: Nanoseconds, now: Instant) -> Bool {
+        unplannedAt[group].map { now - $0 >= time } ?? true
+    }
+
+    /// Returns the request that this one supersedes.
+    mutating func begin(_ request: Request) -> Request? {
+        defer { requests.set(request, for: request.group) }
+        return requests[request.group]
+    }
+
+    mutating func fail(_ group: GroupID, now: Instant) {
+        guard isPending(group) else { return }
+        requests.update(group) { $0.hasFailed = true }
+        noteUnplanned(group, now: now)
+    }
+
+    mutating func end(_ group: GroupID) -> Request? { requests.remove(group) }
+
+    mutating func noteUnplanned(_ group: GroupID, now: Instant) { unplannedAt.set(now, for: group) }
+
+    /// Removes and returns the requests that led to nothing.
+    mutating func expire(now: Instant) -> [Request] {
+        let expired = requests.elements.filter { now - $0.at >= Self.timeout }
+        for request in expired {
+            fail(request.group, now: now)
+            requests.remove(request.group)
+        }
+        return expired
+    }
+
+    /// The group is dissolved.
+    mutating func forget(_ group: GroupID) { unplannedAt.remove(group) }
+}
