@@ -29,6 +29,7 @@
 // security             a `SecurityState`; none where nobody ever asked for security
 // token/NUMBER         a `JoinGrant`; NUMBER is 8 bytes, big-endian
 // identity/KIND/NAME   a `CertificateHolder`
+// quota/KIND/NAME      a `Quota`
 
 import KVBase
 import SecurityCore
@@ -66,6 +67,7 @@ enum StoreKey {
     static let security = Bytes("security".utf8)
     static let tokenPrefix = Bytes("token/".utf8)
     static let identityPrefix = Bytes("identity/".utf8)
+    static let quotaPrefix = Bytes("quota/".utf8)
 
     static func node(_ id: NodeID) -> Bytes { key(nodePrefix, id.rawValue) }
     static func group(_ id: GroupID) -> Bytes { key(groupPrefix, id.rawValue) }
@@ -86,6 +88,9 @@ enum StoreKey {
     static func decision(_ number: UInt64) -> Bytes { key(decisionPrefix, number) }
     static func audit(_ number: UInt64) -> Bytes { key(auditPrefix, number) }
     static func token(_ number: UInt64) -> Bytes { key(tokenPrefix, number) }
+    static func quota(_ subject: QuotaSubject) -> Bytes {
+        quotaPrefix + Bytes("\(subject.kind.name)/\(subject.name)".utf8)
+    }
     static func identity(_ identity: Identity) -> Bytes {
         identityPrefix + Bytes("\(identity.kind.rawValue)/\(identity.name)".utf8)
     }
@@ -267,6 +272,7 @@ struct DurableState {
     var auditHead = AuditHead()
     var rise = LevelRise()
     var security = Security()
+    var quotas: [Quota] = []
 
     /// Throws `.newer` when a later version wrote them, and `.storageFailed` that names the record when one cannot
     /// be read.
@@ -374,6 +380,11 @@ struct DurableState {
             former.append(
                 try ByteReader.decode(value) { (reader) throws(DatabaseError) in
                     try FormerShard(from: &reader)
+                })
+        } else if key.starts(with: StoreKey.quotaPrefix) {
+            quotas.append(
+                try ByteReader.decode(value) { (reader) throws(DatabaseError) in
+                    try Quota(from: &reader)
                 })
         } else if key.starts(with: StoreKey.heldPrefix) {
             held.append(NodeID(StoreKey.number(of: key)))

@@ -2,6 +2,7 @@
 
 import KVBase
 import SecurityCore
+import ShardCore
 
 public struct CarriedOver: Sendable {
     /// 16 hexadecimal digits: the cluster that it was.
@@ -9,6 +10,7 @@ public struct CarriedOver: Sendable {
     /// That can be changed at run time.
     public var settings: [(name: String, value: String)]
     public var users: [User]
+    public var quotas: [Quota]
 
     /// Throws as `DurableState`.
     public init(_ records: [MetadataRecord]) throws(DatabaseError) {
@@ -16,5 +18,6 @@ public struct CarriedOver: Sendable {
         cluster = hex(state.cluster)
         settings = state.settings.filter { RuntimeSetting.named($0.name) != nil }
         users = state.security.state.users
+        quotas = state.quotas
     }
 }

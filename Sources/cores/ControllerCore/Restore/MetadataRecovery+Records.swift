@@ -100,7 +100,7 @@ extension MetadataRecovery {
         if ofNodes.contains(where: { key.starts(with: $0) }) { return nodes[NodeID(number)] != nil }
         let known = [
             StoreKey.settingPrefix, StoreKey.decisionPrefix, StoreKey.auditPrefix,
-            StoreKey.tokenPrefix, StoreKey.identityPrefix,
+            StoreKey.tokenPrefix, StoreKey.identityPrefix, StoreKey.quotaPrefix,
         ]
         return known.contains { key.starts(with: $0) }
     }
