@@ -57,6 +57,9 @@ public struct NodeCommand: Hashable, Sendable {
         /// To the group's leader: pause the copy to this member for `holdTime`. Not durable, so the controller repeats
         /// it. Nodes of level 5 do not know it.
         case holdFill(GroupID, ReplicaID)
+        /// To a new replica: the nodes that it should copy its group from. Not durable, so the controller repeats it.
+        /// Nodes of level 5 do not know it.
+        case fillFrom(GroupID, ReplicaID, sources: [NodeID])
     }
 
     /// How long one `holdCopy`, `holdFill` or `refill` holds.
@@ -210,6 +213,11 @@ public struct NodeCommands: Hashable, Sendable {
                 writer.write(UInt8(26))
                 writer.write(group)
                 writer.write(replica)
+            case .fillFrom(let group, let replica, let sources):
+                writer.write(UInt8(27))
+                writer.write(group)
+                writer.write(replica)
+                writer.write(list: sources) { $0.write($1) }
             }
         }
         guard let duties else { return }
@@ -272,6 +280,12 @@ public struct NodeCommands: Hashable, Sendable {
                     })
             case 25: action = .tellShards(try reader.read())
             case 26: action = .holdFill(try reader.read(), try reader.read())
+            case 27:
+                action = .fillFrom(
+                    try reader.read(), try reader.read(),
+                    sources: try reader.readList(elementBytesMin: 4) {
+                        (reader) throws(DatabaseError) in try reader.read()
+                    })
             case let kind: throw DatabaseError(.malformed, "node command of kind \(kind)")
             }
             return NodeCommand(id: id, action: action)
@@ -360,6 +374,7 @@ extension NodeCommand {
             128 + bytes(shard.range)
                 + 4 * (placement.sets.joined().count + placement.substitutes.count)
         case .refill(_, _, let records, let awaited): 128 + bytes(records.keys) + 4 * awaited.count
+        case .fillFrom(_, _, let sources): 64 + 4 * sources.count
         case .write(let operation): 64 + operation.count
         case .removeReplica(_, _, let reason), .setAside(_, _, let reason): 64 + reason.utf8.count
         case .nominate, .transferLeadership, .addLearner, .removeLearner, .shard, .holdCopy, .mark,

@@ -99,11 +99,16 @@ struct FillPolicyTests {
         #expect(!renewed(1, outgoing: [all[0], all[2], all[3]]).hasMajority)
     }
 
-    @Test(arguments: [false, true]) func aNewReplicaPullsOnlyFromTheLeader(isNew: Bool) {
-        let sources = FillSources.candidates(
-            leader: NodeID(1), followers: [NodeID(2), NodeID(3)], isNewReplica: isNew,
-            isNear: { $0 == NodeID(3) })
-        #expect(sources.map(\.rawValue) == (isNew ? [1] : [3, 2, 1]))
+    @Test func aNewReplicaPullsOnlyFromTrustedFollowersAndTheLeader() {
+        func sources(trusted: [UInt32]?) -> [UInt32] {
+            FillSources.candidates(
+                leader: NodeID(1), followers: [NodeID(2), NodeID(3), NodeID(4)],
+                trusted: trusted?.map { NodeID($0) }, isNear: { $0 == NodeID(3) }
+            ).map(\.rawValue)
+        }
+        #expect(sources(trusted: nil) == [3, 2, 4, 1])
+        #expect(sources(trusted: []) == [1])
+        #expect(sources(trusted: [1, 2, 3, 5]) == [3, 2, 1])
     }
 
     @Test func aFailedSourceIsAvoidedWhileThereAreOthers() {

@@ -163,6 +163,8 @@ import Testing
                         awaited: [ReplicaID(4), ReplicaID(6)])),
                 NodeCommand(id: 19, action: .tellShards(GroupID(4))),
                 NodeCommand(id: 20, action: .holdFill(GroupID(4), ReplicaID(9))),
+                NodeCommand(
+                    id: 21, action: .fillFrom(GroupID(4), ReplicaID(9), sources: [NodeID(2)])),
             ])
         let duty = BackupDuty(
             group: GroupID(4), number: 5, stored: LogIndex(6), storedTerm: Term(7))

@@ -11,13 +11,13 @@ public struct FillSources: Sendable {
 
     public init() {}
 
-    /// The best first, the leader last. A new replica trusts only the leader: it may replace a follower because that
-    /// one's records are wrong, and nodes do not know which follower that is.
+    /// The best first, the leader last. `trusted`: for a new replica, the nodes that the controller has named so far.
+    /// Another follower may be slow, or is being replaced because its records are wrong.
     public static func candidates(
-        leader: NodeID, followers: [NodeID], isNewReplica: Bool, isNear: (NodeID) -> Bool
+        leader: NodeID, followers: [NodeID], trusted: [NodeID]?, isNear: (NodeID) -> Bool
     ) -> [NodeID] {
-        isNewReplica
-            ? [leader] : followers.filter(isNear) + followers.filter { !isNear($0) } + [leader]
+        let usable = followers.filter { trusted?.contains($0) ?? true }
+        return usable.filter(isNear) + usable.filter { !isNear($0) } + [leader]
     }
 
     /// `candidates`: the best first. `staysWithLast`: that one keeps a view for this fill. Nil: try again later.

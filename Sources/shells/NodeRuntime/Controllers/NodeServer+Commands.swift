@@ -65,6 +65,9 @@ extension NodeServer {
             }
             replica.fills.hold(for: member)
             finishCommand(waiter, error: nil)
+        case .fillFrom(let group, let member, let sources):
+            if let replica = replicas[group], replica.id == member { replica.fills.trust(sources) }
+            finishCommand(waiter, error: nil)
         case .createLearner(let group, let placement):
             create(group, placement, Membership.empty, waiter)
         case .addLearner(let group, let placement):

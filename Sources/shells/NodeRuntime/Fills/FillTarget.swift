@@ -15,6 +15,8 @@ final class FillTarget {
     }
 
     let space: FillSpace
+    /// See `FillSources.candidates`.
+    var trusted: [NodeID] = []
     private unowned let replica: GroupReplica
     private var copy: FillCopy?
     /// Of `copy`.
@@ -128,7 +130,7 @@ final class FillTarget {
         let (nodes, own) = (replica.node.cluster.map.nodes, replica.node.cluster.node)
         let sources = FillSources.candidates(
             leader: leader, followers: lease.followers,
-            isNewReplica: !replica.core.membership.isVoter(replica.id),
+            trusted: replica.core.membership.isVoter(replica.id) ? nil : trusted,
             isNear: { nodes[$0]?.zone == nodes[own]?.zone })
         return FillCopy.Allowance(
             term: lease.term, floor: lease.floor, sources: sources,

@@ -68,6 +68,9 @@ final class ReplicaFills: TransferParty {
     var space: FillSpace { target.space }
     var shortage: SpaceShortage? { space.shortage }
 
+    /// The nodes that the controller has named as sources for this new replica.
+    func trust(_ sources: [NodeID]) { target.trusted = sources }
+
     /// For a follower that cannot use the log. The request may be lost: repeat it as often as convenient.
     func requestFill() {
         let now = replica.node.now

@@ -62,7 +62,7 @@ extension ClusterNode {
             let shards = replica.store.state.holdings
             outcomes[outcomes.count - 1].shards = shards
             cluster.firstTold[group] = cluster.firstTold[group] ?? shards
-        case .setAside, .write, .mark, .renewPages, .hold, .refill, .holdFill:
+        case .setAside, .write, .mark, .renewPages, .hold, .refill, .holdFill, .fillFrom:
             refuse(waiter, "not part of this simulation")
         }
     }
