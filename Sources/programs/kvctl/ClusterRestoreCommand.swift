@@ -5,6 +5,7 @@ import KVBase
 import MetadataBackup
 import OperatorClient
 import SecurityCore
+import ShardCore
 
 extension Command {
     static let dataFlags: [Flag] = [
@@ -82,6 +83,16 @@ extension Command {
         for setting in carried.settings {
             _ = try cluster.call(
                 "config.set", ["name": .string(setting.name), "value": .string(setting.value)])
+        }
+        for quota in carried.quotas {
+            var arguments: [String: JSONValue] = [
+                "kind": .string(quota.subject.kind.name), "name": .string(quota.subject.name),
+            ]
+            for resource in QuotaResource.allCases {
+                let limit = quota.limits[resource]
+                arguments[resource.rawValue] = .string(limit == 0 ? "none" : "\(limit)")
+            }
+            _ = try cluster.call("quota.set", .object(arguments))
         }
         guard !carried.users.isEmpty else { return }
         let present = try cluster.call("user.list")["users"].elements.map(\.["name"].text)

@@ -91,6 +91,14 @@ final class ControllerLink {
         }
     }
 
+    /// Quotas exist only from level 6 on, so the controller knows the frame.
+    func report(_ usage: [QuotaUsage]) {
+        guard let acting else { return }
+        ends[acting].connection?.send(.quotaUsage) { writer in
+            for quota in usage { quota.encode(into: &writer) }
+        }
+    }
+
     /// Compares clocks with the acting controller.
     func ping() {
         guard let acting else { return }
@@ -157,6 +165,10 @@ final class ControllerLink {
             if !ends[place].isWatched { ends[place].watch(from: router.core.map.revision) }
             sendWaiting()
         case .security: router.keyring.learn(try SecurityState(from: &reader))
+        case .quotaShares:
+            var shares: [QuotaShare] = []
+            while !reader.isAtEnd { shares.append(try QuotaShare(from: &reader)) }
+            if place == acting { router.quotas.apply(shares, now: router.loop.now) }
         case .tableResponse:
             let id = try reader.readUInt32()
             let error = try reader.readError()

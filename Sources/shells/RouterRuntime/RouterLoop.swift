@@ -13,6 +13,7 @@ import RPC
 import RouterCore
 import SecurityCore
 import ShardCore
+import Synchronization
 import SystemdSupport
 import Trust
 import ValueCore
@@ -35,6 +36,7 @@ final class RouterLoop: LoopService {
     /// Nodes are pinged so often, and count as unreachable when they are silent for so long.
     private static let pingInterval = Nanoseconds.milliseconds(250)
     static let silenceMax = Nanoseconds.seconds(1)
+    private static let quotaInterval = Nanoseconds.milliseconds(500)
     /// As `kvrouter.socket` has it: those who come while the router restarts wait in this queue.
     private static let backlog = 4_096
 
@@ -60,6 +62,7 @@ final class RouterLoop: LoopService {
     var slowLog = SlowLog()
     var usage: UsageBooks
     @exclusivity(unchecked) var meter = ClientMeter()
+    @exclusivity(unchecked) var quotas = QuotaLimiter()
     /// The time of the event that is being handled.
     @exclusivity(unchecked) private(set) var now: Instant
     let startTime: Instant
@@ -177,6 +180,11 @@ final class RouterLoop: LoopService {
         loop.schedule(after: Self.usageInterval, repeating: Self.usageInterval) { [unowned self] in
             tick()
             publishUsage()
+        }
+        loop.schedule(after: Self.quotaInterval, repeating: Self.quotaInterval) { [unowned self] in
+            if quotas.hasQuotas { controllers.report(quotas.takeReport(now: loop.now)) }
+            let statistics = quotas.statistics
+            status.quotas.withLock { $0 = statistics }
         }
     }
 

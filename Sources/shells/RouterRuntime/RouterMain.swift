@@ -96,6 +96,7 @@ public enum RouterMain {
             RouterMetrics.register(in: daemon.metrics, status)
             if daemon.settings.boolean("metrics.names") {
                 RouterMetrics.registerUsage(daemon.metrics, status)
+                QuotaMetrics.register(in: daemon.metrics, status)
             }
             daemon.addReadinessCheck("map") { status.current.problems.first }
             status.addPages(to: daemon)

@@ -4,6 +4,10 @@ import KVBase
 import OperatorClient
 import RESP
 
+extension ClientError {
+    var isOverQuota: Bool { message.hasPrefix("TRYAGAIN quota exceeded") }
+}
+
 /// Connects again, and asks again, where that can help: a file is on its way for hours, and daemons restart.
 final class TableConnection {
     /// What passes by itself is waited for so long.
@@ -19,6 +23,7 @@ final class TableConnection {
     private(set) var keepsConflicts = false
     private var router: RouterConnection?
     private let signals = SignalWatch()
+    private var hasReportedQuota = false
 
     /// Throws at once when no router answers, or there is no such table.
     init(_ table: String, _ cluster: Cluster) throws(Failure) {
@@ -28,6 +33,7 @@ final class TableConnection {
     }
 
     /// What `body` returns. It is called again after an error that passes by itself, on a new connection.
+    /// A quota is waited for without a time limit, on the same connection: `body` must have read all its replies.
     func call<Result>(
         _ body: (RouterConnection) throws(ClientError) -> Result
     ) throws(Failure) -> Result {
@@ -36,7 +42,14 @@ final class TableConnection {
             let failure: Failure
             do throws(Failure) {
                 let router = try reach()
-                return try failing { () throws(ClientError) in try body(router) }
+                do throws(ClientError) {
+                    return try body(router)
+                } catch {
+                    guard error.isOverQuota else { throw Failure(error) }
+                    try waitForQuota(error)
+                    troubledSince = nil
+                    continue
+                }
             } catch {
                 failure = error
             }
@@ -55,6 +68,14 @@ final class TableConnection {
             if signals.waitForStop(milliseconds: pause) {
                 throw Failure(.interrupted, "stopped while this lasted: \(failure.message)")
             }
+        }
+    }
+
+    private func waitForQuota(_ refusal: ClientError) throws(Failure) {
+        if !hasReportedQuota { Terminal.say("slowing down: \(refusal.message)") }
+        hasReportedQuota = true
+        if signals.waitForStop(milliseconds: Self.pauseMilliseconds) {
+            throw Failure(.interrupted, "stopped while waiting for a quota")
         }
     }
 

@@ -157,19 +157,12 @@ struct TableExport {
         // The deadlines cost as much as the records: without a column for them a look at the first page is to do.
         let wantsDeadlines = writer.columns.deadline != nil
         let asksDeadlines = wantsDeadlines || cursor.isEmpty
-        let (page, moments) = try connection.call {
-            (router) throws(ClientError) -> (Page, [Int64]?) in
-            let page = try Page(try router.call(command, deadline: cluster.deadline))
-            guard asksDeadlines, !page.records.isEmpty else { return (page, nil) }
-            do throws(ClientError) {
-                return (page, try deadlines(of: page.records, router))
-            } catch {
-                // A cluster of the first level has none.
-                guard !wantsDeadlines, case .answered = error.kind else { throw error }
-                return (page, nil)
-            }
+        let page = try connection.call { (router) throws(ClientError) in
+            try Page(try router.call(command, deadline: cluster.deadline))
         }
-        guard let moments else { return (page.records, page.cursor) }
+        guard asksDeadlines, !page.records.isEmpty,
+            let moments = try deadlines(of: page.records, areRequired: wantsDeadlines)
+        else { return (page.records, page.cursor) }
         guard wantsDeadlines else {
             hasLostDeadline = moments.contains { $0 >= 0 }
             return (page.records, page.cursor)
@@ -181,6 +174,30 @@ struct TableExport {
             if moment != -2 { records.append(record) }
         }
         return (records, page.cursor)
+    }
+
+    /// Asks in slices, each retried on its own: every key counts against a quota, and a whole page would put it
+    /// deep into debt. Nil if the router refuses and they are not required.
+    private func deadlines(of records: [FileRecord], areRequired: Bool) throws(Failure) -> [Int64]?
+    {
+        var all: [Int64] = []
+        while all.count < records.count {
+            let slice = Array(records[all.count...].prefix(Limits.listPageDefault))
+            let found = try connection.call { (router) throws(ClientError) -> [Int64]? in
+                do throws(ClientError) {
+                    return try deadlines(of: slice, router)
+                } catch {
+                    // A cluster of the first level has none.
+                    guard !areRequired, !error.isOverQuota, case .answered = error.kind else {
+                        throw error
+                    }
+                    return nil
+                }
+            }
+            guard let found else { return nil }
+            all += found
+        }
+        return all
     }
 
     /// In milliseconds since 1970; negative where there is none.

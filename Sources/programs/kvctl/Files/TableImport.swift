@@ -68,6 +68,8 @@ private struct WriteBatch {
     private(set) var commands: Bytes = []
     /// In the file, of each record.
     private(set) var lines: [Int] = []
+    /// In `commands`, of each record.
+    private(set) var offsets: [Int] = []
     /// What was read behind the last one.
     var end = ReadingMark()
 
@@ -80,6 +82,7 @@ private struct WriteBatch {
             words.insert(contentsOf: options, at: 1)
         }
         let name = record.deadline == nil ? "KV.PUT" : "HSETEX"
+        offsets.append(commands.count)
         CommandEncoder.append([Bytes(name.utf8)] + words, to: &commands)
         lines.append(record.line)
     }
@@ -259,22 +262,26 @@ struct TableImport {
     }
 
     /// Has a batch written, and reads the one behind it meanwhile. After an error that passes by itself all of it is
-    /// sent again, in order: so of records with the same key the last one stays, wherever they are.
+    /// sent again, in order: so of records with the same key the last one stays, wherever they are. After a
+    /// refusal by a quota it resumes at the first refused record, because the batch may exceed the quota.
     private mutating func write(_ batch: WriteBatch) throws(Failure) -> Result<WriteBatch, Failure>
     {
         var following: Result<WriteBatch, Failure>?
         let cluster = connection.cluster
+        var first = 0
         try connection.call { (router) throws(ClientError) in
-            try router.send(batch.commands, deadline: cluster.deadline)
+            try router.send(
+                Bytes(batch.commands[batch.offsets[first]...]), deadline: cluster.deadline)
             if following == nil {
                 following = Result { () throws(Failure) in try nextBatch() }
             }
             var problem: ClientError?
-            for line in batch.lines {
+            for (index, line) in batch.lines.enumerated().dropFirst(first) {
                 do throws(ClientError) {
                     _ = try router.receive(deadline: cluster.deadline)
                 } catch {
                     guard case .answered(let code) = error.kind else { throw error }
+                    if problem == nil, error.isOverQuota { (problem, first) = (error, index) }
                     // To write it once more changes nothing.
                     let kind = code == .unknownOutcome ? .answered(.unavailable) : error.kind
                     problem = problem ?? ClientError(kind, "line \(line): \(error.message)")

@@ -123,6 +123,7 @@ extension ClientSession {
             answer(destination, hadValue ? .found : [], sequencer, [])
         case .listed(let entries, let end):
             guard let page = walk?.walk.page(of: entries, end: end) else { return }
+            charge(sent: page.records.reduce(0) { $0 + $1.key.count + $1.value.count }, destination)
             walkDidReceive(destination, page)
         case .failed(let error): answer(destination, error)
         }

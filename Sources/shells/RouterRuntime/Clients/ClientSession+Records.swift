@@ -303,6 +303,9 @@ extension ClientSession {
                     "a name of \(key.count) bytes; it may have at most \(Limits.keyBytesMax)"))
         }
         guard case nil = collecting else {
+            if router.quotas.hasQuotas {
+                transaction!.charges.operations.append((route.table, key.count + value.count))
+            }
             collecting!.add(
                 code, flags: flags, expected: expected, route: route, key: key, value: value,
                 for: destination)

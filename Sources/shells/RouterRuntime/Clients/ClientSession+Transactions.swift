@@ -62,6 +62,7 @@ struct QueuedTransaction {
     /// One was refused, so EXEC is too.
     private(set) var isRefused = false
     var tables = TableRequests()
+    var charges = TransactionCharges()
 
     /// False when there is no room.
     mutating func append(_ command: ParsedCommand) -> Bool {
@@ -271,6 +272,7 @@ extension ClientSession {
         postpone(command, .working)
         let slot = openSlot(.exec)
         collecting = plan
+        transaction!.charges.operations = []
         do throws(DatabaseError) {
             try queued.commands.withRawBytes { (bytes) throws(DatabaseError) in
                 var reader = CommandReader()
@@ -287,6 +289,7 @@ extension ClientSession {
         collecting = nil
         gathered = plan.destinations
         guard plan.route != nil else { return transactionDidEnd([]) }
+        if plan.obstacle == nil { chargeQuotasForTransaction() }
         submit(plan, Destination(client, slot, 0))
     }
 
@@ -358,6 +361,7 @@ extension ClientSession {
 
     private func transactionDidEnd(_ answers: [OperationAnswer]) {
         let (slot, count, destinations) = (ring.head, transaction!.count, gathered)
+        chargeQuotas(forTransaction: answers)
         forgetTransaction()
         gathered = []
         self.count(.other, nil, slot: slot)

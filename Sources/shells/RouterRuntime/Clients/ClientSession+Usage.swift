@@ -49,11 +49,15 @@ extension ClientSession {
         let (shard, ticket) = (route.location.shard, validTicket())
         router.meter.count(isWrite: isWrite, bytes: byteCount, of: shard, by: ticket)
         ring.note(route.table, shard, in: destination.slot)
+        if router.quotas.hasQuotas {
+            chargeQuotas(requests: 1, bytes: byteCount, slot: destination.slot)
+        }
     }
 
     /// An answer to an operation of the slot has so many bytes.
     func charge(sent byteCount: Int, _ destination: Destination) {
         let table = ring.take(byteCount, in: destination.slot)
+        if router.quotas.hasQuotas { chargeQuotas(bytes: byteCount, slot: destination.slot) }
         if usage.table != table { use(table) }
         guard case nil = walk else { return usage.add(sent: byteCount) }
         usage.add(records: 1, sent: byteCount)

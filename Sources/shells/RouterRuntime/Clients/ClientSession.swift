@@ -228,7 +228,8 @@ final class ClientSession {
 
     // MARK: Commands in
 
-    private func take(_ command: ClientCommand) -> Bool {
+    /// `isDeferred`: it was taken before, and quotas have admitted it.
+    private func take(_ command: ClientCommand, isDeferred: Bool = false) -> Bool {
         if allowance?.admitCommand() == false { return false }
         if replies == .skipNext { replies = .skipping }
         switch command {
@@ -237,6 +238,7 @@ final class ClientSession {
             commandCount += 1
             failedWatches.observe(command, isQueued: transaction != nil)
             if refusesUnread(command) { break }
+            if router.quotas.mayRefuse, !isDeferred, refusesOverQuota(command) { break }
             if !kept.isEmpty || lastAlone != nil, overtakesKept(command) {
                 postpone(command, .waitingForEarlier)
             } else {
@@ -485,7 +487,7 @@ final class ClientSession {
                 swap(&again, &deferred)
                 try again.withRawBytes { bytes throws(DatabaseError) in
                     var single = CommandReader()
-                    try single.receive(bytes) { take($0) }
+                    try single.receive(bytes) { take($0, isDeferred: true) }
                 }
                 isMapConfirmed = false
                 isHashFound = false

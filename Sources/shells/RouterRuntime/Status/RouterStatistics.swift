@@ -137,6 +137,7 @@ struct RouterSnapshot: Sendable {
 final class RouterStatus: Sendable {
     let clockOffset = ClockOffset()
     let unprovenClients = Mutex(UnprovenClients())
+    let quotas = Mutex<[QuotaLimiter.Statistics]>([])
     private let snapshot = Mutex(RouterSnapshot())
     private let report = Mutex(UsageReport())
 

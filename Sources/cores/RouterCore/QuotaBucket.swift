@@ -1,0 +1,63 @@
+// A token bucket that can go into debt.
+
+import KVBase
+import ShardCore
+
+/// Holds one second of a router's share of one limit. Costs are charged in full after admission, so a command of any
+/// size can run, and the debt delays those that follow.
+struct QuotaBucket: Sendable {
+    private static var second: Int128 { 1_000_000_000 }
+    /// Balances count in these fractions of a token, which makes a refill exact for any share and interval.
+    private static var token: Int128 { Int128(QuotaShare.whole) * second }
+
+    /// Per second, over all routers; 0 means unlimited.
+    let limit: UInt64
+    /// Millionths of the limit.
+    private(set) var parts: UInt64
+    /// As of the last refill.
+    private(set) var isExhausted = false
+    private var balance: Int128 = 0
+    private var refilledAt: Instant
+
+    init(limit: UInt64, parts: UInt64, now: Instant) {
+        self.limit = limit
+        self.parts = parts
+        refilledAt = now
+        balance = capacity
+    }
+
+    /// Per nanosecond.
+    private var rate: Int128 { Int128(limit * parts) }
+    private var capacity: Int128 { rate * Self.second }
+    /// An exhausted bucket reopens with 100 ms of tokens. With a single token, a sequence such as WATCH, GET, EXEC
+    /// would be refused halfway at every attempt.
+    private var reopeningBalance: Int128 { rate * 100_000_000 }
+
+    /// The time from the last refill until it admits commands again.
+    var delay: Nanoseconds {
+        guard isExhausted else { return .zero }
+        return Nanoseconds(UInt64(Int64(clamping: (reopeningBalance - balance + rate - 1) / rate)))
+    }
+
+    mutating func refill(now: Instant) {
+        guard now > refilledAt else { return }
+        balance = min(capacity, balance + rate * Int128((now - refilledAt).count))
+        refilledAt = now
+        if balance >= reopeningBalance { isExhausted = false }
+    }
+
+    mutating func charge(_ tokens: UInt64, now: Instant) {
+        guard limit > 0, tokens > 0 else { return }
+        refill(now: now)
+        balance -= Int128(tokens) * Self.token
+        if balance <= 0 { isExhausted = true }
+    }
+
+    /// Keeps any debt, and grants no tokens.
+    mutating func setShare(_ parts: UInt64, now: Instant) {
+        refill(now: now)
+        self.parts = parts
+        balance = min(balance, capacity)
+        if balance >= reopeningBalance { isExhausted = false }
+    }
+}

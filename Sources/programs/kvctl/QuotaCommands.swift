@@ -1,0 +1,108 @@
+// `quota`: limits on the requests and bytes per second of a user or a table.
+
+import OperatorClient
+
+extension Command {
+    static let quotaCommands: [Command] = [
+        Command(
+            path: ["quota", "list"], summary: "quotas, with their current use and refusals",
+            examples: ["quota list --dir /tmp/rk"], run: listQuotas),
+        Command(
+            path: ["quota", "set"],
+            summary: "limit the requests or bytes per second of a user or table",
+            details:
+                "Limits apply across all routers. Commands above them get TRYAGAIN and have no effect. "
+                + "A limit that you omit keeps its value.",
+            flags: subjectFlags + [
+                .option("requests", "N", "keys read or written per second, or none"),
+                .option("bytes", "SIZE", "bytes read or written per second, as 10MiB, or none"),
+            ],
+            examples: [
+                "quota set --user shop --requests 5000 --dir /tmp/rk",
+                "quota set --table events --bytes 10MiB --dir /tmp/rk",
+            ], run: setQuota),
+        Command(
+            path: ["quota", "remove"], summary: "lift the limits of a user or table",
+            flags: subjectFlags, examples: ["quota remove --user shop --dir /tmp/rk"],
+            run: removeQuota),
+    ]
+
+    private static let subjectFlags: [Flag] = [
+        .option("user", "NAME", "a user; default covers clients that do not log in"),
+        .option("table", "NAME", "a table; _keys covers plain keys and small hashes"),
+    ]
+
+    private static func quotaSubject(_ invocation: Invocation) throws(Failure) -> (
+        kind: String, name: String
+    ) {
+        let named = ["user", "table"].flatMap { kind in
+            invocation.strings(kind).map { (kind, $0) }
+        }
+        guard named.count == 1 else {
+            throw invocation.usage("give exactly one --user or --table")
+        }
+        return named[0]
+    }
+
+    private static func listQuotas(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        try show("quota.list", [:], invocation) { QuotaReport.lines($0["quotas"].elements, $1) }
+    }
+
+    private static func setQuota(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let (kind, name) = try quotaSubject(invocation)
+        guard invocation.has("requests") || invocation.has("bytes") else {
+            throw invocation.usage("give --requests, --bytes or both")
+        }
+        var arguments: [String: JSONValue] = ["kind": .string(kind), "name": .string(name)]
+        for limit in ["requests", "bytes"] {
+            if let text = invocation.string(limit) { arguments[limit] = .string(text) }
+        }
+        let cluster = try Cluster(invocation)
+        _ = try cluster.call("quota.set", .object(arguments))
+        let quota = try cluster.call("quota.list")["quotas"].elements.first {
+            $0["kind"].string == kind && $0["name"].string == name
+        }
+        guard let quota else {
+            throw Failure(.refused, "the quota was set, but another command has removed it")
+        }
+        print(quota, invocation) { QuotaReport.lines([$0], $1) }
+        return .ok
+    }
+
+    private static func removeQuota(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let (kind, name) = try quotaSubject(invocation)
+        _ = try Cluster(invocation).call(
+            "quota.remove", ["kind": .string(kind), "name": .string(name)])
+        let result: JSONValue = [
+            "kind": .string(kind), "name": .string(name), "removed": .bool(true),
+        ]
+        print(result, invocation) { _, _ in ["removed the quota of \(kind) \(name)"] }
+        return .ok
+    }
+}
+
+private enum QuotaReport {
+    static func lines(_ quotas: [JSONValue], _ palette: Palette) -> [String] {
+        guard !quotas.isEmpty else { return ["no quotas"] }
+        var table = TextTable([
+            .text("KIND"), .text("NAME"), .number("REQUESTS/S"), .number("LIMIT"),
+            .number("BYTES/S"), .number("LIMIT"), .number("REFUSED/S"),
+        ])
+        for quota in quotas {
+            table.add([
+                quota["kind"].text, quota["name"].text,
+                Quantity.grouped(quota["requests"].int ?? 0),
+                quota["requestsLimit"].int.map(Quantity.grouped) ?? "none",
+                Quantity.bytes(quota["bytes"].int),
+                quota["bytesLimit"].int.map { Quantity.bytes($0) } ?? "none",
+                Quantity.grouped(quota["refused"].int ?? 0),
+            ])
+        }
+        return table.lines(palette)
+            + quotas.filter { $0["exists"].bool == false }.map {
+                palette.warning(
+                    "there is no \($0["kind"].text) \($0["name"].text): "
+                        + "its quota applies once it is created")
+            }
+    }
+}
