@@ -600,3 +600,9 @@ extension ByteReader {
         return count
     }
 }
+
+extension DatabaseError {
+    /// The goodbye of a node that shuts down cleanly. Part of the protocol: controllers compare against it, and
+    /// count any other end of the connection as a failure of the node.
+    public static let nodeStops = DatabaseError(.unavailable, "the node stops")
+}
