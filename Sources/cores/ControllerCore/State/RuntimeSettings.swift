@@ -366,6 +366,9 @@ struct RuntimeSettings: Sendable {
         values[setting.rawValue] ?? defaults[setting.rawValue]
     }
 
+    /// Nil unless an operator has set it, be it to the default value.
+    func explicit(_ setting: RuntimeSetting) -> UInt64? { values[setting.rawValue] }
+
     func mode(_ rule: RuleName) -> RuleMode { RuntimeSetting.mode(self[rule.setting]) }
     func time(_ setting: RuntimeSetting) -> Nanoseconds { Nanoseconds(self[setting]) }
 
