@@ -48,6 +48,7 @@ public struct Controller: Sendable {
     public internal(set) var dataBackup = DataBackup()
     public internal(set) var security: Security
     var desk = SecurityDesk()
+    public internal(set) var quotas: Quotas
     var log: DecisionLog
     var chronicle: Chronicle
     /// The wall clock as the shell last told it.
@@ -99,6 +100,7 @@ public struct Controller: Sendable {
         operations = Operations(durable.operations, next: durable.nextOperation, now: now)
         leftovers = Leftovers(durable.retired, durable.former)
         security = durable.security
+        quotas = Quotas(durable.quotas)
         log = DecisionLog(durable.decisions, durable.auditHead)
         chronicle = Chronicle(durable.decisions)
         for node in durable.nodes { nodes.add(node, now: now) }
