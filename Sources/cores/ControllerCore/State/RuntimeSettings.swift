@@ -303,6 +303,9 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         ordinal == 0 ? .off : ordinal == 1 ? .propose : .auto
     }
 
+    /// Parses a size such as `64GiB`.
+    static func byteCount(_ text: String) -> UInt64? { scaled(text, byteUnits) }
+
     private static let byteUnits: [(unit: String, factor: UInt64)] = [
         ("B", 1), ("KB", 1_000), ("kB", 1_000), ("KiB", 1 << 10), ("MB", 1_000_000),
         ("MiB", 1 << 20), ("GB", 1_000_000_000), ("GiB", 1 << 30), ("TB", 1_000_000_000_000),
