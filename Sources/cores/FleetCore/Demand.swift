@@ -103,6 +103,8 @@ struct ShardDemand: Sendable {
     /// Of them `reads` in thousandths.
     var requests = Weight()
     var reads: UInt64 = 0
+    /// Distributed over the keys as `requests` is.
+    var cost = LoadCost.zero
     /// The key with the largest share of them, and that in percent; 0 for none.
     var hottest: Bytes = []
     var hottestPercent: UInt64 = 0
@@ -114,6 +116,8 @@ struct ShardDemand: Sendable {
     mutating func cut(at key: Bytes) -> ShardDemand {
         var upper = self
         let before = (requests: requests.amount, bytes: data.amount)
+        cost = cost.share(requests.spread.below(key) ?? KeySpread.whole / 2)
+        upper.cost -= cost
         upper.requests = requests.cut(at: key)
         upper.data = data.cut(at: key)
         upper.records = before.bytes == 0 ? 0 : records.share(upper.data.amount, of: before.bytes)
@@ -143,6 +147,7 @@ struct ShardDemand: Sendable {
         requests.join(upper.requests, at: key)
         data.join(upper.data, at: key)
         records += upper.records
+        cost += upper.cost
     }
 
     /// As the leader counts them.
@@ -157,7 +162,10 @@ struct ShardDemand: Sendable {
             median: isParted ? requests.middle(in: shard.range) : nil,
             hottest: hottestPercent >= 10 ? hottest : nil,
             hottestPercent: hottestPercent >= 10 ? UInt8(clamping: hottestPercent) : 0,
-            spread: requests.spread)
+            spread: requests.spread,
+            cost: LoadCost(
+                leader: UInt32(clamping: growth.of(UInt64(cost.leader), in: table)),
+                follower: UInt32(clamping: growth.of(UInt64(cost.follower), in: table))))
     }
 
     func size(of shard: Shard, _ growth: Growth) -> ShardReport {

@@ -163,9 +163,10 @@ extension SimulatedFleet {
             defer { systems.append(disk.fileSystem) }
             return disk.fileSystem == 0 || !systems.contains(disk.fileSystem)
         }
+        let load = traffic?.load(of: nodes[place].id, leading: led)
         return Forecast.Figures(
             replicas: held.count, leaders: led.count,
-            operations: traffic?.load(of: led).groups.reduce(0) { $0 + $1.operations } ?? 0,
+            operations: load?.groups.reduce(0) { $0 + $1.operations } ?? 0,
             bytes: bytes, freeBytes: disks.reduce(0) { $0 + $1.freeBytes },
             totalBytes: disks.reduce(0) { $0 + $1.totalBytes })
     }

@@ -239,7 +239,9 @@ public struct Forecaster {
             question.seconds == nil
             ? Self.growthSteps : min(Self.growthSteps, passed / max(1, growthInterval.count))
         let (requests, data) = (growth(growing.load), growth(growing.data))
-        fleet.traffic?.grow(requests: requests, data: data)
+        guard var traffic = fleet.traffic as? Traffic else { return }
+        traffic.grow(requests: requests, data: data)
+        fleet.traffic = traffic
     }
 
     private func growth(_ changes: [Growing]) -> Growth {

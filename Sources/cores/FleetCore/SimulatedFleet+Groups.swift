@@ -31,6 +31,7 @@ extension SimulatedFleet {
                 let next = group.voters.first(where: { $0.replica == replica }),
                 let other = placeOfNode[next.node], !nodes[other].isDead
             else { return (DatabaseError(.refused, "nobody there can lead"), .zero) }
+            if group.leader != replica { transferCount += 1 }
             lead(id, replica, group.term.next())
         case .addLearner(let id, let placement):
             // It is told again and again.
@@ -49,7 +50,7 @@ extension SimulatedFleet {
             if nodes[place].replicas[id]?.replica == replica { nodes[place].replicas.remove(id) }
         case .shard(let group, let command): return carryOut(command, in: group)
         case .createShard, .dropShard, .holdCopy, .setAside, .write, .mark, .renewPages, .hold,
-            .refill, .tellShards, .holdFill:
+            .refill, .tellShards, .holdFill, .fillFrom:
             break
         }
         return (nil, .zero)
@@ -64,8 +65,9 @@ extension SimulatedFleet {
     }
 
     /// Bytes that are on their way from now on.
-    mutating func copy(_ bytes: UInt64, at pace: UInt64) -> SimulatedCopy {
+    mutating func copy(_ bytes: UInt64, at pace: UInt64, receivers: Int = 1) -> SimulatedCopy {
         copiedBytes += bytes
+        receivedBytes += bytes * UInt64(receivers)
         guard pace > 0, bytes > 0 else {
             return SimulatedCopy(begunAt: now, endsAt: now, bytes: bytes)
         }

@@ -48,8 +48,9 @@ extension SimulatedFleet {
         return NodeHeartbeat(
             node: node.id, incarnation: node.connection.number, sequence: node.sequence,
             mapRevision: .none, loopDelay: .zero, disks: disks,
-            replicas: reports(of: place), shards: shards + (traffic?.takeNews(of: led) ?? []),
-            load: traffic?.load(of: led), copies: copies(into: led), digests: digests(of: place),
+            replicas: reports(of: place), shards: shards + (traffic?.takeSizes(of: led) ?? []),
+            load: traffic?.load(of: node.id, leading: led), copies: copies(into: led),
+            digests: digests(of: place),
             silentFollowers: silent)
     }
 

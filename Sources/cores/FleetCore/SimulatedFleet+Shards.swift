@@ -13,14 +13,15 @@ extension SimulatedFleet {
         }
         var index = LogIndex.none
         groups.update(id) { index = $0.log() }
+        traffic?.apply(command)
         switch command {
-        case .split(let shard, _, let key, let upper): traffic?.cut(shard, at: key, into: upper)
-        case .merge(let shard, _, let neighbour, _): traffic?.join(neighbour, to: shard)
         case .fence:
             return (nil, Sequencer(time: index.rawValue, counter: 0, node: NodeID(1)))
         case .activate(let shard, _, let source, _):
             guard source != .none, shardCopies[shard.id]?.epoch != shard.epoch else { break }
-            let copy = copy(traffic?.bytes(of: shard.id) ?? 0, at: paces.shard)
+            let copy = copy(
+                traffic?.bytes(of: shard.id) ?? 0, at: paces.shard,
+                receivers: groups[id]?.voters.count ?? 1)
             shardCopies.set(
                 ShardCopy(shard: shard.id, epoch: shard.epoch, group: id, copy: copy),
                 for: shard.id)
@@ -35,7 +36,7 @@ extension SimulatedFleet {
                 group: id, replica: .none, shard: shard, epoch: epoch, index: index, digest: 1,
                 records: traffic?.records(of: shard) ?? 0)
             groups.update(id) { $0.keep(digest) }
-        case .advance, .release, .decline, .adopt: break
+        case .split, .merge, .advance, .release, .decline, .adopt: break
         }
         return (nil, .zero)
     }

@@ -8,17 +8,23 @@ import KVBase
 import ShardCore
 
 /// How long things take.
-struct FleetPaces: Hashable, Sendable {
+public struct FleetPaces: Hashable, Sendable {
     /// From the death of a leader until the next one serves.
     var election: Nanoseconds
     /// Bytes per second of a copy, of a group to a new replica and of a shard to another group; 0: at once.
     var replica: UInt64
     var shard: UInt64
 
-    static let atOnce = FleetPaces(election: .zero, replica: 0, shard: 0)
+    public static let atOnce = FleetPaces(election: .zero, replica: 0, shard: 0)
+
+    public init(election: Nanoseconds, replica: UInt64, shard: UInt64) {
+        self.election = election
+        self.replica = replica
+        self.shard = shard
+    }
 }
 
-public struct SimulatedFleet: Sendable {
+public struct SimulatedFleet {
     struct Election: Sendable {
         var at: Instant
         var group: GroupID
@@ -61,16 +67,20 @@ public struct SimulatedFleet: Sendable {
     var placeOfNode: [NodeID: Int] = [:]
     private var placeOfConnection: [ConnectionID: Int] = [:]
 
-    var groups = SortedRecords<GroupID, SimulatedGroup>()
+    public internal(set) var groups = SortedRecords<GroupID, SimulatedGroup>()
     /// In the order in which they end.
     var elections: [Election] = []
     /// When copies end.
     var copiesEnd: [Instant] = []
     /// Bytes that were copied, or are on their way.
     public internal(set) var copiedBytes: UInt64 = 0
+    /// The same bytes, counted once for each replica that receives them.
+    public internal(set) var receivedBytes: UInt64 = 0
+    /// Leader transfers that nodes have carried out.
+    public internal(set) var transferCount = 0
     var shardCopies = SortedRecords<ShardID, ShardCopy>()
     /// Requests and records; nil: nodes tell of none.
-    var traffic: Traffic?
+    public var traffic: (any FleetTraffic)?
 
     // MARK: Beginning
 
@@ -85,15 +95,46 @@ public struct SimulatedFleet: Sendable {
         paces = .atOnce
         controller = Self.founded(settings, now)
         for number in 0..<count + spares {
-            add(
-                name: "node-\(number)", zone: "zone-\(number % 20)", isSpare: number >= count,
-                rpcAddress: address(number),
-                disks: [
-                    DiskReport(
-                        path: "/var/lib/rangekeeper/disk-0", state: .healthy, totalBytes: 1 << 40,
-                        freeBytes: 1 << 39, dataBytes: 1 << 30)
-                ])
+            addNumberedNode(isSpare: number >= count, rpcAddress: address(number))
         }
+    }
+
+    /// A new cluster at the highest level, with a running controller and no nodes yet. `wallClock` is in
+    /// milliseconds since 1970.
+    public init(
+        settings: ControllerSettings, paces: FleetPaces, traffic: any FleetTraffic,
+        wallClock: UInt64
+    ) {
+        self.settings = settings
+        self.paces = paces
+        self.traffic = traffic
+        meter = nil
+        clockOrigin = wallClock
+        controller = Self.founded(settings, now)
+        step("start", .start)
+        // Simulated nodes do not take part in upgrades, so a second controller finds the level in the store.
+        records[LevelMark.key] = MetadataRecord(
+            key: LevelMark.key,
+            value: LevelMark(level: Level.highest.rawValue, version: "").encode(),
+            createRevision: revision, modRevision: revision, lease: .none)
+        takeOver()
+    }
+
+    /// Starts an empty node, which registers with the controller.
+    public mutating func startNode(isSpare: Bool = false) {
+        addNumberedNode(isSpare: isSpare, rpcAddress: "node-\(nodes.count):7400")
+        register(nodes.count - 1)
+    }
+
+    private mutating func addNumberedNode(isSpare: Bool, rpcAddress: String) {
+        add(
+            name: "node-\(nodes.count)", zone: "zone-\(nodes.count % 20)", isSpare: isSpare,
+            rpcAddress: rpcAddress,
+            disks: [
+                DiskReport(
+                    path: "/var/lib/rangekeeper/disk-0", state: .healthy, totalBytes: 1 << 40,
+                    freeBytes: 1 << 39, dataBytes: 1 << 30)
+            ])
     }
 
     /// Goes on with a cluster as its controller knew it; nodes that it did not hear are dead. Throws `.newer` when a later
@@ -170,7 +211,7 @@ public struct SimulatedFleet: Sendable {
         }
         note("reading the store", since: begun)
         tellClock()
-        traffic?.tellAnew()
+        traffic?.resendSizes()
         step("first step", .start)
     }
 
@@ -236,7 +277,7 @@ public struct SimulatedFleet: Sendable {
     }
 
     /// Time passes with one tick at its end, and heartbeats if they are due by then.
-    mutating func pass(_ time: Nanoseconds, during: String = "") {
+    public mutating func pass(_ time: Nanoseconds, during: String = "") {
         now = now + time
         if now - clockToldAt >= .seconds(1) { tellClock() }
         copiesEnd.removeAll { $0 <= now }
@@ -269,11 +310,11 @@ public struct SimulatedFleet: Sendable {
     }
 
     /// Creates a table and waits for the answer.
-    public mutating func create(_ name: String, virtualRanges: UInt16) {
+    public mutating func create(_ name: String, partitioning: Partitioning) {
         request(
             "table request",
             .create(
-                name: name, partitioning: .hash(virtualRanges: virtualRanges), engine: .lsm,
+                name: name, partitioning: partitioning, engine: .lsm,
                 replicas: 3, splitPoints: [], ifMissing: false))
     }
 
@@ -307,7 +348,7 @@ public struct SimulatedFleet: Sendable {
         let tables = (shards + Self.virtualRangesMax - 1) / Self.virtualRangesMax
         for table in 0..<tables {
             let count = shards * (table + 1) / tables - shards * table / tables
-            create("table-\(table)", virtualRanges: UInt16(count))
+            create("table-\(table)", partitioning: .hash(virtualRanges: UInt16(count)))
         }
         return tables
     }

@@ -28,18 +28,18 @@ struct ShardCopy: Sendable {
     var copy: SimulatedCopy
 }
 
-struct SimulatedGroup: Sendable {
+public struct SimulatedGroup: Sendable {
     struct Learner: Sendable {
         var place: Placement
         var copy: SimulatedCopy
     }
 
-    let id: GroupID
-    var voters: [Placement]
+    public let id: GroupID
+    public internal(set) var voters: [Placement]
     var learners: [Learner] = []
     var term = Term.none
     /// `.none`: nobody leads.
-    var leader = ReplicaID.none
+    public internal(set) var leader = ReplicaID.none
     /// Of the last entry, which all voters have.
     var index = LogIndex(1)
     /// What all its replicas digested lately, one of each shard; the replica is left out.

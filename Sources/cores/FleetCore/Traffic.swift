@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-struct Traffic: Sendable {
+struct Traffic: FleetTraffic {
     /// What the leader of a group tells.
     private struct Tale: Sendable {
         var load: GroupLoad
@@ -38,27 +38,29 @@ struct Traffic: Sendable {
             }
         }
         // For look-up only.
-        var named: [GroupID: (requests: UInt64, count: Int)] = [:]
+        var named: [GroupID: (requests: UInt64, cost: LoadCost)] = [:]
         for load in reports.flatMap({ $0.load?.shards ?? [] }) {
             guard let group = self.shards[load.shard]?.group else { continue }
-            named[group, default: (0, 0)].requests += load.operations
-            named[group, default: (0, 0)].count += 1
+            named[group, default: (0, .zero)].requests += load.operations
+            named[group, default: (0, .zero)].cost += load.cost
             demands.update(load.shard) { demand in
                 demand.requests = Weight(load.operations, load.spread, middle: load.median)
                 demand.reads =
                     load.operations == 0 ? 0 : UInt64(load.reads) * 1_000 / load.operations
+                demand.cost = load.cost
                 demand.hottest = load.hottest ?? []
                 demand.hottestPercent = UInt64(load.hottestPercent)
             }
         }
         for load in reports.flatMap({ $0.load?.groups ?? [] }) {
-            let known = named[load.group] ?? (0, 0)
-            let others = (shardsOf[load.group] ?? []).filter { demands[$0]?.requests.amount == 0 }
+            let known = named[load.group] ?? (0, .zero)
+            let others = (shardsOf[load.group] ?? []).filter { demands[$0]?.cost == .zero }
             guard load.operations > known.requests, !others.isEmpty else { continue }
             let share = (load.operations - known.requests) / UInt64(others.count)
             for shard in others {
                 demands.update(shard) { demand in
                     demand.requests.amount = share
+                    demand.cost = (load.cost - known.cost).share(1, of: UInt64(others.count))
                     demand.reads = UInt64(load.reads) * 1_000 / load.operations
                 }
             }
@@ -73,8 +75,7 @@ struct Traffic: Sendable {
         tales = [:]
     }
 
-    /// A controller that has just taken over knows nothing of what was told.
-    mutating func tellAnew() { tales = [:] }
+    mutating func resendSizes() { tales = [:] }
 
     /// The map has changed.
     mutating func follow(_ changes: [MapChange]) {
@@ -109,14 +110,21 @@ struct Traffic: Sendable {
         tales[group] = nil
     }
 
-    /// Before the map tells of it.
-    mutating func cut(_ id: ShardID, at key: Bytes, into upper: ShardID) {
+    mutating func apply(_ command: ShardCommand) {
+        switch command {
+        case .split(let shard, _, let key, let upper): cut(shard, at: key, into: upper)
+        case .merge(let shard, _, let neighbour, _): join(neighbour, to: shard)
+        default: break
+        }
+    }
+
+    private mutating func cut(_ id: ShardID, at key: Bytes, into upper: ShardID) {
         guard demands[upper] == nil, var lower = demands[id] else { return }
         demands.set(lower.cut(at: key), for: upper)
         demands.set(lower, for: id)
     }
 
-    mutating func join(_ neighbour: ShardID, to id: ShardID) {
+    private mutating func join(_ neighbour: ShardID, to id: ShardID) {
         guard let upper = demands[neighbour], let key = shards[neighbour]?.range.start else {
             return
         }
@@ -135,7 +143,8 @@ struct Traffic: Sendable {
             tale.sizes.append(size)
             tale.bytes += size.bytes
             let load = demand.load(of: shard, requests)
-            guard load.operations > 0 else { continue }
+            guard load.operations > 0 || load.cost != .zero else { continue }
+            tale.load.cost += load.cost
             tale.load.reads += min(load.reads, .max - tale.load.reads)
             tale.load.writes += min(load.writes, .max - tale.load.writes)
             tale.busiest.append(load)
@@ -147,18 +156,18 @@ struct Traffic: Sendable {
 
     private static func busiest(_ loads: [ShardLoad]) -> [ShardLoad] {
         Array(
-            loads.sorted { ($1.operations, $0.shard) < ($0.operations, $1.shard) }
+            loads.sorted { ($1.cost.leader, $0.shard) < ($0.cost.leader, $1.shard) }
                 .prefix(LoadReport.shardsMax))
     }
 
-    mutating func load(of groups: [GroupID]) -> LoadReport {
+    mutating func load(of node: NodeID, leading groups: [GroupID]) -> LoadReport? {
         let tales = groups.map { tale(of: $0) }
         return LoadReport(
             groups: tales.map(\.load), shards: Self.busiest(tales.flatMap(\.busiest)))
     }
 
     /// Sizes that were not told since they changed.
-    mutating func takeNews(of groups: [GroupID]) -> [ShardReport] {
+    mutating func takeSizes(of groups: [GroupID]) -> [ShardReport] {
         var news: [ShardReport] = []
         for group in groups {
             let tale = tale(of: group)

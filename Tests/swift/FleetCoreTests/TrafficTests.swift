@@ -1,3 +1,4 @@
+import ControllerCore
 import KVBase
 import ShardCore
 import Testing
@@ -24,6 +25,19 @@ import Testing
 
     private func mark(_ key: String, _ below: UInt16) -> KeySpread.Mark {
         KeySpread.Mark(key: Bytes(key.utf8), below: below)
+    }
+
+    @Test func reportedCostsFollowSplitsMergesAndGrowth() {
+        var lower = ShardDemand(table: TableID(1))
+        lower.requests = Weight(20, KeySpread([mark("t", 750), mark("z", 990)]), middle: nil)
+        lower.cost = LoadCost(leader: 400_000, follower: 8_000)
+        let upper = lower.cut(at: Bytes("t".utf8))
+        #expect(lower.cost == LoadCost(leader: 300_000, follower: 6_000))
+        #expect(upper.cost == LoadCost(leader: 100_000, follower: 2_000))
+        lower.join(upper, at: Bytes("t".utf8))
+        let shard = Array(SampleCluster.fleet().controller.shards.elements)[0]
+        let doubled = lower.load(of: shard, Growth(all: 2_000))
+        #expect(doubled.cost == LoadCost(leader: 800_000, follower: 16_000))
     }
 
     @Test func aCutPartsRequestsAndRecordsAsTheyLie() {
