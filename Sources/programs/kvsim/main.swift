@@ -10,6 +10,7 @@ let usage = """
            kvsim cluster [--seeds N] [--seed S] [--seconds T] [--only KINDS] [--disturbances N]
                          [--canary NAME] [--revive] [--verbose] [--whole]
            kvsim quorum [--seeds N] [--seed S] [--seconds T] [--canary NAME]
+           kvsim scoreboard [--only NAMES] [--nodes SIZES] [--seeds N] [--seed S] [--trace]
            kvsim compare [--records N] [--differing N]
            kvsim map [--shards N] [--key-bytes N] [--tables N] [--lookups N]
            kvsim controller [--groups N] [--nodes N] [--spares N] [--shards N] [--failures N]
@@ -44,6 +45,15 @@ let usage = """
 
     kvsim quorum does the same with the replicas, routers and controller of a table without a leader (default: 100
     seeds from 1 on, 6 simulated seconds with faults). Its canaries: \(quorumCanaries).
+
+    kvsim scoreboard runs workloads against the real controller with simulated nodes, and prints how well it
+    balances them. A run fails if it misses a target.
+
+      --only NAMES   these workloads, separated by commas (default: all)
+      --nodes SIZES  these cluster sizes, separated by commas (default 3,6,100)
+      --seeds N      how many seeds to run, from --seed on (default 1, and 5 of the workload mix)
+      --seed S       the first seed (default 1); alone, runs only this one
+      --trace        print the controller's decisions and the true load of the nodes
 
     kvsim compare has three owners of a virtual range find and mend the few records that they hold differently,
     and counts the bytes that they send for it (default: 100 of 10000000).
@@ -173,6 +183,7 @@ switch words.first {
 case "moves": exit(MoveRuns(words.dropFirst()).run())
 case "cluster": exit(ClusterRuns(words.dropFirst()).run())
 case "controller": ControllerMeasurement(words.dropFirst()).run()
+case "scoreboard": exit(ScoreboardRuns(words.dropFirst()).run())
 case "metadata": MetadataMaker(words.dropFirst()).run()
 case "map": MapMeasurement(words.dropFirst()).run()
 case "compare": ComparisonMeasurement(words.dropFirst()).run()

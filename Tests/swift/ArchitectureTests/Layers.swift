@@ -9,7 +9,7 @@ struct Layers {
     let folders: [String: String]
 
     /// Beside the layers: the worlds of simulators, which see cores and below only.
-    static let worlds = ["SimulationKit", "ControllerKit"]
+    static let worlds = ["SimulationKit", "ControllerKit", "Scoreboard"]
     /// What tests of several targets need: it sees the base and the toolchain's own modules.
     static let testKit = "TestKit"
 

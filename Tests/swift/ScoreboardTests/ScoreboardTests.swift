@@ -1,0 +1,44 @@
+import Testing
+
+@testable import Scoreboard
+
+/// The quick version of `make scoreboard`: small clusters and one seed.
+@Suite struct ScoreboardTests {
+    @Test(arguments: Scenario.allCases, [3, 6])
+    func theControllerMeetsItsTargets(scenario: Scenario, nodes: Int) {
+        guard scenario.sizes.contains(nodes) else { return }
+        let score = scenario.run(nodes: nodes, seed: 1)
+        #expect(score.misses == [], "\n\(Score.heading)\n\(score)\n\(score.command)")
+    }
+
+    @Test func aSeedRepeatsItsRun() {
+        func decisions(seed: UInt64) -> [String] {
+            var lines: [String] = []
+            _ = Scenario.zipf.run(nodes: 3, seed: seed) { lines.append($0) }
+            return lines
+        }
+        let first = decisions(seed: 7)
+        #expect(first == decisions(seed: 7))
+        #expect(first != decisions(seed: 8))
+    }
+
+    @Test func aControllerThatDoesNothingMisses() throws {
+        let score = Scenario.saturated.run(
+            nodes: 3, seed: 1, settings: [("split.hot", "off"), ("rebalance", "off")])
+        #expect(score.misses == ["imbalance", "relief", "put rate"])
+        let result = try #require(score.balance)
+        #expect(result.operations == 0 && result.movedBytes == 0 && result.best == 1)
+        // Two thirds of 300,000 records, to three replicas.
+        #expect(abs(result.minimumBytes - 76_800_000) < 1_000)
+    }
+
+    @Test func needlessCopiesAndLateOperationsMiss() {
+        var score = Score(scenario: .uniform, nodes: 3, seed: 1)
+        score.judge(
+            BalanceResult(
+                after: 1, best: 1, settled: 9, movedBytes: 201, minimumBytes: 100, lateOperations: 1
+            ),
+            isSteady: true)
+        #expect(score.misses == ["bytes", "settling"])
+    }
+}
