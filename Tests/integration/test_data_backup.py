@@ -162,6 +162,8 @@ def test_a_lost_site(tmp_path):
         cluster.up()
         cluster.work("table", "create", "range", "--split", "k0200")
         cluster.work("config", "set", "split.rate", "4321")
+        cluster.wait_until_risen()
+        cluster.work("quota", "set", "--user", "anna", "--bytes", "1MiB")
         cluster.work("user", "add", "anna", "--no-password", "--allow", "range=read")
         with cluster.redis() as client:
             client.set("plain", "value")
@@ -178,6 +180,7 @@ def test_a_lost_site(tmp_path):
                          data=cluster.data)
         try:
             found.up()
+            found.wait_until_risen()
             found.work("restore", "--data", "--from", cluster.metadata, "--dry-run")
             found.work("restore", "--data", "--from", cluster.metadata)
             after = found.records("range")
@@ -189,6 +192,7 @@ def test_a_lost_site(tmp_path):
                 assert client.get("plain") == b"value"
                 client.set("another", "value")
             assert found.work("config", "get", "split.rate").stdout.strip() == "4321"
+            assert [(quota["name"], quota["bytesLimit"]) for quota in found.json("quota", "list")["quotas"]] == [("anna", 1 << 20)]
             assert "anna" in {user["name"] for user in found.json("user", "list")["users"]}
             # Whoever was interrupted runs it again.
             again = found.kvctl("restore", "--data", "--from", cluster.metadata, timeout=120)

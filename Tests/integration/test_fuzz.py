@@ -23,6 +23,7 @@ SEED = int(os.environ.get("RANGEKEEPER_FUZZ_SEED", random.randrange(1 << 32)))
 
 NODE, ROUTER, CONTROLLER, TOOL = 1, 2, 3, 4
 PEER_MESSAGES, SNAPSHOT_CHUNK, SNAPSHOT_ACK = 4, 5, 6
+QUOTA_USAGE = 63
 REGISTER, REGISTERED, HEARTBEAT, COMMANDS, OUTCOMES = 7, 8, 9, 10, 11
 ADMIN_REQUEST, ADMIN_RESPONSE, LEADER_NOTICE = 14, 15, 20
 MOST = 0xFFFF_FFFF_FFFF_FFFF
@@ -116,6 +117,7 @@ def controller_bodies():
     yield OUTCOMES, wire.sequence([struct.pack("<QQB", 1, 1, 0)])
     yield wire.UNREACHABLE, struct.pack("<I", 1)
     yield wire.CLIENT_HEAT, wire.blob("cart") + wire.sequence([struct.pack("<IIIQQ", 1, 5, 5, MOST, MOST)])
+    yield QUOTA_USAGE, b"\x01" + wire.blob("shop") + struct.pack("<6Q", *[1 << 40] * 6)
     yield wire.WATCH_MAP, struct.pack("<Q", 0)
     yield wire.WATCH_MAP, struct.pack("<Q", MOST)
     yield wire.TABLE_REQUEST, (
