@@ -17,7 +17,7 @@ extension Controller {
             case .nominate(let group, let term):
                 nominationOutcome(group, term, outcome.error, now: now)
             case .transfer(let group):
-                if rules.leaderMove?.group == group { rules.leaderMove = nil }
+                if outcome.error != nil { leaderTransfers.fail(group, now: now) }
             case .shard(let table, let shard):
                 shardOutcome(table, shard, outcome, now: now, into: &effects)
             case .owner(let shard, let replica):

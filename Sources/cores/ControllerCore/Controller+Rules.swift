@@ -1,4 +1,4 @@
-// The frame of the rules: when they look, what they must leave alone, how they act or propose.
+// Evaluates the rules, and executes their proposals as their modes allow.
 
 import KVBase
 import ShardCore
@@ -39,38 +39,21 @@ extension Controller: ClusterView {
             propose(plan, origin: origin.rawValue, reason: reason, now: now, into: &effects)
         case .replica(let plan):
             start(plan, origin: origin.rawValue, reason: reason, now: now, into: &effects)
+        case .abandon(let record): abandon(record, reason, now: now, &effects)
+        case .substitutes(let group, let change):
+            changeSubstitutes(of: group, change, because: reason, into: &effects)
+        case .dissolve(let group): dissolve(group, because: reason, into: &effects)
+        case .drill:
+            // Refused while another drill runs, or without a table. The rule proposes it again.
+            try? drill(
+                nil, origin: NightlyDrillRule.origin, reason: reason, nil, now: now, into: &effects)
+        case .persist(let transaction): store(transaction, then: .nothing, into: &effects)
+        case .transferLeader(let group, let node) where mode == .propose:
+            proposeTransfer(of: group, to: node, by: origin, because: reason, into: &effects)
         case .transferLeader(let group, let node):
             transferLeader(of: group, to: node, because: reason, into: &effects)
         case .nominate(let group): nominate(group, now: now)
         }
-    }
-
-    /// One look of every rule, once a second. What it costs hangs on what is hot, large or proposed,
-    /// not on the number of shards; a plan that is made walks over all shards once or twice.
-    mutating func applyRules(now: Instant, into effects: inout ControllerEffects) {
-        guard now >= rules.checkAt else { return }
-        rules.checkAt = now + settings.commandTimeout
-        keepMaintenance(now: now, into: &effects)
-        withdrawProposals(now: now, into: &effects)
-        relieveHotGroups(now: now, into: &effects)
-        splitLargeShards(now: now, into: &effects)
-        relieveLargeGroups(now: now, into: &effects)
-        joinColdShards(now: now, into: &effects)
-        evenOut(now: now, into: &effects)
-        dissolveEmptyGroups(now: now, into: &effects)
-        drillByNight(now: now, into: &effects)
-    }
-
-    // MARK: Acting
-
-    /// Does what a rule has planned, or proposes it, as its mode says.
-    mutating func act(
-        _ rule: RuleName, _ plan: ShardPlan, because reason: String, now: Instant,
-        into effects: inout ControllerEffects
-    ) {
-        start(
-            plan, origin: rule.rawValue, reason: reason, isProposal: mode(of: rule) == .propose,
-            now: now, into: &effects)
     }
 
     // MARK: Refusals
@@ -110,20 +93,6 @@ extension Controller: ClusterView {
         case .cluster: break
         }
         decide(text, nodes: nodes, group: group, shard: shard, now: now, into: &effects)
-    }
-
-    // MARK: Load
-
-    /// Since when groups are above their rating. A change of leader begins anew.
-    mutating func noteHotGroups(_ load: LoadReport, now: Instant) {
-        for report in load.groups {
-            if report.operations <= runtime[.splitRate] {
-                rules.hot.remove(report.group)
-            } else if rules.hot[report.group] == nil {
-                rules.hot.set(
-                    RuleState.HotGroup(group: report.group, since: now), for: report.group)
-            }
-        }
     }
 
     // MARK: Words

@@ -62,7 +62,6 @@ extension Controller {
     mutating func tookOver(now: Instant, into effects: inout ControllerEffects) {
         standing = .acting(since: now)
         termRevision = revision
-        lastUnrest = now
         outbox.beginMap(term: term)
         for group in groups.elements {
             groups.update(group.record.id) { $0.leaderlessSince = now }
@@ -73,7 +72,7 @@ extension Controller {
         }
         for operation in operations.open { operations.rest(operation.record.id, now: now) }
         for procedure in tables.procedures.elements { tables.wake(procedure.table.id) }
-        for objection in rules.objections { decide(objection, now: now, into: &effects) }
+        for objection in ignoredSettings { decide(objection, now: now, into: &effects) }
         effects.append(.acting(term))
         decide(
             "acts in term \(term) for cluster \(hex(cluster)): \(settings.name)", kind: .daemon,

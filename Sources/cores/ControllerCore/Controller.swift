@@ -56,10 +56,14 @@ public struct Controller: Sendable {
     /// As stored, and with the changes that are on their way to the store.
     var runtime: RuntimeSettings
     var configured: RuntimeSettings
-    /// What the rules remember.
+    /// Why stored settings were not adopted, for the decision log.
+    private(set) var ignoredSettings: [String] = []
     var rules = RuleSet()
     var refusals = Refusals()
     var leaderTransfers = LeaderTransfers()
+    var maintenances: StoredMaintenances
+    /// When the work that is done once a second is next due.
+    private var upkeepAt = Instant.origin
     /// The time of the step under way.
     var stepTime: Instant = .origin
 
@@ -103,6 +107,7 @@ public struct Controller: Sendable {
         quotas = Quotas(durable.quotas)
         log = DecisionLog(durable.decisions, durable.auditHead)
         chronicle = Chronicle(durable.decisions)
+        maintenances = StoredMaintenances(durable)
         for node in durable.nodes { nodes.add(node, now: now) }
         for record in durable.groups { groups.insert(record, on: &nodes) }
         for record in durable.owners {
@@ -114,15 +119,13 @@ public struct Controller: Sendable {
             groups.update(group) { $0.nomination = nomination }
         }
         for id in durable.held { nodes.update(id) { $0.isHeld = true } }
-        rules.objections = adopt(durable.settings)
+        ignoredSettings = adopt(durable.settings)
         for history in durable.histories { rules.histories.set(history, for: history.shard) }
-        for seam in durable.cold { rules.cold.set(seam, for: seam.upper) }
+        rules.coldShards = ColdShardRule(stored: durable.cold)
         for (node, weight) in durable.weights { nodes.update(node) { $0.weight = weight } }
         for (node, _) in durable.maintenances {
             nodes.update(node) { $0.maintenanceEnd = .distantFuture }
         }
-        rules.maintenances = durable.maintenances
-        rules.clockBefore = durable.clockMark?.term == durable.term ? durable.clockMark?.shown : nil
     }
 
     public var proceduresInFlight: Int { tables.procedures.count }
@@ -229,13 +232,15 @@ public struct Controller: Sendable {
         expireWaiters(now: now)
         retryParked(now: now, into: &effects)
         moveLeadersOffIllNodes(now: now, into: &effects)
-        spreadLeaders(now: now, into: &effects)
         tellLeaders(now: now, into: &effects)
-        judgeLags(now: now, into: &effects)
-        repair(now: now, into: &effects)
-        keepSubstitutes(now: now, into: &effects)
+        if now >= upkeepAt {
+            upkeepAt = now + settings.commandTimeout
+            for request in leaderTransfers.expire(now: now) { outbox.forget(request.command) }
+            keepMaintenance(now: now, into: &effects)
+            withdrawProposals(now: now, into: &effects)
+            balanceRequestRates(into: &effects)  // requestRates
+        }
         evaluateRules(into: &effects)
-        applyRules(now: now, into: &effects)
         for operation in operations.open {
             pump(operation.record.id, now: now, into: &effects)
         }

@@ -332,7 +332,7 @@ import Testing
         let name = simulation.nodes[index(simulation, of: busy)].name
         simulation.operate(1, .replace(node: name, group: groups[0].id, with: "node-7"))
         simulation.run(for: .seconds(6))
-        #expect(simulation.controller?.rules.repairClaims.map(\.group) == [groups[1].id])
+        #expect(simulation.controller?.rules.repair.claims.map(\.group) == [groups[1].id])
         simulation.operate(
             2,
             .replace(

@@ -8,8 +8,6 @@ extension Controller {
     /// Digests that a replica makes at a time are few.
     private static let digestsPerGroupMax = 4
     private static let digestsMax = 64
-    /// Between two nightly drills at least, in milliseconds: clocks are set, and nights are long.
-    private static let nightMin: UInt64 = 20 * 3_600_000
 
     /// Without a name it is the turn of the table that was tried longest ago.
     mutating func drill(
@@ -55,25 +53,6 @@ extension Controller {
         begin(
             change, request: request, "tries to restore table \(table.name)", now: now,
             into: &effects)
-    }
-
-    /// One each night, where that is wanted.
-    mutating func drillByNight(now: Instant, into effects: inout ControllerEffects) {
-        let clock = wallClock(now)
-        guard runtime[.dataBackupDrill] == 1, hasDataBackup, clock > 0,
-            clock / 3_600_000 % 24 == runtime[.dataBackupDrillHour]
-        else { return }
-        let last = operations.elements.last { status in
-            status.record.kind == .drill
-                && status.record.origin == RuntimeSetting.dataBackupDrill.name
-        }
-        if let last, !last.record.isFinished || clock < last.record.startedAt + Self.nightMin {
-            return
-        }
-        try? drill(
-            nil, origin: RuntimeSetting.dataBackupDrill.name, reason: "one is tried each night",
-            nil,
-            now: now, into: &effects)
     }
 
     /// Digests what the live shards hold. One that is cut, joined or moved meanwhile is asked again.

@@ -237,7 +237,7 @@ extension Controller {
         var places = places(now: now)
         var busy = parts.map(\.record.new)
         // Disks that become free go to repairs first.
-        let isRepairing = rules.repairClaims.contains { $0.node != record.old.node }
+        let isRepairing = rules.repair.claims.contains { $0.node != record.old.node }
         let partsMax = isRepairing ? 1 : Int(runtime[.replacementsMax])
         search: for group in node.groups where busy.count < partsMax {
             guard operations.working(on: group) == nil, let known = groups[group],
@@ -247,7 +247,7 @@ extension Controller {
                 continue
             }
             guard
-                !rules.repairClaims.contains(where: {
+                !rules.repair.claims.contains(where: {
                     $0.group == group && $0.node != record.old.node
                 })
             else {

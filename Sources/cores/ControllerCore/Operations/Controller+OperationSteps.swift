@@ -99,11 +99,7 @@ extension Controller {
             consider(group.group.id, now: now, into: &effects)
         }
         keep(change.owners)
-        if change.record.isFinished, let work = change.record.work {
-            // What was measured before says nothing about the groups as they are now.
-            rules.hot.remove(work.source)
-            rules.hot.remove(work.target)
-        }
+        if change.record.isFinished { rules.observe(.operationEnded(change.record), now: now) }
         for request in requests { outbox.answer(request, .success(id)) }
         pump(id, now: now, into: &effects)
         if change.record.isFinished, change.record.parent != .none {

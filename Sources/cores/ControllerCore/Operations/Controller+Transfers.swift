@@ -59,7 +59,7 @@ extension Controller {
         _ status: OperationStatus, now: Instant, into effects: inout ControllerEffects
     ) {
         let record = status.record
-        guard let group = groups[record.group] else { return }
+        guard !status.isProposed, let group = groups[record.group] else { return }
         if group.leader.node == record.new.node {
             return finish(
                 OperationChange(record: record), as: .done, "\(name(record.new.node)) leads",
@@ -76,5 +76,60 @@ extension Controller {
         send(
             record.id, to: group.leader.node,
             .transferLeadership(record.group, to: record.new.replica), now: now)
+    }
+
+    // MARK: Proposals
+
+    /// Stores a transfer that waits for `kvctl apply`, one for a group at most.
+    mutating func proposeTransfer(
+        of id: GroupID, to node: NodeID, by rule: RuleName, because reason: String,
+        into effects: inout ControllerEffects
+    ) {
+        let waiting = operations.open.filter { $0.isProposed && $0.record.kind == .transfer }
+        guard waiting.count < settings.proposalsMax,
+            !waiting.contains(where: { $0.record.group == id }),
+            stopped(rule, now: now, where: { $0.kind == .transfer && $0.group == id }) == nil,
+            let (leader, next) = try? planTransfer(of: id, to: name(node))
+        else { return }
+        // An older controller would carry out a proposed transfer at once.
+        guard level >= .sixth else {
+            return sayOnce(
+                rule, .group(id),
+                "\(rule.rawValue) suggests moving the leader of group \(id) to \(name(node)): \(reason)",
+                nodes: [leader.node, node], now: now, into: &effects)
+        }
+        let record = OperationRecord(
+            id: operations.takeID(), kind: .transfer, step: .proposed, origin: rule.rawValue,
+            reason: reason, group: id, old: leader, new: next)
+        begin(
+            OperationChange(record: record, usesIDs: true), request: nil,
+            "proposes: it moves the leader of group \(id) from \(name(leader.node)) to \(name(node))",
+            now: now, into: &effects)
+    }
+
+    mutating func applyTransfer(
+        _ status: OperationStatus, _ request: RequestID, into effects: inout ControllerEffects
+    ) throws(DatabaseError) {
+        var record = status.record
+        guard !status.isStoring else {
+            throw DatabaseError(.unavailable, "operation \(record.id) is being stored; repeat")
+        }
+        (record.old, record.new) = try planTransfer(of: record.group, to: name(record.new.node))
+        record.step = .moving
+        operations.update(record.id) { $0.requests.append(request) }
+        decide(
+            "operation \(record.id) is applied by the operator",
+            nodes: [record.old.node, record.new.node], group: record.group, operation: record.id,
+            now: now, into: &effects)
+        save(OperationChange(record: record), now: now, into: &effects)
+    }
+
+    /// Why a proposed transfer is obsolete, or nil.
+    func objection(toTransfer record: OperationRecord) -> String? {
+        guard let group = groups[record.group],
+            group.placementIndex(replica: record.new.replica) != nil
+        else { return "group \(record.group) has no replica on \(name(record.new.node)) any more" }
+        guard group.hasLeader, group.leader.node != record.old.node else { return nil }
+        return "\(name(group.leader.node)) leads group \(record.group) now"
     }
 }

@@ -69,7 +69,7 @@ extension Controller {
 
     mutating func forgetHistory(of shard: ShardID, in transaction: inout MetadataTransaction) {
         guard rules.histories.remove(shard) != nil else { return }
-        rules.isOrderOld = true
+        rules.coldShards.historiesChanged()
         transaction.changes.removeAll { $0.key == StoreKey.history(shard) }
         transaction.changes.append(.delete(key: StoreKey.history(shard)))
     }
@@ -83,7 +83,7 @@ extension Controller {
         var history = rules.histories[shard] ?? ShardHistory(shard)
         body(&history)
         rules.histories.set(history, for: shard)
-        rules.isOrderOld = true
+        rules.coldShards.historiesChanged()
         transaction.changes.removeAll { $0.key == StoreKey.history(shard) }
         transaction.put(StoreKey.history(shard)) { history.encode(into: &$0) }
     }

@@ -19,7 +19,7 @@
 // decision/NUMBER      a `Decision`; NUMBER is 8 bytes, big-endian
 // setting/NAME         a setting that was changed at run time; its value as text
 // history/ID           a `ShardHistory`, by shard id
-// cold/ID              a `RuleState.ColdSeam`, by the upper shard's id
+// cold/ID              a `ColdSeam`, by the upper shard's id
 // weight/ID            of node ID: 1 byte
 // maintenance/ID       of node ID: the wall clock at which it ends, 8 bytes; with `setting/clock.shown`, a
 //                      `ClockMark`
@@ -264,7 +264,7 @@ struct DurableState {
     var decisions: [Decision] = []
     var settings: [(name: String, value: String)] = []
     var histories: [ShardHistory] = []
-    var cold: [RuleState.ColdSeam] = []
+    var cold: [ColdSeam] = []
     var weights: [(NodeID, UInt8)] = []
     /// Wall clock in milliseconds since 1970 at which each ends.
     var maintenances: [(NodeID, UInt64)] = []
@@ -409,7 +409,7 @@ struct DurableState {
             let upper = ShardID(StoreKey.number(of: key))
             cold.append(
                 try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                    try RuleState.ColdSeam(upper, from: &reader)
+                    try ColdSeam(upper, from: &reader)
                 })
         } else if key.starts(with: StoreKey.weightPrefix) {
             let weight = try ByteReader.decode(value) { (reader) throws(DatabaseError) in

@@ -23,6 +23,53 @@ extension ClusterView {
         return serves(group) ? nil : lackOfService(group)
     }
 
+    /// The first obstacle anywhere in the cluster; nil when all is well.
+    func obstacleToRebalance() -> String? {
+        for node in nodes.elements where !node.groups.allSatisfy(isGivenUp) {
+            if let obstacle = obstacle(on: node) { return obstacle }
+        }
+        for group in groups.elements where !isGivenUp(group.record.id) {
+            if let obstacle = obstacle(in: group) { return obstacle }
+        }
+        return nil
+    }
+
+    /// What has happened to a node within `quiet`, or nil.
+    func unrest(on node: NodeStatus, within quiet: Nanoseconds) -> String? {
+        guard !node.isSettled(for: quiet, now: now) else { return nil }
+        return "\(node.record.name) has not been stable for \(RuntimeSetting.written(quiet))"
+    }
+
+    /// What has happened to a group or one of its nodes within `quiet`, or nil. The controller's own transfers do not count.
+    func unrest(in group: GroupStatus, within quiet: Nanoseconds) -> String? {
+        for place in group.record.placements {
+            if let node = nodes[place.node], let unrest = unrest(on: node, within: quiet) {
+                return unrest
+            }
+        }
+        guard !leaderTransfers.isSettled(group.record.id, for: quiet, now: now) else { return nil }
+        return "the leadership of group \(group.record.id) has not been stable for "
+            + RuntimeSetting.written(quiet)
+    }
+
+    /// Whether replicas and bytes may be evened out now: one step at a time, and only when no other operation makes progress.
+    var isFreeToRebalance: Bool {
+        mode(of: .rebalance) != .off && now - actingSince >= runtime.time(.rebalanceQuiet)
+            && !operations.open.contains {
+                $0.isProposed ? $0.record.rule == .rebalance : makesProgress($0)
+            }
+    }
+
+    /// What is paused, finds no node or waits for a failed group may stay so for days.
+    private func makesProgress(_ status: OperationStatus) -> Bool {
+        let record = status.record
+        if operations.isHeldBack(record) { return false }
+        guard let work = record.work else { return record.kind == .rebalance || !isHeldUp(status) }
+        return [work.source, work.target].compactMap { groups[$0] }.allSatisfy { group in
+            serves(group) || group.record.placements.allSatisfy { nodes[$0.node]?.health != .down }
+        }
+    }
+
     /// After this a group without a live majority keeps nothing else waiting.
     private static var hopeMax: Nanoseconds { .seconds(600) }
 

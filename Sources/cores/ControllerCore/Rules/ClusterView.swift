@@ -35,6 +35,9 @@ protocol ClusterView {
     var refusals: Refusals { get }
     /// For what other rules publish.
     var rules: RuleSet { get }
+    func droppedShards(of id: GroupID) -> [Shard]
+    func lateShards(of group: GroupRecord) -> [OwnerRecord]
+    func isNamedByOperation(_ id: GroupID) -> Bool
 
     // MARK: Health and capacity
 
@@ -46,6 +49,7 @@ protocol ClusterView {
     func isLagging(_ replica: ReplicaID) -> Bool
     func isUpToDate(_ replica: ReplicaID) -> Bool
     func isLost(extra place: Placement) -> Bool
+    func incurable(on node: NodeStatus, now: Instant) -> [(group: GroupID, reason: String)]
     func isHeldUp(_ status: OperationStatus) -> Bool
     func capacity(of id: GroupID) -> GroupCapacity?
     func groupsFormed(of kind: GroupKind) -> Int

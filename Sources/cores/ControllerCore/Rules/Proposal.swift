@@ -10,6 +10,14 @@ struct Proposal: Sendable {
         case shards(ShardPlan)
         /// Replaces or adds a replica.
         case replica(Replacement)
+        /// Rolls back a replacement in progress.
+        case abandon(OperationRecord)
+        case substitutes(GroupID, SubstituteRule.Change)
+        case dissolve(GroupID)
+        /// Tests the data backup with the table whose turn it is.
+        case drill
+        /// Stores state of the rule itself, for the next controller.
+        case persist(MetadataTransaction)
         /// The reason is logged with the change of leader, once that has happened.
         case transferLeader(GroupID, to: NodeID)
         /// Holds an election although the group has a leader.
@@ -29,4 +37,9 @@ struct Proposal: Sendable {
     var reason = ""
     /// Stored with the decision that the action logs.
     var check: DecisionCheck?
+}
+
+extension OperationRecord {
+    /// The rule that started or proposed it, if any.
+    var rule: RuleName? { RuleName(rawValue: origin) }
 }

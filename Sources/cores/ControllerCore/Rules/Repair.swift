@@ -1,5 +1,5 @@
 // What repair mends, in which order, and what it leaves alone. It looks at the cluster and says what is
-// to be done; Controller+Repair.swift carries that out.
+// to be done; `RepairRule` turns that into proposals.
 
 import KVBase
 import ShardCore
@@ -11,8 +11,6 @@ struct Repair: Sendable {
         case lost
         /// The group has fewer replicas than its tables ask for.
         case lacking
-        /// It shares a zone with another one of its group, though it need not.
-        case misplaced
     }
 
     struct Damage: Sendable {
@@ -38,8 +36,6 @@ struct Repair: Sendable {
         /// Gives the group free for what is lost there.
         case takeBack(OperationRecord, reason: String)
         case refuse(Damage, String)
-        /// Nobody could take the replica so that its group is better off.
-        case passOver(GroupID)
     }
 
     /// Why damage stays.
@@ -54,9 +50,17 @@ struct Repair: Sendable {
     private(set) var wait: Wait?
     /// Groups that are mended soon, and where they are damaged: other operations leave them alone.
     private(set) var claims: [(group: GroupID, node: NodeID)] = []
+    /// No replica is lost or missing.
+    private(set) var isIdle = true
+    /// Why the brakes stop all replacements; nil if they do not.
+    private(set) var brake: String?
 
-    init(of cluster: Controller, now: Instant) {
-        let (lost, heard) = Self.lost(in: cluster, now: now)
+    init(
+        of cluster: any ClusterView, triedAt: [GroupID: Instant],
+        heardByLeaderAt: [ReplicaID: Instant]
+    ) {
+        let now = cluster.now
+        let (lost, heard) = Self.lost(in: cluster, heardByLeaderAt, now: now)
         if !heard.isEmpty {
             let (whose, whom) = heard.count == 1 ? ("its", "it") : ("their", "them")
             wait = Wait(
@@ -66,7 +70,10 @@ struct Repair: Sendable {
                 advice: "to replace one all the same: kvctl replace NODE")
         }
         var damages = lost + Self.lacking(in: cluster)
-        if damages.isEmpty, heard.isEmpty { damages = Self.misplaced(in: cluster, now: now) }
+        for index in damages.indices {
+            damages[index].triedAt = triedAt[damages[index].group] ?? .origin
+        }
+        isIdle = damages.isEmpty && heard.isEmpty
         guard !damages.isEmpty else { return }
         // Nothing is to be waited for from those that are gone and hold nothing that could be saved.
         let nodes = cluster.nodes.elements.filter { node in
@@ -74,6 +81,7 @@ struct Repair: Sendable {
         }
         let brakes = Brakes(nodes, lostMax: cluster.runtime[.repairLostMax])
         if brakes.pace == .stopped {
+            brake = brakes.reason
             // A replica that a group does not have comes back with nobody, and a revived group may have one alone.
             let lacking = damages.filter { $0.need == .lacking }
             if lacking.count < damages.count {
@@ -91,7 +99,7 @@ struct Repair: Sendable {
     // MARK: What is damaged
 
     private static func lost(
-        in cluster: Controller, now: Instant
+        in cluster: any ClusterView, _ heardByLeaderAt: [ReplicaID: Instant], now: Instant
     ) -> (damages: [Damage], heard: [String]) {
         var damages: [Damage] = []
         var heard: [String] = []
@@ -100,15 +108,14 @@ struct Repair: Sendable {
                 let index = group.placementIndex(node: node.record.id)
             else { return }
             let old = group.record.placements[index]
-            guard node.health != .down || cluster.rules.heardByLeaderAt[old.replica] == nil else {
+            guard node.health != .down || heardByLeaderAt[old.replica] == nil else {
                 if heard.last != node.record.name { heard.append(node.record.name) }
                 return
             }
             damages.append(
                 Damage(
                     need: .lost, group: id, old: old, reason: reason,
-                    good: cluster.goodReplicas(of: group, besides: old),
-                    triedAt: cluster.rules.repairTriedAt[id] ?? .origin))
+                    good: cluster.goodReplicas(of: group, besides: old)))
         }
         for node in cluster.nodes.elements where !node.groups.isEmpty && !node.isInMaintenance {
             let name = node.record.name
@@ -137,7 +144,7 @@ struct Repair: Sendable {
                 }
             }
         }
-        for lag in cluster.lagging where !cluster.burdenedGroups.contains(lag.group) {
+        for lag in cluster.lagging where !cluster.rules.lag.burdened.contains(lag.group) {
             guard let node = cluster.nodes[lag.node], node.isLive, !node.isInMaintenance else {
                 continue
             }
@@ -146,7 +153,7 @@ struct Repair: Sendable {
         return (damages, heard)
     }
 
-    private static func lacking(in cluster: Controller) -> [Damage] {
+    private static func lacking(in cluster: any ClusterView) -> [Damage] {
         cluster.groups.elements.filter {
             $0.lacking > 0 && !cluster.isGivenUp($0.record.id)
         }.map { group in
@@ -154,54 +161,8 @@ struct Repair: Sendable {
             return Damage(
                 need: .lacking, group: id, old: .nowhere,
                 reason: "group \(id) has \(group.record.placements.count) of \(group.wanted) "
-                    + "replicas", good: cluster.goodReplicas(of: group, besides: .nowhere),
-                triedAt: cluster.rules.repairTriedAt[id] ?? .origin)
+                    + "replicas", good: cluster.goodReplicas(of: group, besides: .nowhere))
         }
-    }
-
-    /// At most so many groups are brought back into shape in one look.
-    private static let misplacedMax = 8
-
-    /// One replica of each group whose replicas share zones while another zone could take one. Nothing is
-    /// moved for that while anything is amiss, or where an operator has just put a replica.
-    private static func misplaced(in cluster: Controller, now: Instant) -> [Damage] {
-        guard now >= cluster.rules.zonesLookAt, cluster.obstacleToRebalance() == nil else {
-            return []
-        }
-        let places = cluster.places(now: now).withinShares()
-        let open = places.sites.elements.filter { $0.objection == nil && !$0.zone.isEmpty }
-        guard !open.isEmpty else { return [] }
-        var damages: [Damage] = []
-        for group in cluster.groups.elements {
-            let id = group.record.id
-            let nodes = group.record.placements.map(\.node)
-            func neighbours(of node: NodeID, without old: NodeID) -> Int {
-                places.neighbours(of: node, among: nodes.filter { $0 != old })
-            }
-            // Of those that share most a follower.
-            func rank(_ node: NodeID) -> (Int, Int) {
-                (neighbours(of: node, without: node), node == group.leader.node ? 0 : 1)
-            }
-            let worst = group.record.placements.max { rank($0.node) < rank($1.node) }
-            guard let worst else { continue }
-            let shared = neighbours(of: worst.node, without: worst.node)
-            guard shared > 0 else { continue }
-            let isBetter = open.contains {
-                !nodes.contains($0.node) && neighbours(of: $0.node, without: worst.node) < shared
-            }
-            guard isBetter, cluster.operations.working(on: id) == nil,
-                !cluster.hasFailedRepair(id, now: now),
-                cluster.stopped(.repair, now: now, where: { $0.group == id }) == nil,
-                !cluster.hasPlacedReplica(of: id, now: now)
-            else { continue }
-            let zone = cluster.nodes[worst.node]?.record.zone ?? ""
-            damages.append(
-                Damage(
-                    need: .misplaced, group: id, old: worst,
-                    reason: "\(shared + 1) replicas of group \(id) are in zone \(zone)",
-                    triedAt: cluster.rules.repairTriedAt[id] ?? .origin))
-        }
-        return Array(damages.sorted(by: Damage.isUrgent).prefix(misplacedMax))
     }
 
     // MARK: What is done
@@ -212,7 +173,7 @@ struct Repair: Sendable {
     }
 
     private mutating func plan(
-        _ damages: [Damage], isSlow: Bool, _ cluster: Controller, now: Instant
+        _ damages: [Damage], isSlow: Bool, _ cluster: any ClusterView, now: Instant
     ) {
         let mode = cluster.mode(of: .repair)
         let operations = cluster.operations.open
@@ -257,10 +218,9 @@ struct Repair: Sendable {
             guard room > 0, looks > 0, !seen.contains(id) else { continue }
             looks -= 1
             seen.append(id)
-            switch cluster.choose(
-                id, replacing: damage.old, damage.need == .lost ? .standIn : .share,
-                heir: heirs[damage.old.node],
-                in: damage.need == .misplaced ? places.withinShares() : places)
+            switch cluster.replacement(
+                of: damage.old, in: id, damage.need == .lost ? .standIn : .share,
+                heir: heirs[damage.old.node], among: places)
             {
             case .failure(let error):
                 // The node of a copy that was taken back is free in a moment: a drain must not get it again.
@@ -270,13 +230,6 @@ struct Repair: Sendable {
                 if !isFreeSoon { claims.removeAll { $0.group == id } }
                 acts.append(.refuse(damage, error.message))
             case .success(let plan):
-                guard
-                    damage.need != .misplaced
-                        || cluster.isSpreadBetter(group, without: damage.old, on: plan.node)
-                else {
-                    acts.append(.passOver(id))
-                    continue
-                }
                 // What is taken back leaves its place to others.
                 guard
                     !taken.contains(where: plan.new.sharesDisk)

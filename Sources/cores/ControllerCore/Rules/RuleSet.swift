@@ -3,29 +3,47 @@
 import KVBase
 import ShardCore
 
-@dynamicMemberLookup
 struct RuleSet: Sendable {
     // Availability.
+    var lag = LagRule()
+    var repair = RepairRule()
+    var substitutes = SubstituteRule()
 
     // Load.
 
     // Size and layout.
+    var largeShards = LargeShardRule()
+    var largeGroups = LargeGroupRule()
+    var coldShards = ColdShardRule()
+    var leaderSpread = LeaderSpreadRule()
+    var replicaBalance = ReplicaBalanceRule()
+    var byteBalance = ByteBalanceRule()
+    var emptyGroups = EmptyGroupRule()
+    var nightlyDrill = NightlyDrillRule()
 
-    private var shared = RuleState()
+    var histories = SortedRecords<ShardID, ShardHistory>()
+    var hot = SortedRecords<GroupID, RuleState.HotGroup>()  // requestRates
+    var unevenSince: Instant?  // requestRates
 
     /// Earlier rules get the free slots for operations first.
     static let order: [RuleSlot] = [
         // Availability.
+        RuleSlot(\.lag),
+        RuleSlot(\.repair),
+        RuleSlot(\.substitutes),
 
         // Load.
 
         // Size and layout.
+        RuleSlot(\.largeShards),
+        RuleSlot(\.largeGroups),
+        RuleSlot(\.coldShards),
+        RuleSlot(\.leaderSpread),
+        RuleSlot(\.replicaBalance),
+        RuleSlot(\.byteBalance),
+        RuleSlot(\.emptyGroups),
+        RuleSlot(\.nightlyDrill),
     ]
-
-    subscript<Value>(dynamicMember path: WritableKeyPath<RuleState, Value>) -> Value {
-        get { shared[keyPath: path] }
-        set { shared[keyPath: path] = newValue }
-    }
 
     /// By place in `order`.
     private var dueAt = [Instant](repeating: .origin, count: order.count)

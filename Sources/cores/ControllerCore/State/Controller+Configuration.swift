@@ -48,7 +48,9 @@ extension Controller {
     mutating func configurationStored(_ settings: RuntimeSettings, _ request: RequestID) {
         let bytes = runtime[.splitBytes]
         runtime = settings
-        if runtime[.splitBytes] != bytes { findLargeShards() }
+        if runtime[.splitBytes] != bytes {
+            rules.largeShards.rescan(shards, bytesMax: runtime[.splitBytes])
+        }
         outbox.answer(request, .success(.none))
     }
 

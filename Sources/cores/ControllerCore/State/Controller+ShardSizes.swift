@@ -68,7 +68,7 @@ extension Controller {
         guard shards[report.shard] != nil || operations.working(on: report.shard) != nil,
             shards.take(report)
         else { return }
-        note(report)
+        rules.largeShards.observe(report, bytesMax: runtime[.splitBytes])
     }
 
     // MARK: How long copies take

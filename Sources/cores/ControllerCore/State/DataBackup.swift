@@ -104,6 +104,8 @@ public struct DataBackup: RecordKeeper, Sendable {
     static let leaderPatience = Nanoseconds.seconds(5)
 
     public private(set) var records = SortedRecords<GroupID, GroupBackup>()
+    /// When duties are next assigned.
+    var assignAt = Instant.origin
     /// Duties that were given since this controller acts.
     private var issued: UInt64 = 0
 

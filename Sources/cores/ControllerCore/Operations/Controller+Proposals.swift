@@ -12,6 +12,7 @@ extension Controller {
                 .refused,
                 "operation \(id) is \(record.step.words), not proposed: there is nothing to apply")
         }
+        if record.kind == .transfer { return .transfer(record.group, node: name(record.new.node)) }
         guard let work = record.work else {
             return record.kind == .addReplica
                 ? .addReplica(record.group, on: name(record.new.node), isNamed: false)
@@ -34,7 +35,7 @@ extension Controller {
 
     mutating func withdrawProposals(now: Instant, into effects: inout ControllerEffects) {
         for status in operations.open where status.isProposed && !status.isStoring {
-            guard let rule = RuleName(rawValue: status.record.origin),
+            guard let rule = status.record.rule,
                 let reason = objection(to: status.record, of: rule, now: now)
             else { continue }
             finish(
@@ -43,8 +44,7 @@ extension Controller {
         }
     }
 
-    /// Why a proposal has no grounds any more, or nil. Some distance below the limits, so that none
-    /// comes and goes.
+    /// Why a proposal has no grounds any more, or nil.
     private func objection(
         to record: OperationRecord, of rule: RuleName, now: Instant
     ) -> String? {
@@ -57,27 +57,14 @@ extension Controller {
                 return "operation \(running.record.id) works on shard \(work.shard)"
             }
         }
-        switch rule {
-        case .hotShard:
-            guard let rate = rate(of: record.group, now: now), rate <= runtime[.splitRate] / 5 * 4
-            else { return nil }
-            return "group \(record.group) serves \(Self.counted(rate)) requests/s now"
-        case .largeShard:
-            if capacity(of: record.group)?.isLarge == true { return nil }
-            if record.kind == .move { return "group \(record.group) is small enough now" }
-            guard let bytes = record.work.flatMap({ shards.reports[$0.shard]?.bytes }),
-                bytes <= runtime[.splitBytes] / 5 * 4
-            else { return nil }
-            return "it has \(quantity(bytes)) now"
-        case .coldShards:
-            guard let work = record.work, !rules.isOrderOld else { return nil }
-            let seam = RuleState.Seam(lower: work.shard, upper: work.neighbour)
-            guard rules.seams.contains(seam) else { return "they are no neighbours any more" }
-            return isWarm(seam, now: now) ? "they are used again" : nil
-        case .rebalance where record.work != nil:
-            let age = wallClock(now) - min(wallClock(now), record.startedAt)
-            return age >= 3_600_000 ? "it is an hour old and checked again" : nil
-        case .repair, .rebalance: return objection(toReplacement: record, of: rule)
+        if record.kind.bringsReplica, let reason = objection(toReplacement: record) {
+            return reason
         }
+        if record.kind == .transfer, let reason = objection(toTransfer: record) { return reason }
+        if rule == .rebalance, wallClock(now) >= record.startedAt + 3_600_000 {
+            return "it is an hour old and checked again"
+        }
+        let view: any ClusterView = self
+        return rules.firstAnswer { $0.objection(to: record, in: view) }
     }
 }

@@ -8,8 +8,8 @@ extension Controller {
         _ plan: Replacement, origin: String, reason: String, now: Instant,
         into effects: inout ControllerEffects
     ) {
-        // Those for shards count apart: they must not hide a repair.
-        let waiting = operations.open.count { $0.isProposed && $0.record.work == nil }
+        // Those for shards and leaders count apart: they must not hide a repair.
+        let waiting = operations.open.count { $0.isProposed && $0.record.kind.bringsReplica }
         guard waiting < settings.proposalsMax else { return }
         let record = OperationRecord(
             id: operations.takeID(),
@@ -59,18 +59,14 @@ extension Controller {
     }
 
     /// Why a proposed replacement has no grounds any more, or nil.
-    func objection(toReplacement record: OperationRecord, of rule: RuleName) -> String? {
+    func objection(toReplacement record: OperationRecord) -> String? {
         guard let group = groups[record.group], isGrounded(record, in: group) else {
             return lackOfGrounds(record)
         }
         if let running = operations.working(on: record.group) {
             return "operation \(running.record.id) works on group \(record.group)"
         }
-        guard record.kind == .replaceReplica else { return nil }
-        guard rule == .repair else {
-            return isReplicaMoveDue(record) ? nil : "nothing would be gained any more"
-        }
-        return needlessness(of: record, in: group)
+        return nil
     }
 
     /// Whether there still is a replica to replace, or one that lacks.

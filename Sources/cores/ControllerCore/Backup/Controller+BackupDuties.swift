@@ -41,10 +41,10 @@ extension Controller {
 
     mutating func assignDuties(now: Instant, into effects: inout ControllerEffects) {
         // A controller that has just taken over hears first who does what.
-        guard now >= rules.dutiesAt, level >= .fourth, hasDataBackup,
+        guard now >= dataBackup.assignAt, level >= .fourth, hasDataBackup,
             now - actingSince >= settings.takeOverGrace
         else { return }
-        rules.dutiesAt = now + Self.dutyInterval
+        dataBackup.assignAt = now + Self.dutyInterval
         for backup in dataBackup.elements where groups[backup.source] == nil {
             dataBackup.forget(backup.group)
         }

@@ -54,41 +54,40 @@ public struct Lag: Hashable, Sendable {
     }
 }
 
-extension Controller {
-    /// Followers that were declared lagging, in order of replicas.
-    public var lagging: [Lag] { rules.lags.elements.filter { $0.declaredAt != nil } }
+struct LagRule: Rule {
+    private var lags = SortedRecords<ReplicaID, Lag>()
+    /// Groups in which most followers are behind.
+    private(set) var burdened: [GroupID] = []
 
-    public func isLagging(_ replica: ReplicaID) -> Bool {
-        rules.lags[replica]?.declaredAt != nil
+    var declared: [Lag] { lags.elements.filter { $0.declaredAt != nil } }
+
+    func isLagging(_ replica: ReplicaID) -> Bool { lags[replica]?.declaredAt != nil }
+
+    func isUpToDate(_ replica: ReplicaID) -> Bool {
+        lags[replica].map { $0.declaredAt == nil && $0.isClose } ?? true
     }
 
-    /// Groups whose leaders most followers are behind.
-    public var burdenedGroups: [GroupID] { rules.burdened }
-
-    /// Whether a follower has what its leader has, but for what is on its way.
-    public func isUpToDate(_ replica: ReplicaID) -> Bool {
-        rules.lags[replica].map { $0.declaredAt == nil && $0.isClose } ?? true
-    }
-
-    // MARK: Reports
-
-    /// Takes in how far a leader's followers are. `isFirst`: this controller knows nothing of the age of its entries.
-    mutating func observeLags(
-        _ report: ReplicaReport, isFirst: Bool, now: Instant, into effects: inout ControllerEffects
-    ) {
-        guard let group = groups[report.group] else { return }
+    /// Takes in how far a leader's followers are, and returns the nodes of those that no longer lag.
+    /// `isFirst`: this controller knows nothing of the age of its entries. `isCopying`: the group is copying a shard.
+    mutating func observe(
+        _ report: ReplicaReport, of group: GroupStatus, isFirst: Bool, entriesMax: UInt64,
+        now: Instant, isCopying: () -> Bool
+    ) -> [NodeID] {
+        var recovered: [NodeID] = []
         for member in report.members {
             guard member.role == .voter, member.replica != report.replica,
                 member.match < report.lastIndex,
                 let index = group.placementIndex(replica: member.replica)
             else {
-                forgetLag(of: member.replica, now: now, into: &effects)
+                if let lag = lags.remove(member.replica), lag.declaredAt != nil {
+                    recovered.append(lag.node)
+                }
                 continue
             }
             let entries = report.lastIndex.rawValue - member.match.rawValue
-            guard var lag = rules.lags[member.replica], lag.term == report.term else {
+            guard var lag = lags[member.replica], lag.term == report.term else {
                 // Under a new leader it is judged anew, but stays what it was declared to be.
-                let before = rules.lags[member.replica]
+                let before = lags[member.replica]
                 let levelAt = before.map(\.levelAt) ?? (isFirst ? nil : now)
                 let lag = Lag(
                     group: report.group, replica: member.replica,
@@ -99,99 +98,94 @@ extension Controller {
                     snapshots: member.snapshotBytes == nil ? 0 : 1, since: now,
                     levelAt: levelAt, goal: report.lastIndex, goalAt: now,
                     isClose: Lag.isClose(levelAt, now: now))
-                rules.lags.set(lag, for: member.replica)
+                lags.set(lag, for: member.replica)
                 continue
             }
-            lag.take(member, entries, bound: runtime[.lagEntries], now: now)
+            lag.take(member, entries, bound: entriesMax, now: now)
             // It pulls the slices of a shard no faster than its leader does, so it comes closer only afterwards.
-            if lag.isMoving, entries > runtime[.lagEntries],
-                shards.copies.elements.contains(where: { shards[$0.shard]?.group == report.group })
-            {
+            if lag.isMoving, entries > entriesMax, isCopying() {
                 lag.restart(now: now)
             }
-            if lag.declaredAt != nil, lag.isMoving, entries <= runtime[.lagEntries] / 2 {
-                forgetLag(of: member.replica, now: now, into: &effects)
+            if lag.declaredAt != nil, lag.isMoving, entries <= entriesMax / 2 {
+                recovered.append(lag.node)
                 lag.declaredAt = nil
                 lag.reason = ""
             }
-            rules.lags.set(lag, for: member.replica)
+            lags.set(lag, for: member.replica)
         }
+        return recovered
     }
 
-    private mutating func forgetLag(
-        of replica: ReplicaID, now: Instant, into effects: inout ControllerEffects
-    ) {
-        guard let lag = rules.lags.remove(replica), lag.declaredAt != nil else { return }
-        decide(
-            "the replica of group \(lag.group) on \(name(lag.node)) lags no more",
-            nodes: [lag.node], group: lag.group, now: now, into: &effects)
-    }
-
-    // MARK: Judgement
-
-    /// Declares, once a second, who has been behind for too long.
-    mutating func judgeLags(now: Instant, into effects: inout ControllerEffects) {
-        guard now >= rules.lagCheckAt else { return }
-        rules.lagCheckAt = now + settings.commandTimeout
-        let patience = runtime.time(.lagAfter)
+    /// Declares who has been behind for too long.
+    mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
+        let patience = cluster.runtime.time(.lagAfter)
         // For look-up only.
         var behind: [GroupID: Int] = [:]
         var due: [ReplicaID] = []
-        for group in groups.elements {
+        for group in cluster.groups.elements {
             for (index, place) in group.record.placements.enumerated() {
-                guard let lag = rules.lags[place.replica] else { continue }
-                guard isJudged(group, index) else {
+                guard let lag = lags[place.replica] else { continue }
+                guard isJudged(group, index, in: cluster) else {
                     // What ails it is another matter, or nobody leads: it is given time again.
-                    rules.lags.update(place.replica) { $0.restart(now: now) }
+                    lags.update(place.replica) { $0.restart(now: cluster.now) }
                     continue
                 }
                 // Others may have fallen behind a little later.
-                if lag.declaredAt != nil || (now - lag.since) * 2 >= patience {
+                if lag.declaredAt != nil || (cluster.now - lag.since) * 2 >= patience {
                     behind[group.record.id, default: 0] += 1
                 }
-                if lag.declaredAt == nil, now - lag.since >= patience + Lag.grace(lag.snapshotBytes)
+                if lag.declaredAt == nil,
+                    cluster.now - lag.since >= patience + Lag.grace(lag.snapshotBytes)
                 {
                     due.append(place.replica)
                 }
             }
         }
-        rules.burdened = groups.elements.compactMap { group in
+        burdened = cluster.groups.elements.compactMap { group in
             let followers = group.record.placements.count - 1
             return (behind[group.record.id] ?? 0) * 2 > followers ? group.record.id : nil
         }
-        for lag in rules.lags.elements
-        where groups[lag.group]?.placementIndex(replica: lag.replica) == nil {
-            rules.lags.remove(lag.replica)
+        for lag in lags.elements
+        where cluster.groups[lag.group]?.placementIndex(replica: lag.replica) == nil {
+            lags.remove(lag.replica)
         }
+        var proposals: [Proposal] = []
         for replica in due {
-            guard let lag = rules.lags[replica], let leader = groups[lag.group]?.leader.node else {
+            guard let lag = lags[replica], let leader = cluster.groups[lag.group]?.leader.node
+            else {
                 continue
             }
-            guard !rules.burdened.contains(lag.group) else {
-                refuse(
-                    .repair, .group(lag.group),
-                    "most followers of group \(lag.group) are behind its leader on \(name(leader)), "
-                        + "so it is the leader's load and not theirs", now: now, into: &effects)
+            guard !burdened.contains(lag.group) else {
+                proposals.append(
+                    Proposal(
+                        action: .refusal(.group(lag.group)), origin: .repair,
+                        reason:
+                            "most followers of group \(lag.group) are behind its leader on \(cluster.name(leader)), "
+                            + "so it is the leader's load and not theirs"))
                 continue
             }
-            let reason = lag.description(now: now, patience: patience)
-            rules.lags.update(replica) { lag in
-                lag.declaredAt = now
+            let reason = lag.description(now: cluster.now, patience: patience)
+            lags.update(replica) { lag in
+                lag.declaredAt = cluster.now
                 lag.reason = reason
             }
-            decide(
-                "the replica of group \(lag.group) on \(name(lag.node)) lags: it is \(reason); "
-                    + "\(name(leader)) leads", nodes: [lag.node, leader], group: lag.group,
-                now: now, into: &effects)
+            proposals.append(
+                Proposal(
+                    action: .note(nodes: [lag.node, leader], group: lag.group),
+                    reason:
+                        "the replica of group \(lag.group) on \(cluster.name(lag.node)) lags: it is \(reason); "
+                        + "\(cluster.name(leader)) leads"))
         }
+        return proposals
     }
 
     /// Whether only the replica itself can be at fault when it is behind.
-    private func isJudged(_ group: GroupStatus, _ index: Int) -> Bool {
+    private func isJudged(_ group: GroupStatus, _ index: Int, in cluster: any ClusterView) -> Bool {
         let place = group.record.placements[index]
         guard group.hasLeader, group.isServing, group.leader.node != place.node,
-            let node = nodes[place.node], node.isFit(disk: place.disk), !node.isInMaintenance,
-            nodes[group.leader.node]?.isLive == true
+            let node = cluster.nodes[place.node], node.isFit(disk: place.disk),
+            !node.isInMaintenance,
+            cluster.nodes[group.leader.node]?.isLive == true
         else { return false }
         return group.reports[index].map { $0.state != .failed } ?? false
     }

@@ -1,4 +1,4 @@
-// Who leads: reports, nominations and the balance of leaders.
+// Who leads: reports, nominations and transfers.
 //
 // A group without a leader gets a nominee at a term above every known one: stored first, then told.
 // A nominee that does not lead in time is followed by the next. A leader that is heard of is never
@@ -86,7 +86,9 @@ extension Controller {
             groups.update(id) { $0.former = former }
         }
         groups.loseLeader(of: id, isLost: isLost, on: &nodes, now: now)
-        rules.hot.remove(id)
+        // Whoever leads next does so because of the failure.
+        if isLost, let request = leaderTransfers.end(id) { outbox.forget(request.command) }
+        rules.observe(.leaderChanged(id), now: now)
         outbox.publish(.leader(GroupLeader(group: id, term: group.leader.term, node: .none)))
     }
 
@@ -175,50 +177,18 @@ extension Controller {
                     + reason))
     }
 
-    // MARK: Balance
-
-    /// Moves one leader from a node that leads more than the least to one of its followers.
-    mutating func spreadLeaders(now: Instant, into effects: inout ControllerEffects) {
-        guard now >= rules.leadersLookAt, now - lastUnrest >= settings.rebalanceAfter else {
-            return
+    /// Why a group is now led from `node`, if the controller or an operator asked for that.
+    private mutating func endTransfer(of id: GroupID, at node: NodeID) -> String? {
+        if let request = leaderTransfers.end(id) {
+            outbox.forget(request.command)
+            if request.to == node { return request.reason }
         }
-        rules.leadersLookAt = now + settings.rebalanceInterval
-        if let move = rules.leaderMove { outbox.forget(move.command) }
-        rules.leaderMove = nil
-        let kept = pinnedLeaders
-        let best = leaderToMove { leader in !kept.contains(leader.group) }
-        guard let best, let leader = groups[best.group]?.leader.node else { return }
-        let sent = outbox.command(
-            leader, .transferLeadership(best.group, to: best.placement.replica),
-            .transfer(best.group))
-        rules.leaderMove = (best.group, best.placement.node, sent)
-        effects.append(
-            .decided(
-                "moves the leader of group \(best.group) from node \(leader) to node "
-                    + "\(best.placement.node): it leads \(best.gain) groups more"))
-    }
-
-    /// The leadership whose hand-over to a caught-up follower evens out best how many groups nodes
-    /// lead; only where it is allowed for that leader (without its term).
-    func leaderToMove(
-        isAllowed: (GroupLeader) -> Bool
-    ) -> (gain: Int, group: GroupID, placement: Placement)? {
-        var best: (gain: Int, group: GroupID, placement: Placement)?
-        for group in groups.elements where group.hasLeader && group.isServing {
-            guard
-                isAllowed(
-                    GroupLeader(group: group.record.id, term: .none, node: group.leader.node)),
-                let from = nodes[group.leader.node]
-            else { continue }
-            for placement in successors(in: group) {
-                guard let to = nodes[placement.node] else { continue }
-                let gain = from.leaders - to.leaders
-                if gain > 1, gain > best?.gain ?? 1, from.hears(placement.replica) {
-                    best = (gain, group.record.id, placement)
-                }
-            }
-        }
-        return best
+        guard let record = operations.working(on: id)?.record else { return nil }
+        if record.kind == .transfer, record.new.node == node { return "by operation \(record.id)" }
+        guard record.kind == .replaceReplica, record.step == .swapping,
+            groups[id]?.former?.node == record.old.node, groups[id]?.isLeaderLost == false
+        else { return nil }
+        return "operation \(record.id) replaces its replica"
     }
 
     // MARK: Helpers
@@ -233,16 +203,15 @@ extension Controller {
             let former = FormerLeader(node: old.leader.node, since: now, reason: "")
             groups.update(leader.group) { $0.former = former }
         }
+        if let reason = endTransfer(of: leader.group, at: leader.node) {
+            groups.update(leader.group) { $0.former?.reason = reason }
+        } else {
+            leaderTransfers.noteUnplanned(leader.group, now: now)
+        }
         groups.install(leader, on: &nodes)
-        rules.hot.remove(leader.group)
+        rules.observe(.leaderChanged(leader.group), now: now)
         leaderChangeCount += 1
         outbox.publish(.leader(leader))
-        if let move = rules.leaderMove, move.group == leader.group, move.to == leader.node {
-            rules.leaderMove = nil
-            groups.update(leader.group) { $0.former?.reason = "to spread leaders evenly" }
-        } else {
-            lastUnrest = now
-        }
         effects.append(
             .decided("node \(leader.node) leads group \(leader.group) in term \(leader.term)"))
         tables.wake(waitingFor: leader.group)

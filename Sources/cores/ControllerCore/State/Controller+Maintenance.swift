@@ -5,6 +5,20 @@ import KVBase
 import QuorumCore
 import ShardCore
 
+/// Carries the remaining time of maintenances from one controller to the next.
+struct StoredMaintenances: Sendable {
+    /// By the previous controller's wall clock; empty once this one knows its own.
+    fileprivate var inherited: [(node: NodeID, until: UInt64)]
+    /// What that clock showed last; nil when it is not known.
+    fileprivate let clockBefore: UInt64?
+    fileprivate var storeAt = Instant.origin
+
+    init(_ durable: DurableState) {
+        inherited = durable.maintenances
+        clockBefore = durable.clockMark?.term == durable.term ? durable.clockMark?.shown : nil
+    }
+}
+
 extension Controller {
     /// Leaders told to leave in one look, once a second.
     private static let handOversMax = 64
@@ -59,10 +73,10 @@ extension Controller {
             } else if node.isInMaintenance, node.wasWiped {
                 end(maintenanceOf: node, "it came back empty", nil, now: now, into: &effects)
             } else if node.isInMaintenance || node.isClockAhead, node.leaders > 0, node.isLive {
-                handOver(leadersOf: node)
+                handOver(leadersOf: node, into: &effects)
             }
         }
-        guard now >= rules.maintenancesStoreAt, clock != nil,
+        guard now >= maintenances.storeAt, clock != nil,
             nodes.elements.contains(where: \.isInMaintenance)
         else { return }
         var transaction = MetadataTransaction()
@@ -84,22 +98,22 @@ extension Controller {
             }
         }
         transaction.changes.append(ClockMark(shown: clock, term: term).change)
-        rules.maintenancesStoreAt = now + Self.storeInterval
+        maintenances.storeAt = now + Self.storeInterval
     }
 
     /// Goes on with what is left of each. A wall clock far from what the controller before had was set, or nobody
     /// acted for long: no time has passed then.
     mutating func resumeMaintenances(at clock: UInt64, now: Instant) {
-        let before = rules.clockBefore ?? clock
+        let before = maintenances.clockBefore ?? clock
         let isSet = max(clock, before) - min(clock, before) > Self.clockStepMax
-        for (id, until) in rules.maintenances {
+        for (id, until) in maintenances.inherited {
             let left = until - min(until, isSet ? before : clock)
             nodes.update(id) {
                 $0.maintenanceEnd =
                     now + .milliseconds(min(left, Self.maintenanceMax.count / 1_000_000))
             }
         }
-        rules.maintenances = []
+        maintenances.inherited = []
     }
 
     // MARK: Its end
@@ -171,7 +185,9 @@ extension Controller {
     }
 
     /// Asks the leaders there to go to the followers with the fewest.
-    private mutating func handOver(leadersOf node: NodeStatus) {
+    private mutating func handOver(
+        leadersOf node: NodeStatus, into effects: inout ControllerEffects
+    ) {
         var count = 0
         for id in node.groups where count < Self.handOversMax {
             guard let group = groups[id], group.leader.node == node.record.id, group.isServing,
@@ -191,9 +207,10 @@ extension Controller {
             }
             guard let best else { continue }
             count += 1
-            _ = outbox.command(
-                node.record.id, .transferLeadership(id, to: best.placement.replica),
-                .transfer(id))
+            transferLeader(
+                of: id, to: best.placement.node,
+                because: node.isInMaintenance ? "it is in maintenance" : "its clock is ahead",
+                into: &effects)
         }
     }
 }

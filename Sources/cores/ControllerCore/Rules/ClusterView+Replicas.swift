@@ -1,0 +1,91 @@
+// The condition of single replicas, as repair judges it.
+
+import KVBase
+import ShardCore
+
+extension ClusterView {
+    /// Whether the group's leader hears a replica whose node is silent here. It knows better: what is cut
+    /// off here alone serves on.
+    func isHeardByLeader(_ place: Placement, in group: GroupStatus) -> Bool {
+        guard nodes[place.node]?.health == .down, group.isServing,
+            let leader = nodes[group.leader.node], leader.isLive,
+            let silent = leader.silentFollowers,
+            let index = group.placementIndex(node: group.leader.node),
+            let members = group.reports[index]?.members
+        else { return false }
+        // One that left already, for a new replica in its place, is not listed as silent either.
+        return members.contains { $0.replica == place.replica } && !silent.contains(place.replica)
+    }
+
+    func placesHeardByLeaders(on id: NodeID) -> [Placement] {
+        (nodes[id]?.groups ?? []).compactMap { groups[$0] }.flatMap { group in
+            group.record.placements.filter { $0.node == id && isHeardByLeader($0, in: group) }
+        }
+    }
+
+    /// Why a live node has no replica of the group, when that has been so for long: it had it on a disk that is empty
+    /// now, or could never create it.
+    func absence(of group: GroupID, from node: NodeStatus, now: Instant) -> String? {
+        guard node.isLive, node.hasReported, let status = groups[group],
+            let index = status.placementIndex(node: node.record.id), status.reports[index] == nil
+        else { return nil }
+        let isCreated = status.createdMask & (1 << index) != 0
+        let patience = max(
+            runtime.time(.repairAfter), isCreated ? .zero : settings.stallTimeout)
+        guard now - max(status.reportedAt[index], actingSince) >= patience else { return nil }
+        return node.record.name + (isCreated ? " has lost its replica" : " created no replica")
+    }
+
+    /// Replicas of the group that are as they should be, but for that on `place`.
+    func goodReplicas(of group: GroupStatus, besides place: Placement) -> Int {
+        group.record.placements.indices.count { index in
+            group.record.placements[index] != place && isGood(index, in: group)
+        }
+    }
+
+    /// Whether a replica of the group serves well where it is.
+    func isGood(_ index: Int, in group: GroupStatus) -> Bool {
+        let place = group.record.placements[index]
+        return nodes[place.node]?.isFit(disk: place.disk) == true
+            && group.reports[index]?.state == .active && isUpToDate(place.replica)
+    }
+
+    /// Why the replica that a repair would replace can stay, or nil.
+    func needlessness(of record: OperationRecord, in group: GroupStatus) -> String? {
+        guard let index = group.placementIndex(replica: record.old.replica),
+            !isSpreadBetter(group, without: record.old, on: record.new.node)
+        else { return nil }
+        if isGood(index, in: group) { return "\(name(record.old.node)) is back with its replica" }
+        return isHeardByLeader(record.old, in: group)
+            ? "the leader of group \(record.group) reaches \(name(record.old.node))" : nil
+    }
+
+    /// Whether the group's replicas share zones less with the one of `old` on another node.
+    func isSpreadBetter(_ group: GroupStatus, without old: Placement, on node: NodeID) -> Bool {
+        let zones = group.record.placements.filter { $0.replica != old.replica }.compactMap {
+            nodes[$0.node]?.record.zone
+        }
+        func neighbours(_ node: NodeID) -> Int {
+            ReplicaPlaces.neighbours(of: nodes[node]?.record.zone ?? "", in: zones)
+        }
+        return neighbours(node) < neighbours(old.node)
+    }
+
+    /// Whether an operation that changes a group's members is taken back for a replica that is lost there: when
+    /// it is paused or waits for its new node, or when it moves a good replica and is begun again later.
+    func givesWay(_ status: OperationStatus, to damage: Repair.Damage) -> Bool {
+        let record = status.record
+        guard damage.need == .lost, record.kind.bringsReplica, !record.isCancelled,
+            !status.isStoring, [.creating, .adding, .catchingUp].contains(record.step)
+        else { return false }
+        let isRepair = record.origin == RuleName.repair.rawValue
+        // An operator who pauses a repair means it.
+        if operations.isHeldBack(record) { return !isRepair || record.old != damage.old }
+        if nodes[record.new.node]?.health == .down, record.old != damage.old { return true }
+        guard record.origin != OperationRecord.operatorOrigin || record.parent != .none,
+            let group = groups[record.group],
+            let index = group.placementIndex(replica: record.old.replica)
+        else { return false }
+        return isGood(index, in: group)
+    }
+}

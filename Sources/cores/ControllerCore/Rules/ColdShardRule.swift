@@ -1,0 +1,225 @@
+// The rule that joins what a split made and nobody needs any more: two neighbours that together have
+// next to no requests and few bytes, for a long time without a break.
+//
+// Only seams that a split has cut are looked at, so shards that their table was created with stay
+// apart. What counts as cold lies far below what counts as hot or large, and both shards must have
+// rested, so that splits and joins do not follow each other.
+
+import KVBase
+import ShardCore
+
+struct ColdShardRule: Rule {
+    /// A boundary between two shards that a split has made.
+    private struct Seam: Hashable, Sendable {
+        var lower: ShardID
+        var upper: ShardID
+    }
+
+    /// Seams looked at in one second.
+    private static let seamsMax = 256
+    /// Both shards together must have less than this part of `split.rate`.
+    private static let coldPart: UInt64 = 10
+
+    /// How long two shards stay cold while nothing is known of them (a leader or a controller changes),
+    /// and how often it is stored that they are, in milliseconds.
+    private static let coldGapMax: UInt64 = 1_200_000
+    private static let coldNoteInterval: UInt64 = 600_000
+
+    /// In order of tables and keys.
+    private var seams: [Seam] = []
+    private var areSeamsStale = true
+    /// The seam that was checked last.
+    private var cursor = 0
+    /// Seams whose two sides have been cold without a break, by the upper shard.
+    private var coldSeams = SortedRecords<ShardID, ColdSeam>()
+
+    init(stored: [ColdSeam] = []) {
+        for seam in stored { coldSeams.set(seam, for: seam.upper) }
+    }
+
+    mutating func historiesChanged() { areSeamsStale = true }
+
+    mutating func observe(_ event: RuleEvent, now: Instant) {
+        // Histories change when an operation's end is decided, shards only once that is stored.
+        if case .operationEnded(let record) = event, record.work != nil { areSeamsStale = true }
+    }
+
+    mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
+        // Without a wall clock no time passes.
+        guard cluster.clock != nil else { return [] }
+        var transaction = MetadataTransaction()
+        var proposals = watchSeams(&transaction, in: cluster).map { [$0] } ?? []
+        if !transaction.changes.isEmpty {
+            proposals.append(Proposal(action: .persist(transaction)))
+        }
+        return proposals
+    }
+
+    func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String? {
+        guard proposed.rule == .coldShards, let work = proposed.work, !areSeamsStale else {
+            return nil
+        }
+        let seam = Seam(lower: work.shard, upper: work.neighbour)
+        guard seams.contains(seam) else { return "they are no neighbours any more" }
+        return isWarm(seam, in: cluster) ? "they are used again" : nil
+    }
+
+    /// Looks at some of the seams; joins one at most.
+    private mutating func watchSeams(
+        _ transaction: inout MetadataTransaction, in cluster: any ClusterView
+    ) -> Proposal? {
+        guard cluster.mode(of: .coldShards) != .off else {
+            for seam in coldSeams.elements { forget(seam, in: &transaction) }
+            return nil
+        }
+        if areSeamsStale { findSeams(&transaction, in: cluster) }
+        guard !seams.isEmpty else { return nil }
+        let at = cluster.wallClock(cluster.now)
+        for _ in 0..<min(Self.seamsMax, seams.count) {
+            cursor = (cursor + 1) % seams.count
+            let seam = seams[cursor]
+            var known = coldSeams[seam.upper]
+            if let cold = known, max(passed(cold.seen, at), passed(at, cold.seen)) > Self.coldGapMax
+            {
+                forget(cold, in: &transaction)
+                known = nil
+            }
+            guard let numbers = numbers(of: seam, in: cluster) else { continue }
+            guard isCold(numbers, in: cluster) else {
+                if let known { forget(known, in: &transaction) }
+                continue
+            }
+            var cold = known ?? ColdSeam(seam.upper, since: at)
+            cold.seen = at
+            if passed(max(cold.stored, cold.since), at) >= Self.coldNoteInterval {
+                cold.stored = at
+                transaction.put(StoreKey.cold(seam.upper)) { cold.encode(into: &$0) }
+            }
+            coldSeams.set(cold, for: seam.upper)
+            guard passed(cold.since, at) >= cluster.runtime.time(.mergeSustain).count / 1_000_000,
+                cluster.hasRoomToAct(.coldShards),
+                !cluster.isRefused(.coldShards, .shard(seam.lower)),
+                isRested(seam, in: cluster)
+            else { continue }
+            // One plan in a look: each walks over all shards.
+            return join(seam, numbers, in: cluster)
+        }
+        return nil
+    }
+
+    /// The wall clock may go back a little.
+    private func passed(_ from: UInt64, _ to: UInt64) -> UInt64 { to > from ? to - from : 0 }
+
+    private mutating func forget(
+        _ cold: ColdSeam, in transaction: inout MetadataTransaction
+    ) {
+        coldSeams.remove(cold.upper)
+        guard cold.stored != 0 else { return }
+        transaction.changes.removeAll { $0.key == StoreKey.cold(cold.upper) }
+        transaction.changes.append(.delete(key: StoreKey.cold(cold.upper)))
+    }
+
+    private func join(
+        _ seam: Seam, _ numbers: (rate: UInt64, bytes: UInt64), in cluster: any ClusterView
+    ) -> Proposal? {
+        guard let lower = cluster.shards[seam.lower] else { return nil }
+        let sustain = RuntimeSetting.mergeSustain
+        let text =
+            "\(cluster.title(of: lower)) and its right neighbour \(seam.upper), which a split made, have "
+            + "\(Controller.counted(numbers.rate)) requests/s and \(quantity(numbers.bytes)) together, and "
+            + "were cold for \(sustain.write(cluster.runtime[sustain]))"
+        do throws(DatabaseError) {
+            if let veto = cluster.veto(.merge(lower: seam.lower, upper: seam.upper)) {
+                throw DatabaseError(.refused, veto)
+            }
+            let plan = try cluster.plan(mergeOf: seam.lower, now: cluster.now)
+            guard cluster.keyspace.allows(plan.work) else {
+                throw DatabaseError(.refused, KeyspacePolicy.reason)
+            }
+            return Proposal(action: .shards(plan), origin: .coldShards, reason: text)
+        } catch {
+            return Proposal(
+                action: .refusal(.shard(seam.lower)), origin: .coldShards,
+                reason: text + "; \(error.message)")
+        }
+    }
+
+    /// Whether both sides are known to have clearly more requests or bytes than cold ones.
+    private func isWarm(_ seam: Seam, in cluster: any ClusterView) -> Bool {
+        guard let numbers = numbers(of: seam, in: cluster) else { return false }
+        return numbers.rate * Self.coldPart / 2 >= cluster.runtime[.splitRate]
+            || numbers.bytes / 2 > cluster.runtime[.mergeBytes]
+    }
+
+    private func isCold(_ numbers: (rate: UInt64, bytes: UInt64), in cluster: any ClusterView)
+        -> Bool
+    {
+        numbers.rate * Self.coldPart < cluster.runtime[.splitRate]
+            && numbers.bytes <= cluster.runtime[.mergeBytes]
+    }
+
+    /// Requests per second and bytes of both sides; nil when not known.
+    private func numbers(of seam: Seam, in cluster: any ClusterView) -> (
+        rate: UInt64, bytes: UInt64
+    )? {
+        guard let lower = cluster.shards[seam.lower], let upper = cluster.shards[seam.upper],
+            let one = rateMax(of: lower, in: cluster), let other = rateMax(of: upper, in: cluster),
+            let low = cluster.shards.count(of: lower), let high = cluster.shards.count(of: upper)
+        else { return nil }
+        return (one + other, low.bytes + high.bytes)
+    }
+
+    /// Whether both have been left alone long enough, by operations and by their operator.
+    private func isRested(_ seam: Seam, in cluster: any ClusterView) -> Bool {
+        let quiet = cluster.runtime.time(.mergeQuiet)
+        for id in [seam.lower, seam.upper] {
+            guard let shard = cluster.shards[id],
+                cluster.isPast(cluster.histories[id]?.lastChange ?? 0, by: quiet, now: cluster.now),
+                cluster.operations.working(on: id) == nil, !cluster.operations.isBusy(shard.group),
+                !cluster.isProposed(.coldShards, where: { $0.work?.names(id) == true }),
+                cluster.stopped(
+                    .coldShards, now: cluster.now, where: { $0.work?.names(id) == true }) == nil
+            else { return false }
+        }
+        return true
+    }
+
+    /// At most that many requests per second; nil when the leader has not told lately.
+    private func rateMax(of shard: Shard, in cluster: any ClusterView) -> UInt64? {
+        guard cluster.rate(of: shard.group, now: cluster.now) != nil,
+            let leader = cluster.serving(shard.group)
+        else {
+            return nil
+        }
+        let named = cluster.loads.shards(namedBy: leader)
+        if named.contains(shard.id) { return cluster.loads.shards[shard.id]?.operations }
+        // A full report names the busiest only: the others have no more than the last of them.
+        guard named.count >= LoadReport.shardsMax, let last = named.last else { return 0 }
+        return cluster.loads.shards[last]?.operations
+    }
+
+    /// The places where a split has cut, in order of tables and keys.
+    private mutating func findSeams(
+        _ transaction: inout MetadataTransaction, in cluster: any ClusterView
+    ) {
+        areSeamsStale = false
+        var own = cluster.histories.elements.compactMap { cluster.shards[$0.shard] }
+        own.sort { left, right in
+            left.table == right.table
+                ? compareBytes(left.range.start, right.range.start) < 0 : left.table < right.table
+        }
+        var seams: [Seam] = []
+        for (lower, upper) in zip(own, own.dropFirst())
+        where lower.table == upper.table && lower.range.end == upper.range.start {
+            guard cluster.histories[upper.id]?.isCut == true else { continue }
+            seams.append(Seam(lower: lower.id, upper: upper.id))
+        }
+        let uppers = seams.map(\.upper).sorted()
+        var next = uppers[...]
+        for cold in coldSeams.elements {
+            next = next.drop { $0 < cold.upper }
+            if next.first != cold.upper { forget(cold, in: &transaction) }
+        }
+        self.seams = seams
+    }
+}

@@ -1,0 +1,83 @@
+// Groups that lost all their shards are dissolved: they cost heartbeats, and places on nodes.
+
+import KVBase
+import ShardCore
+
+struct EmptyGroupRule: Rule {
+    /// Since when groups have had no shards, while nothing was about to give them any.
+    private var emptySince = SortedRecords<GroupID, Instant>()
+
+    /// Dissolves at most one group in a look: of those that have been empty for long enough the one
+    /// that was formed last.
+    mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
+        let grace = cluster.runtime.time(.groupsEmptyAfter)
+        // A group without shards in the map may have the last records of some.
+        let isReconciling = cluster.operations.open.contains { $0.record.kind == .reconcile }
+        var due: GroupStatus?
+        for group in cluster.groups.elements {
+            let id = group.record.id
+            // Of its replicas none is left, so that `revive` does not help it either.
+            let isLost =
+                cluster.isGivenUp(id)
+                && group.record.placements.allSatisfy { cluster.nodes[$0.node]?.isLive != true }
+            guard
+                cluster.shards.count(in: id) == (isLost ? cluster.droppedShards(of: id).count : 0),
+                group.record.state == .active, !cluster.isNamedByOperation(id),
+                isLost
+                    || !(hasFormerCopy(id, in: cluster) || isReconciling
+                        || cluster.veto(.dissolve(id)) != nil)
+            else {
+                emptySince.remove(id)
+                continue
+            }
+            guard let since = emptySince[id] else {
+                emptySince.set(cluster.now, for: id)
+                continue
+            }
+            // One that nobody leads any more has nothing to lose either.
+            guard cluster.now - since >= grace, isLost || isBackedUpWhole(group, in: cluster),
+                cluster.serves(group) || cluster.isGivenUp(id), group.attempt == nil,
+                !group.isStoring, !cluster.leaderTransfers.isPending(id),
+                isLost
+                    || cluster.groups.ids(of: group.kind).count
+                        > groupsWanted(of: group.kind, in: cluster)
+            else { continue }
+            due = group
+        }
+        guard let id = due?.record.id else { return [] }
+        emptySince.remove(id)
+        let time = RuntimeSetting.groupsEmptyAfter.write(grace.count)
+        return [
+            Proposal(
+                action: .dissolve(id),
+                reason: "group \(id) is dissolved: it had no shards for \(time)")
+        ]
+    }
+
+    /// The end of its log says where the keys went: without it a backup of the data could not follow them.
+    private func isBackedUpWhole(_ group: GroupStatus, in cluster: any ClusterView) -> Bool {
+        guard cluster.hasDataBackup, group.record.isLed else { return true }
+        let leader = group.placementIndex(node: group.leader.node).flatMap { group.reports[$0] }
+        return cluster.dataBackup[group.record.id]?.stored ?? .none >= leader?.commit ?? .none
+    }
+
+    // MARK: Grounds to keep it
+
+    /// Groups of a kind that are kept, whether they hold shards or not: as many as are formed for the
+    /// default kind, and for any other one that a table asks for.
+    private func groupsWanted(of kind: GroupKind, in cluster: any ClusterView) -> Int {
+        let isAskedFor =
+            kind == GroupKind(engine: .lsm, replicas: cluster.settings.replicasDefault)
+            || (cluster.tables.elements + cluster.tables.procedures.elements.map(\.table)).contains
+            {
+                GroupKind($0) == kind
+            }
+        guard isAskedFor else { return 0 }
+        return cluster.groupsFormed(of: kind)
+    }
+
+    private func hasFormerCopy(_ id: GroupID, in cluster: any ClusterView) -> Bool {
+        cluster.leftovers.former.elements.contains { $0.record.group == id }
+    }
+
+}

@@ -1,0 +1,122 @@
+// The rule for shards with more bytes than `split.bytes`: cut them in the middle, and move one half
+// where another group has clearly less.
+
+import KVBase
+import ShardCore
+
+struct LargeShardRule: Rule {
+    /// Above `split.bytes`, sorted.
+    private(set) var shards: [ShardID] = []
+
+    /// Called for each size that a leader reports.
+    mutating func observe(_ report: ShardReport, bytesMax: UInt64) {
+        if report.bytes > bytesMax {
+            shards.insert(inOrder: report.shard)
+        } else if !shards.isEmpty {
+            shards.removeAll { $0 == report.shard }
+        }
+    }
+
+    /// The limit has changed.
+    mutating func rescan(_ all: Shards, bytesMax: UInt64) {
+        shards = all.reports.elements.filter { $0.bytes > bytesMax }.map(\.shard).sorted()
+    }
+
+    mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
+        shards.removeAll { cluster.shards[$0] == nil }
+        guard cluster.mode(of: .largeShard) != .off else { return [] }
+        // One plan in a look: each walks over all shards.
+        for id in shards {
+            guard let shard = cluster.shards[id], let report = cluster.shards.count(of: shard),
+                cluster.hasRoomToAct(.largeShard),
+                !cluster.isRefused(.largeShard, .shard(id)),
+                cluster.operations.working(on: id) == nil,
+                !cluster.operations.isBusy(shard.group), cluster.serving(shard.group) != nil,
+                !cluster.isProposed(.largeShard, where: { $0.work?.shard == id }),
+                let table = cluster.tables[shard.table], table.state == .active
+            else { continue }
+            let reason =
+                "\(cluster.title(of: shard)) has \(quantity(report.bytes)), more than "
+                + RuntimeSetting.splitBytes.write(cluster.runtime[.splitBytes])
+            do throws(DatabaseError) {
+                let plan = try planSplit(of: shard, table, report, in: cluster)
+                return [Proposal(action: .shards(plan), origin: .largeShard, reason: reason)]
+            } catch {
+                return [
+                    Proposal(
+                        action: .refusal(.shard(id)), origin: .largeShard,
+                        reason: "\(reason); \(error.message)")
+                ]
+            }
+        }
+        return []
+    }
+
+    /// Only well below the limit, so that proposals do not flap.
+    func objection(to proposed: OperationRecord, in cluster: any ClusterView) -> String? {
+        guard proposed.rule == .largeShard, proposed.kind == .split,
+            cluster.capacity(of: proposed.group)?.isLarge != true,
+            let bytes = proposed.work.flatMap({ cluster.shards.reports[$0.shard]?.bytes }),
+            bytes <= cluster.runtime[.splitBytes] / 5 * 4
+        else { return nil }
+        return "it has \(quantity(bytes)) now"
+    }
+
+    private func planSplit(
+        of shard: Shard, _ table: Table, _ report: ShardReport, in cluster: any ClusterView
+    ) throws(DatabaseError) -> ShardPlan {
+        guard cluster.keyspace.allowsSplit(of: shard) else {
+            throw DatabaseError(.refused, KeyspacePolicy.reason)
+        }
+        if let id = cluster.stopped(
+            .largeShard, now: cluster.now, where: { $0.work?.names(shard.id) == true })
+        {
+            throw DatabaseError(.refused, "the operator stopped operation \(id) on it")
+        }
+        let quiet = cluster.runtime.time(.splitQuiet)
+        if !cluster.isPast(cluster.histories[shard.id]?.joinedAt ?? 0, by: quiet, now: cluster.now)
+        {
+            throw DatabaseError(
+                .refused,
+                "it was merged less than \(RuntimeSetting.splitQuiet.write(quiet.count)) ago")
+        }
+        guard report.middle != nil || table.partitioning != .range else {
+            throw DatabaseError(.refused, "its leader found no key that halves it")
+        }
+        var plan = try cluster.plan(
+            split: SplitRequest(
+                table: table.name, shard: shard.id,
+                at: table.partitioning == .range ? report.middle : nil,
+                to: roomierGroup(for: table, than: shard.group, half: report.bytes / 2, in: cluster)
+            ),
+            now: cluster.now)
+        plan.grounds =
+            "the key \(cluster.keyText(plan.work.cut ?? [], of: table.id)) halves its bytes"
+            + (plan.moves ? "" : "; no other group has clearly less, so both halves stay")
+        return plan
+    }
+
+    /// The group with the fewest bytes, when it would have at most three quarters of what the source
+    /// has now.
+    private func roomierGroup(
+        for table: Table, than source: GroupID, half: UInt64, in cluster: any ClusterView
+    ) -> MoveTarget? {
+        var best: (bytes: UInt64, group: GroupID)?
+        for group in cluster.groups.elements
+        where group.record.id != source && group.record.state == .active
+            && group.kind == GroupKind(table)
+        {
+            let id = group.record.id
+            guard cluster.serving(id) != nil, cluster.shards.isCounted(id),
+                !cluster.operations.isBusy(id),
+                cluster.capacity(of: id)?.hasRoom(for: half) != false
+            else { continue }
+            let bytes = cluster.shards.bytes(in: id)
+            if best.map({ bytes < $0.bytes }) ?? true { best = (bytes, id) }
+        }
+        guard let best, best.bytes + half <= cluster.shards.bytes(in: source) / 4 * 3 else {
+            return nil
+        }
+        return .found(best.group)
+    }
+}

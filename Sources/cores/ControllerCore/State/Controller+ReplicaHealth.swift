@@ -1,0 +1,78 @@
+// What the controller publishes about replicas that lag or need repair.
+
+import KVBase
+import ShardCore
+
+extension Controller {
+    // MARK: Lag
+
+    /// Followers that were declared lagging, in order of replicas.
+    public var lagging: [Lag] { rules.lag.declared }
+
+    public func isLagging(_ replica: ReplicaID) -> Bool { rules.lag.isLagging(replica) }
+
+    /// Groups in which most followers are behind the leader.
+    public var burdenedGroups: [GroupID] { rules.lag.burdened }
+
+    /// Whether a follower has what its leader has, but for what is on its way.
+    public func isUpToDate(_ replica: ReplicaID) -> Bool { rules.lag.isUpToDate(replica) }
+
+    mutating func observeLags(
+        _ report: ReplicaReport, isFirst: Bool, now: Instant, into effects: inout ControllerEffects
+    ) {
+        guard let group = groups[report.group] else { return }
+        let recovered = rules.lag.observe(
+            report, of: group, isFirst: isFirst, entriesMax: runtime[.lagEntries], now: now
+        ) {
+            shards.copies.elements.contains { shards[$0.shard]?.group == report.group }
+        }
+        for node in recovered {
+            decide(
+                "the replica of group \(report.group) on \(name(node)) lags no more", nodes: [node],
+                group: report.group, now: now, into: &effects)
+        }
+    }
+
+    // MARK: Repair
+
+    /// Why repair leaves damage as it is, and what operators can do about it; nil when it does not.
+    public var repairWait: (reason: String, advice: String)? {
+        rules.repair.wait.map { ($0.reason, $0.advice) }
+    }
+
+    /// Whether the leader of any of its groups hears a node.
+    public func isHeardByLeaders(_ id: NodeID) -> Bool { !placesHeardByLeaders(on: id).isEmpty }
+
+    /// Whether replicas of the group can be replaced, as far as is known: a majority is there to agree on it, and repair
+    /// has not just looked for a node in vain.
+    public func canReplace(in id: GroupID) -> Bool {
+        guard let group = groups[id], (try? checkMajority(of: group)) != nil else { return false }
+        return !rules.repair.foundNoNode(for: id)
+    }
+
+    /// The operation that gives the group a replica in the place of one of `lost`, where `.none` is one that it never
+    /// had. One that is paused does not.
+    public func mending(_ lost: [ReplicaID], of id: GroupID) -> OperationRecord? {
+        storedOperations.first { status in
+            let record = status.record
+            return record.group == id && record.kind.bringsReplica && !record.isFinished
+                && lost.contains(record.old.replica) && !operations.isHeldBack(record)
+        }?.record
+    }
+
+    /// Whether an operation on replicas gets no further now: an operator holds it, nobody leads its group,
+    /// its new node is down, or no node can take what it moves. Such a one keeps nobody waiting.
+    func isHeldUp(_ status: OperationStatus) -> Bool {
+        let record = status.record
+        if operations.isHeldBack(record) { return true }
+        if record.kind.bringsReplica {
+            guard let group = groups[record.group], !group.record.isLed else {
+                return leaderView(of: record) == nil || nodes[record.new.node]?.health == .down
+            }
+            return !serves(group)
+        }
+        let parts = operations.open.filter { $0.record.parent == record.id }
+        return parts.isEmpty ? !status.note.isEmpty : parts.allSatisfy { isHeldUp($0) }
+    }
+
+}

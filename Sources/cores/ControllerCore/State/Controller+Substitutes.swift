@@ -1,0 +1,69 @@
+// Storing the changes that `SubstituteRule` proposes.
+
+import KVBase
+import QuorumCore
+import ShardCore
+
+extension Controller {
+    mutating func changeSubstitutes(
+        of id: GroupID, _ change: SubstituteRule.Change, because reason: String,
+        into effects: inout ControllerEffects
+    ) {
+        guard var next = groups[id]?.current else { return }
+        switch change {
+        case .add(var place):
+            place.replica = IDAllocators.take(&ids.replica)
+            // Not `next.place`: it has yet to be created.
+            next.others.append(place)
+            store(next, without: nil, reason, now: now, into: &effects)
+        case .remove(let place):
+            next.place(next.group.placements, others: next.others.filter { $0 != place })
+            store(next, without: place, reason, now: now, into: &effects)
+        case .updateShards: store(next, without: nil, nil, now: now, into: &effects)
+        }
+    }
+
+    /// Whether a node has a substitute, which may keep writes for others.
+    public func hasSubstitute(_ node: NodeID) -> Bool {
+        groups.elements.contains { group in group.stored.others.contains { $0.node == node } }
+    }
+
+    // MARK: Helpers
+
+    /// Stores the group's replicas, with everybody who was created as a substitute of its shards.
+    private mutating func store(
+        _ next: GroupRecord, without old: Placement?, _ reason: String?, now: Instant,
+        into effects: inout ControllerEffects
+    ) {
+        let id = next.group.id
+        let late = lateShards(of: next)
+        var transaction = MetadataTransaction()
+        transaction.put(next)
+        for owners in late { transaction.put(owners) }
+        transaction.put(ids)
+        let retired = old.map { place in
+            RetiredReplica(
+                group: id, replica: place.replica, node: place.node,
+                reason: "group \(id) has no use for this substitute")
+        }
+        if let retired {
+            transaction.put(StoreKey.retired(retired.replica)) { retired.encode(into: &$0) }
+        }
+        if let reason, let place = old ?? next.others.last {
+            decide(
+                "\(name(place.node)) \(reason) in group \(id)", nodes: [place.node], group: id,
+                now: now, into: &effects)
+        }
+        groups.update(id) { $0.isStoring = true }
+        store(transaction, then: .substitutes(next, late, retired), into: &effects)
+    }
+
+    /// Shards that have other substitutes than the group, as they are to be.
+    func lateShards(of group: GroupRecord) -> [OwnerRecord] {
+        let wanted = group.substitutes
+        return owners.of(group.group.id).filter {
+            $0.placement.isSettled && $0.placement.substitutes != wanted
+        }.map { $0.record.with($0.placement.substituting(wanted)) }
+    }
+
+}
