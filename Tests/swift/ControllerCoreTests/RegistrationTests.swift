@@ -232,6 +232,20 @@ import Testing
         #expect(effects.admissions.map(\.node) == [NodeID(1)])
     }
 
+    @Test(arguments: [(UInt64(5), UInt32(1)), (6, 2)])
+    func theNextControllerRecognizesOnlyTheProcessThatMissedItsAnswer(
+        incarnation: UInt64, id: UInt32
+    ) throws {
+        let first = try Bench()
+        first.register(1, Bench.registration("a", incarnation: 5))
+        let next = try Bench(store: first.store)
+        let effects = next.register(1, Bench.registration("a", incarnation: incarnation))
+        #expect(effects.admissions.map(\.node) == [NodeID(id)])
+        #expect(next.store.durable.admissions.contains { $0.node == NodeID(id) })
+        next.beat(1, node: id, incarnation: incarnation)
+        #expect(!next.store.durable.admissions.contains { $0.node == NodeID(id) })
+    }
+
     @Test func aDeposedControllerChangesNothing() throws {
         let bench = try Bench()
         var other = MetadataTransaction()

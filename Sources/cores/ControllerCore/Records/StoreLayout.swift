@@ -18,6 +18,7 @@
 // held/ID              a node that is given no replicas; no value
 // decision/NUMBER      a `Decision`; NUMBER is 8 bytes, big-endian
 // setting/NAME         a setting that was changed at run time; its value as text
+// setting/admission.ID a `PendingAdmission`; ID in decimal
 // history/ID           a `ShardHistory`, by shard id
 // cold/ID              a `ColdSeam`, by the upper shard's id
 // weight/ID            of node ID: 1 byte
@@ -269,6 +270,7 @@ struct DurableState {
     /// Wall clock in milliseconds since 1970 at which each ends.
     var maintenances: [(NodeID, UInt64)] = []
     var clockMark: ClockMark?
+    var admissions: [PendingAdmission] = []
     var auditHead = AuditHead()
     var rise = LevelRise()
     var security = Security()
@@ -362,6 +364,8 @@ struct DurableState {
             // Before the settings, among which some of its records are.
         } else if try security.take(key, value) {
             // It keeps them by itself.
+        } else if let admission = PendingAdmission(record) {
+            admissions.append(admission)
         } else if key == ClockMark.key {
             clockMark = ClockMark(value)
         } else if key.starts(with: StoreKey.auditPrefix) || key == StoreKey.home {

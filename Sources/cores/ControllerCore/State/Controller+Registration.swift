@@ -36,6 +36,9 @@ extension Controller {
             admission.isNew = true
             if registration.node == .none {
                 admission.record.id = IDAllocators.take(&ids.node)
+                transaction.changes.append(
+                    PendingAdmission(node: admission.record.id, incarnation: admission.incarnation)
+                        .put)
             }
             transaction.put(ids)
         }
@@ -53,6 +56,9 @@ extension Controller {
         _ admission: Admission, now: Instant, into effects: inout ControllerEffects
     ) {
         nodes.keep(admission, now: now)
+        if admission.isNew {
+            nodes.update(admission.record.id) { $0.pendingIncarnation = admission.incarnation }
+        }
         if let old = admission.renamed {
             outbox.publish(.node(old))
             decide(
@@ -65,6 +71,15 @@ extension Controller {
         }
         outbox.publish(.node(admission.record))
         admit(admission, now: now, into: &effects)
+    }
+
+    /// A heartbeat shows that the node has stored its id.
+    mutating func confirmAdmission(of id: NodeID, into effects: inout ControllerEffects) {
+        guard nodes[id]?.pendingIncarnation != nil else { return }
+        nodes.update(id) { $0.pendingIncarnation = nil }
+        var transaction = MetadataTransaction()
+        transaction.changes = [.delete(key: PendingAdmission.key(id))]
+        store(transaction, then: .nothing, into: &effects)
     }
 
     // MARK: Helpers
@@ -138,7 +153,8 @@ extension Controller {
     private func knownNode(_ registration: NodeRegistration) -> NodeStatus? {
         if registration.node != .none { return nodes[registration.node] }
         guard let named = nodes.named(registration.name),
-            named.incarnation == registration.incarnation, named.incarnation != 0
+            named.pendingIncarnation ?? named.incarnation == registration.incarnation,
+            registration.incarnation != 0
         else { return nil }
         return named
     }
