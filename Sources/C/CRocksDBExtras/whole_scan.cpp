@@ -11,6 +11,7 @@
 #include <memory>
 #include <string>
 
+#include "deleted_ranges.h"
 #include "files_opened.h"
 
 namespace {
@@ -45,7 +46,8 @@ struct rangekeeper_scan {
         options_of_all_.ignore_range_deletions = true;
         // Called for each table file that the iterator comes to.
         options_of_all_.table_filter = [this](const rocksdb::TableProperties &table) {
-            has_deleted_ranges_ = has_deleted_ranges_ || table.num_range_deletions > 0;
+            has_deleted_ranges_ = has_deleted_ranges_ ||
+                                  rangekeeper_may_delete_in(table, from_, options_.iterate_upper_bound);
             return true;
         };
     }
@@ -127,10 +129,11 @@ int rangekeeper_scan_record(const rangekeeper_scan *scan, const char **key, size
                             const char **value, size_t *value_count) {
     const rocksdb::Iterator &iterator = scan->iterator();
     if (!iterator.Valid()) return 0;
-    *key = iterator.key().data();
-    *key_count = iterator.key().size();
-    *value = iterator.value().data();
-    *value_count = iterator.value().size();
+    const rocksdb::Slice found_key = iterator.key(), found_value = iterator.value();
+    *key = found_key.data();
+    *key_count = found_key.size();
+    *value = found_value.data();
+    *value_count = found_value.size();
     return 1;
 }
 

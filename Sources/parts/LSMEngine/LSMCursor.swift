@@ -11,11 +11,11 @@ final class LSMCursor: BaseCursor {
     private let options: OpaquePointer
     /// Nil: nobody asks.
     private let deleted: LSMDeletionCount?
-    private var scan: OpaquePointer?
-    private(set) var isValid = false
-    private(set) var key = UnsafeRawBufferPointer(start: nil, count: 0)
-    private(set) var value = UnsafeRawBufferPointer(start: nil, count: 0)
-    private(set) var stop: Bytes?
+    @exclusivity(unchecked) private var scan: OpaquePointer?
+    @exclusivity(unchecked) private(set) var isValid = false
+    @exclusivity(unchecked) private(set) var key = UnsafeRawBufferPointer(start: nil, count: 0)
+    @exclusivity(unchecked) private(set) var value = UnsafeRawBufferPointer(start: nil, count: 0)
+    @exclusivity(unchecked) private(set) var stop: Bytes?
 
     /// Ends `options`. `to` outlives the cursor.
     init(

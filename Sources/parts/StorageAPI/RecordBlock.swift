@@ -9,6 +9,8 @@ public struct RecordBlock: Sendable {
     /// Of keys and values. A block may exceed it by its last record.
     public static let bytesTarget = 256 << 10
 
+    /// A block that outgrows this is likely to be filled.
+    private static let smallBytesMax = 8 << 10
     private static let headerBytes = 8
     private static let checksumBytes = 4
     private static let deletion = UInt32.max
@@ -47,6 +49,8 @@ public struct RecordBlock: Sendable {
             }
         }
         lastOffset = bytes.count
+        // Doubling would copy a full block once more, and leave half of its memory unused.
+        if lastOffset > Self.smallBytesMax { bytes.reserveCapacity(Self.bytesTarget / 8 * 9) }
         let valueCount = value.map { UInt32($0.count) } ?? Self.deletion
         withUnsafeBytes(of: (UInt32(key.count).littleEndian, valueCount.littleEndian)) {
             bytes.append(contentsOf: $0)

@@ -36,14 +36,15 @@ public final class RecentCursor: ChangeCursor {
     private let deletesRanges: Bool
     /// A heap: the next record is in front, and none is behind those at twice its place plus 1 and 2.
     private let heads: UnsafeMutablePointer<Head>
-    private var count = 0
+    @exclusivity(unchecked) private var count = 0
 
     /// Precondition, here and below: `isValid`.
-    public private(set) var key = UnsafeRawBufferPointer(start: nil, count: 0)
+    @exclusivity(unchecked) public private(set) var key = UnsafeRawBufferPointer(
+        start: nil, count: 0)
     /// Nil: the key was deleted.
-    public private(set) var value: UnsafeRawBufferPointer?
+    @exclusivity(unchecked) public private(set) var value: UnsafeRawBufferPointer?
     /// A deleted range holds the key, and is newer.
-    public private(set) var isInDeletedRange = false
+    @exclusivity(unchecked) public private(set) var isInDeletedRange = false
     public var isValid: Bool { count > 0 }
 
     /// Begins at the first key that is not below `from`. The newest layer comes first.

@@ -47,7 +47,11 @@ final class OverlaidSnapshot: EngineSnapshot {
         var scan = LayeredScan(writes, passing: deletedMax)
         var given = Bytes()
         try scan.run(base, from: from, to: to) { key, value in
-            given.replaceSubrange(0..<given.count, with: key)
+            if given.count == key.count {
+                given.withUnsafeMutableBytes { $0.copyMemory(from: key) }
+            } else {
+                given.replaceSubrange(0..<given.count, with: key)
+            }
             return body(key, value)
         }
         guard let stop = scan.stop, stop != given else { return scan.stop }

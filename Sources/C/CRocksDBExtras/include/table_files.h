@@ -24,6 +24,9 @@ void rangekeeper_delete_files_in_range(void *database, const char *from, size_t 
 /// Enables `rangekeeper_split_table` for a database that is opened with `options`, a `rocksdb_options_t`.
 void rangekeeper_allow_table_splits(void *options);
 
+/// Makes table files list the ranges that they delete, so that scans elsewhere keep their fast path.
+void rangekeeper_record_deleted_ranges(void *options);
+
 /// Rewrites the file of the last level that spans `key` as two files, on the calling thread. Does nothing if it is
 /// larger than `bytes_max`, or is being compacted. `database` is a `rocksdb_t`.
 void rangekeeper_split_table(void *database, const char *key, size_t key_count, uint64_t bytes_max);

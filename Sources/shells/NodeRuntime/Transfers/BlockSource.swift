@@ -43,13 +43,13 @@ final class BlockWriter {
     private static let recordsPerClockCheck = 32
 
     private let deadline = Instant.monotonic + BlockWriter.readTimeMax
-    private var recordCount = 0
-    private var isLate = false
+    @exclusivity(unchecked) private var recordCount = 0
+    @exclusivity(unchecked) private var isLate = false
     private let bytesMax: Int
     private let emit: (RecordBlock) -> Void
-    private var block = RecordBlock()
+    @exclusivity(unchecked) private var block = RecordBlock()
     /// Appended or passed over.
-    private(set) var byteCount = 0
+    @exclusivity(unchecked) private(set) var byteCount = 0
 
     init(bytesMax: Int, emit: @escaping (RecordBlock) -> Void) {
         self.bytesMax = bytesMax

@@ -106,6 +106,8 @@ final class PullServer {
                 fail(DatabaseError(.unavailable, "the source's replica was removed or replaced"))
             case .success((var pulled, let bytes)):
                 disk.scheduler.didServe(bytes: bytes)
+                // A compaction would compete with the copy, and rewrite records that may be about to leave.
+                if bytes > RecordBlock.bytesTarget { disk.expectSlices(in: replica.store.engine) }
                 pulled.load = disk.scheduler.load
                 completion(.success(pulled))
             }
