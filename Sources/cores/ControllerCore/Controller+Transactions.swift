@@ -35,6 +35,9 @@ extension Controller {
             nodes.update(node) { $0.isHeld = false }
             outbox.answer(request, .success(operation))
         case .configured(let settings, let request): configurationStored(settings, request)
+        case .quotas(let stored, let request):
+            quotas.didStore(stored)
+            outbox.answer(request, .success(.none))
         case .nodeChanged(let change, let request): nodeChanged(change, request, into: &effects)
         case .dissolved(let group, let replicas, let leader):
             dissolved(group, replicas, leader: leader, now: now)

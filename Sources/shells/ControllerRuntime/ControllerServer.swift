@@ -76,6 +76,7 @@ final class ControllerServer: LoopService {
     var moves = MoveState()
     var levels = LevelState()
     var look = SecurityLook()
+    var quotaFeed = QuotaFeed()
     var heirs = HeirCount()
     var routerTargets = TargetMemory()
     var controllerTargets = TargetMemory()
@@ -324,6 +325,7 @@ final class ControllerServer: LoopService {
         // Of metadata that moves the last revisions are stored too.
         if !moves.isFrozen { stopBackup() }
         auditBook = AuditBook()
+        quotaFeed = QuotaFeed()
         heirs = HeirCount()
         metrics.standDown()
         securityMetrics.standDown()
@@ -452,6 +454,7 @@ final class ControllerServer: LoopService {
         compareClocks()
         lookAtLevels()
         lookAtSecurity()
+        sendQuotaShares()
         keepHeat()
         pages.publish(self)
         keepConsole()
@@ -503,6 +506,7 @@ final class ControllerServer: LoopService {
 
     func closed(_ session: ControllerSession) {
         sessions[session.id] = nil
+        quotaFeed.remove(session.id)
         step(.connectionClosed(session.id))
     }
 }

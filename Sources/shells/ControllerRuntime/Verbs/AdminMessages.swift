@@ -72,6 +72,9 @@ struct AdminRequest: Decodable {
         var without: [String]?
         /// `node`, `router`, `controller` or `user`; of the story, that of its entries.
         var kind: String?
+        /// Limits of a quota, per second: a number, a size, or `none`.
+        var requests: String?
+        var bytes: String?
         /// Of a join token.
         var number: UInt64?
         /// Of a user: there must be none yet.

@@ -81,6 +81,9 @@ struct AdminVerb {
 
             AdminVerb("config.list", .viewer, .reads, ControllerServer.listSettings),
             AdminVerb("config.set", .operator, .changes, ControllerServer.changeSetting),
+            AdminVerb("quota.list", .viewer, .reads, ControllerServer.listQuotas),
+            AdminVerb("quota.set", .operator, .changes, ControllerServer.setQuota),
+            AdminVerb("quota.remove", .operator, .changes, ControllerServer.removeQuota),
             AdminVerb("node.weight", .operator, .changes, ControllerServer.weighNode),
             AdminVerb("node.spare", .operator, .changes, ControllerServer.makeSpare),
             AdminVerb("node.spare.end", .operator, .changes, ControllerServer.endSpare),

@@ -1,0 +1,56 @@
+// Setting and removing quotas.
+
+import KVBase
+import SecurityCore
+import ShardCore
+
+extension QuotaResource {
+    /// Parses a limit as operators write it; 0 for `none`.
+    public func parseLimit(_ text: String) throws(DatabaseError) -> UInt64 {
+        if text == "none" { return 0 }
+        guard let limit = self == .bytes ? RuntimeSetting.byteCount(text) : UInt64(text), limit > 0
+        else {
+            let form = self == .bytes ? "size such as 10MiB" : "whole number"
+            throw DatabaseError(
+                .invalidRequest,
+                "the limit on \(rawValue) is a positive \(form), or none; not '\(text.prefix(64))'")
+        }
+        return limit
+    }
+}
+
+extension Controller {
+    public func exists(_ subject: QuotaSubject) -> Bool {
+        let name = subject.name
+        return switch subject.kind {
+        case .user: name == User.defaultName || security.state.user(named: name) != nil
+        case .table: name == Table.ofNames || tables.id(named: name) != nil
+        }
+    }
+
+    mutating func changeQuota(
+        _ change: QuotaChange, _ request: RequestID, now: Instant,
+        into effects: inout ControllerEffects
+    ) throws(DatabaseError) {
+        guard level >= .sixth else {
+            throw DatabaseError(
+                .refused,
+                "quotas need level 6 of the cluster, which is at level \(level.rawValue): "
+                    + "see kvctl upgrade status")
+        }
+        let key = StoreKey.quota(change.subject)
+        var transaction = MetadataTransaction()
+        let text: String
+        if let quota = try quotas.accept(change) {
+            transaction.put(key) { quota.encode(into: &$0) }
+            let limits = QuotaResource.allCases.filter { quota.limits[$0] > 0 }
+                .map { "\(quota.limits[$0]) \($0.rawValue)/s" }
+            text = "the operator limited \(change.subject) to \(limits.joined(separator: " and "))"
+        } else {
+            transaction.changes.append(.delete(key: key))
+            text = "the operator removed the quota of \(change.subject)"
+        }
+        decide(text, now: now, into: &effects)
+        store(transaction, then: .quotas(quotas.accepted, request), into: &effects)
+    }
+}

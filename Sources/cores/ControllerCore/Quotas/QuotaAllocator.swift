@@ -1,0 +1,116 @@
+// Divides each quota among the routers by their demand.
+
+import KVBase
+import ShardCore
+
+/// Shares are max-min fair: a router that needs less than an equal part gets what it needs, and the others split the
+/// rest equally. Nothing here is durable; a new controller learns it from one report of each router.
+public struct QuotaAllocator: Sendable {
+    /// Routers report twice a second. One that is silent for this long counts as idle.
+    private static let reportLifetime = Nanoseconds.seconds(5)
+    /// Each router gets at least an equal part of this, so that an idle one can admit its first commands.
+    private static let reservedParts = QuotaShare.whole / 20
+
+    private struct Demand {
+        var usage: QuotaUsage
+        /// Recent use. It decays by a quarter per report, so a short pause does not forfeit a share.
+        var peak: QuotaAmounts
+
+        /// With an eighth of headroom for noise and growth.
+        func wanted(_ resource: QuotaResource) -> UInt64 {
+            max(usage.demand[resource], peak[resource] + peak[resource] / 8)
+        }
+    }
+
+    private struct Report {
+        var receivedAt: Instant
+        var demands: [QuotaSubject: Demand]
+    }
+
+    /// No result depends on the order of these dictionaries.
+    private var reports: [ConnectionID: Report] = [:]
+
+    public init() {}
+
+    public func hasReport(from router: ConnectionID) -> Bool { reports[router] != nil }
+
+    public mutating func remove(_ router: ConnectionID) { reports[router] = nil }
+
+    public mutating func observe(_ report: [QuotaUsage], from router: ConnectionID, now: Instant) {
+        var demands = demands(of: router, now: now).compactMapValues { old -> Demand? in
+            let peak = QuotaAmounts(
+                requests: old.peak.requests * 3 / 4, bytes: old.peak.bytes * 3 / 4)
+            return peak == QuotaAmounts()
+                ? nil : Demand(usage: QuotaUsage(old.usage.subject), peak: peak)
+        }
+        for usage in report.prefix(Quotas.countMax) {
+            var peak = demands[usage.subject]?.peak ?? QuotaAmounts()
+            for resource in QuotaResource.allCases {
+                peak[resource] = max(peak[resource], usage.used[resource])
+            }
+            demands[usage.subject] = Demand(usage: usage, peak: peak)
+        }
+        reports[router] = Report(receivedAt: now, demands: demands)
+    }
+
+    /// The shares of each router, in the order of `routers`.
+    public func divide(_ quotas: [Quota], among routers: [ConnectionID], now: Instant)
+        -> [[QuotaShare]]
+    {
+        guard !routers.isEmpty else { return [] }
+        let demands = routers.map { self.demands(of: $0, now: now) }
+        let isProvisional = routers.map { !hasReport(from: $0) }
+        var shares = [[QuotaShare]](repeating: [], count: routers.count)
+        for quota in quotas {
+            let own = demands.map { $0[quota.subject] }
+            func parts(of resource: QuotaResource) -> [UInt64] {
+                Self.divide(quota.limits[resource], by: own.map { $0?.wanted(resource) ?? 0 })
+            }
+            let (requests, bytes) = (parts(of: .requests), parts(of: .bytes))
+            for index in routers.indices {
+                shares[index].append(
+                    QuotaShare(
+                        quota, parts: QuotaAmounts(requests: requests[index], bytes: bytes[index]),
+                        isProvisional: isProvisional[index]))
+            }
+        }
+        return shares
+    }
+
+    /// Per second, over all routers.
+    public func totals(of subject: QuotaSubject, now: Instant) -> (
+        used: QuotaAmounts, refused: UInt64
+    ) {
+        var totals = (used: QuotaAmounts(), refused: UInt64(0))
+        for router in reports.keys {
+            guard let usage = demands(of: router, now: now)[subject]?.usage else { continue }
+            for resource in QuotaResource.allCases {
+                totals.used[resource] += usage.used[resource]
+                totals.refused += usage.refused[resource]
+            }
+        }
+        return totals
+    }
+
+    private func demands(of router: ConnectionID, now: Instant) -> [QuotaSubject: Demand] {
+        guard let report = reports[router], now - report.receivedAt < Self.reportLifetime else {
+            return [:]
+        }
+        return report.demands
+    }
+
+    /// Millionths of `limit` for each demand. What no router needs is spread equally.
+    private static func divide(_ limit: UInt64, by demands: [UInt64]) -> [UInt64] {
+        let count = UInt64(demands.count)
+        var parts = demands.map {
+            max(min($0, limit) * QuotaShare.whole / max(1, limit), reservedParts / count)
+        }
+        var remaining = QuotaShare.whole
+        let ascending = parts.indices.sorted { (parts[$0], $0) < (parts[$1], $1) }
+        for (served, index) in ascending.enumerated() {
+            parts[index] = min(parts[index], remaining / (count - UInt64(served)))
+            remaining -= parts[index]
+        }
+        return parts.map { max(1, $0 + remaining / count) }
+    }
+}

@@ -1,0 +1,131 @@
+// Token buckets, debt, and what a router reports.
+
+import KVBase
+import RouterCore
+import ShardCore
+import Testing
+
+private let shop = QuotaSubject(.user, "shop")
+
+private final class LimitedRouter {
+    var limiter = QuotaLimiter()
+    var now = Instant.origin
+
+    func set(
+        requests: UInt64 = 0, bytes: UInt64 = 0, parts: UInt64 = QuotaShare.whole,
+        isProvisional: Bool = false
+    ) {
+        let share = QuotaShare(
+            Quota(shop, QuotaAmounts(requests: requests, bytes: bytes)),
+            parts: QuotaAmounts(requests: parts, bytes: parts), isProvisional: isProvisional)
+        limiter.apply([share], now: now)
+    }
+
+    /// How many of `count` commands are admitted, `milliseconds` from now.
+    func offer(_ count: Int, bytes: UInt64 = 10, after milliseconds: UInt64 = 0) -> Int {
+        now = now + .milliseconds(milliseconds)
+        return (0..<count).count { _ in
+            if limiter.mayRefuse, limiter.refusal(for: shop, now: now) != nil { return false }
+            limiter.charge(QuotaAmounts(requests: 1, bytes: bytes), to: shop, now: now)
+            return true
+        }
+    }
+
+    func refusal(_ subject: QuotaSubject = shop) -> DatabaseError? {
+        limiter.refusal(for: subject, now: now)
+    }
+
+    func report() -> [QuotaUsage] { limiter.takeReport(now: now) }
+}
+
+@Suite struct QuotaLimiterTests {
+    private let router = LimitedRouter()
+
+    @Test func aBurstIsOneSecondOfTheShare() {
+        router.set(requests: 100, parts: 250_000)
+        #expect(router.offer(200, after: 60_000) == 25)
+        #expect(router.refusal(QuotaSubject(.table, "shop")) == nil)
+    }
+
+    @Test(arguments: [(100, 1_000_000, 2_100), (1, 1_000_000, 21), (3, 100_000, 7)])
+    func theRateHoldsOverTime(limit: Int, parts: Int, expected: Int) {
+        router.set(requests: UInt64(limit), parts: UInt64(parts))
+        var admitted = router.offer(200)
+        for _ in 0..<400 {
+            admitted += router.offer(20, after: 50)
+            router.set(requests: UInt64(limit), parts: UInt64(parts))
+        }
+        #expect(admitted == expected)
+    }
+
+    @Test func theErrorSaysWhenSeveralCommandsFit() {
+        router.set(requests: 100)
+        #expect(router.offer(101) == 100)
+        let text = "quota exceeded: user shop is limited to 100 requests/s; retry in 100 ms"
+        #expect(router.refusal() == DatabaseError(.overloaded, text))
+        #expect(router.offer(50, after: 99) == 0)
+        #expect(router.offer(50, after: 1) == 10)
+    }
+
+    @Test func aLargeValuePassesAndIsPaidOff() {
+        router.set(requests: 100, bytes: 1_000)
+        #expect(router.offer(2, bytes: 11_000) == 1)
+        #expect(router.refusal()?.message.hasSuffix("1000 bytes/s; retry in 1000 ms") == true)
+        #expect(router.offer(1, after: 10_000) == 0)
+        #expect(router.offer(1, after: 100) == 1)
+    }
+
+    @Test func onlyAChangeOfItsLimitCancelsADebt() {
+        router.set(bytes: 1_000, parts: 1_000)
+        #expect(router.offer(2, bytes: 500) == 1)
+        router.set(requests: 5, bytes: 1_000)
+        #expect(router.offer(1) == 0)
+        router.set(requests: 5, bytes: 1_001)
+        #expect(router.offer(9) == 5)
+        router.limiter.apply([], now: router.now)
+        #expect(router.offer(9) == 9)
+        #expect(!router.limiter.hasQuotas)
+    }
+
+    @Test func aProvisionalShareReplacesNoOther() {
+        router.set(requests: 100, parts: 900_000, isProvisional: true)
+        router.set(requests: 100, parts: 100_000, isProvisional: true)
+        #expect(router.offer(50) == 50)
+        router.set(requests: 100, parts: 100_000)
+        #expect(router.offer(50) == 10)
+    }
+
+    @Test func aRouterThatRunsShortAsksForTheWholeLimit() {
+        router.set(requests: 1_000, parts: 100_000)
+        #expect(router.offer(20, after: 500) == 20)
+        let used = QuotaAmounts(requests: 40, bytes: 400)
+        #expect(router.report() == [QuotaUsage(shop, used: used, demand: used)])
+        #expect(router.offer(130, after: 500) == 100)
+        let short = router.report().first
+        #expect(short?.demand == QuotaAmounts(requests: 1_000, bytes: 2_000))
+        #expect(short?.refused == QuotaAmounts(requests: 60))
+        _ = router.offer(0, after: 500)
+        #expect(router.report().isEmpty)
+        #expect(!router.limiter.mayRefuse)
+    }
+
+    @Test func extremeFiguresDoNotOverflow() {
+        router.set(requests: QuotaAmounts.max, bytes: QuotaAmounts.max)
+        #expect(router.offer(2, bytes: 1 << 50, after: 1 << 40) == 1)
+        router.set(bytes: 1, parts: 1)
+        #expect(router.offer(2, bytes: 1 << 50) == 1)
+        #expect(router.report().count == 1)
+    }
+
+    @Test(arguments: [0, QuotaShare.whole + 1])
+    func anImpossibleShareIsMalformed(parts: UInt64) {
+        var writer = ByteWriter()
+        QuotaShare(Quota(shop, QuotaAmounts(requests: 1)), parts: .init(requests: parts, bytes: 1))
+            .encode(into: &writer)
+        #expect(throws: DatabaseError.self) {
+            try ByteReader.decode(writer.bytes) { (reader) throws(DatabaseError) in
+                try QuotaShare(from: &reader)
+            }
+        }
+    }
+}
