@@ -10,6 +10,7 @@ public struct Shards: RecordKeeper, Sendable {
     public private(set) var reports = SortedRecords<ShardID, ShardReport>()
     /// From the leaders that copy.
     public private(set) var copies = SortedRecords<ShardID, CopyReport>()
+    public private(set) var copied = CopyTotals()
     /// Of shards that are being verified: the newest of each replica.
     public private(set) var digests = SortedRecords<ShardID, [ShardDigest]>()
 
@@ -182,6 +183,7 @@ public struct Shards: RecordKeeper, Sendable {
     /// Keeps how far the copy of a shard has come; false when that is of before a change of the shard.
     mutating func take(_ report: CopyReport) -> Bool {
         guard records[report.shard]?.epoch == report.epoch else { return false }
+        copied.count(report, after: copies[report.shard])
         copies.set(report, for: report.shard)
         return true
     }
