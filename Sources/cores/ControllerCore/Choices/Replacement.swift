@@ -30,7 +30,8 @@ extension Controller {
             let id = node.record.id
             let lag = lagging.first { $0.node == id }
             return ReplicaPlaces.Site(
-                node: id, zone: node.record.zone, weight: node.weight,
+                node: id, zone: node.record.zone, host: Location(of: node.record).host,
+                weight: node.weight,
                 isSpare: node.record.isSpare,
                 objection: node.objection(now: now)
                     ?? lag.map { "its replica of group \($0.group) lags" },
@@ -165,6 +166,9 @@ extension Controller {
         if !plan.skipped.isEmpty {
             let skipped = plan.skipped.map { "\(name($0.node)): \($0.reason)" }
             text += "; skipped " + skipped.joined(separator: ", ")
+        }
+        if let warning = FailureDomains(nodes).risks(after: [plan], in: groups).warning {
+            text += "; " + warning
         }
         return text
     }

@@ -6,7 +6,7 @@ import ShardCore
 
 /// Every node as a place for replicas. A copy can be changed to see what follows from a choice.
 struct ReplicaPlaces: Sendable {
-    /// Who is taken of those that spread a group over zones equally well.
+    /// Who is taken of those that spread a group over zones and hosts equally well.
     enum Preference: Sendable {
         /// For a node that is gone: the former spare that took over from it before, then a spare, so that one
         /// spare stands in for one node.
@@ -53,6 +53,7 @@ struct ReplicaPlaces: Sendable {
     struct Site: Sendable {
         var node: NodeID
         var zone = ""
+        var host = ""
         var weight = NodeStatus.defaultWeight
         var isSpare = false
         /// Why it takes no replica, whatever the group.
@@ -62,6 +63,7 @@ struct ReplicaPlaces: Sendable {
         var disks: [Disk]
 
         var replicas: Int { disks.reduce(0) { $0 + $1.replicas } }
+        var location: Location { Location(zone: zone, host: host) }
     }
 
     /// A replica that wants a place.
@@ -89,7 +91,7 @@ struct ReplicaPlaces: Sendable {
     private struct Rank: Comparable {
         /// Its disk has no room beyond the reserve.
         var isTight: Bool
-        /// Other replicas of the group in its zone.
+        /// Its overlap with the group's other replicas.
         var neighbours: Int
         var preference: Int
         var fullness: UInt64
@@ -155,7 +157,7 @@ struct ReplicaPlaces: Sendable {
     func best(for wish: Wish) -> Choice {
         let kept: ArraySlice<NodeID> =
             if case .newGroup(let count) = wish.preference { spares.suffix(count) } else { [] }
-        let zones = wish.beside.compactMap { sites[$0]?.zone }
+        let others = wish.beside.compactMap { sites[$0]?.location }
         var skipped: [(node: NodeID, reason: String)] = []
         var best: (rank: Rank, place: Placement)?
         for site in sites.elements {
@@ -179,7 +181,7 @@ struct ReplicaPlaces: Sendable {
                 let disk = site.disks[index]
                 let rank = Rank(
                     isTight: !hasRoom(disk, for: wish.bytes, .beyondReserve),
-                    neighbours: Self.neighbours(of: site.zone, in: zones),
+                    neighbours: site.location.overlap(with: others),
                     preference: preference(for: site, wish), fullness: disk.fullness,
                     fill: site.replicas * 1_000 / max(1, Int(site.weight)),
                     diskBytes: disk.totalBytes, node: id)
@@ -230,13 +232,11 @@ struct ReplicaPlaces: Sendable {
         return places
     }
 
-    // MARK: Zones
+    // MARK: Failure domains
 
-    /// How many of a group's replicas on `others` share the zone of `node`. Nodes without a zone are each a
-    /// zone of their own.
+    /// How much `node` shares with `others`, as `Location.overlap` measures it.
     func neighbours(of node: NodeID, among others: [NodeID]) -> Int {
-        Self.neighbours(
-            of: sites[node]?.zone ?? "", in: others.compactMap { sites[$0]?.zone })
+        sites[node]?.location.overlap(with: others.compactMap { sites[$0]?.location }) ?? 0
     }
 
     static func neighbours(of zone: String, in zones: [String]) -> Int {

@@ -1,0 +1,54 @@
+// What fails together with a node: its zone and its host.
+
+import KVBase
+import ShardCore
+
+/// A set of nodes that can fail at once.
+public struct FailureDomain: Hashable, Sendable {
+    public enum Kind: String, CaseIterable, Sendable {
+        case zone, host
+    }
+
+    public var kind: Kind
+    public var name: String
+
+    public var description: String { "\(kind.rawValue) \(name)" }
+}
+
+/// Where a node runs. An empty name is unknown, and shared with no other node.
+struct Location: Hashable, Sendable {
+    var zone = ""
+    var host = ""
+
+    /// More than a group has replicas, so one shared zone outweighs any number of shared hosts.
+    private static let zoneWeight = 16
+
+    func domain(_ kind: FailureDomain.Kind) -> FailureDomain? {
+        let name = kind == .zone ? zone : host
+        return name.isEmpty ? nil : FailureDomain(kind: kind, name: name)
+    }
+
+    /// How much a replica here shares with replicas at `others`; 0 for nothing. The measure is symmetric,
+    /// so a move that lowers it lowers the total of the group, and such moves cannot form a cycle.
+    func overlap(with others: [Location]) -> Int {
+        others.reduce(0) { sum, other in
+            let sharesHost = !host.isEmpty && host == other.host
+            // A host is in some zone, even if its nodes name none.
+            let sharesZone = zone.isEmpty || other.zone.isEmpty ? sharesHost : zone == other.zone
+            return sum + (sharesZone ? Self.zoneWeight : 0) + (sharesHost ? 1 : 0)
+        }
+    }
+}
+
+extension Location {
+    /// The host is that of the stored address, so it is known for a node that is down, and to a new
+    /// controller. A loopback address names none: such a cluster has only one machine.
+    init(of node: Node) {
+        self.init(zone: node.zone)
+        if let address = try? SocketAddress.parse(node.rpcAddress), !address.isLoopback,
+            !address.isEveryInterface
+        {
+            host = address.host
+        }
+    }
+}

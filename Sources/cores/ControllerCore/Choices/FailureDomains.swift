@@ -1,0 +1,126 @@
+// Which groups would lose their quorum with a single zone or host.
+
+import KVBase
+import ShardCore
+
+/// The groups that have no quorum without one zone or host.
+public struct DomainRisk: Hashable, Sendable {
+    public var domain: FailureDomain
+    /// The cluster has nodes in enough domains for a safe layout, counting those that are down or drained.
+    public var isAvoidable: Bool
+    /// `.none` is a group that is yet to be formed.
+    public var groups: [GroupID]
+
+    private static let namedMax = 8
+
+    /// "groups 1, 2".
+    public var groupList: String {
+        guard groups != [.none] else { return "the new group" }
+        return (groups.count == 1 ? "group " : "groups ")
+            + groups.prefix(Self.namedMax).map { "\($0)" }.joined(separator: ", ")
+            + (groups.count > Self.namedMax ? " and \(groups.count - Self.namedMax) more" : "")
+    }
+}
+
+/// The zones and hosts of a cluster, numbered. Building it visits every node; no query does.
+public struct FailureDomains: Sendable {
+    public typealias Layout = (group: GroupID, nodes: [NodeID])
+
+    /// The nodes divided by one kind of domain. A node without a domain is a part by itself.
+    private struct Partition: Sendable {
+        var parts: [(domain: FailureDomain?, nodes: Int)] = []
+        /// For look-up only.
+        var indices: [NodeID: Int] = [:]
+
+        init(_ members: [(node: NodeID, domain: FailureDomain?)]) {
+            var known: [FailureDomain: Int] = [:]
+            for (node, domain) in members {
+                let index = domain.flatMap { known[$0] } ?? parts.count
+                if index == parts.count { parts.append((domain, 0)) }
+                if let domain { known[domain] = index }
+                parts[index].nodes += 1
+                indices[node] = index
+            }
+        }
+
+        /// A cluster within one domain, and a group that tolerates no failure, have no redundancy to lose.
+        func criticalDomains(of nodes: [NodeID]) -> [(domain: FailureDomain, isAvoidable: Bool)] {
+            let tolerated = (nodes.count - 1) / 2
+            guard parts.count > 1, tolerated > 0 else { return [] }
+            let own = nodes.compactMap { indices[$0] }
+            return own.enumerated().compactMap { position, index in
+                guard own.count(where: { $0 == index }) > tolerated,
+                    own.firstIndex(of: index) == position, let domain = parts[index].domain
+                else { return nil }
+                let room = parts.prefix(nodes.count).reduce(0) { $0 + min($1.nodes, tolerated) }
+                return (domain, room >= nodes.count)
+            }
+        }
+    }
+
+    private let zones: Partition
+    private let hosts: Partition
+
+    init(locations: [(node: NodeID, location: Location)]) {
+        zones = Partition(locations.map { ($0.node, $0.location.domain(.zone)) })
+        hosts = Partition(locations.map { ($0.node, $0.location.domain(.host)) })
+    }
+
+    public init(_ nodes: Nodes) {
+        self.init(
+            locations: nodes.elements.filter { $0.replicas > 0 || !$0.wasWiped }.map {
+                ($0.record.id, Location(of: $0.record))
+            })
+    }
+
+    /// Equal for two nodes exactly if they share the domain. From 1; 0 for an unknown node.
+    func id(of kind: FailureDomain.Kind, at node: NodeID) -> Int {
+        (kind == .zone ? zones : hosts).indices[node].map { $0 + 1 } ?? 0
+    }
+
+    /// Zones before hosts, each in the order of their first group.
+    public func risks(of layouts: [Layout]) -> [DomainRisk] {
+        var risks: [DomainRisk] = []
+        // For look-up only.
+        var positions: [DomainRisk: Int] = [:]
+        for partition in [zones, hosts] {
+            for (group, nodes) in layouts {
+                for (domain, isAvoidable) in partition.criticalDomains(of: nodes) {
+                    let key = DomainRisk(domain: domain, isAvoidable: isAvoidable, groups: [])
+                    let position = positions[key] ?? risks.count
+                    if position == risks.count { risks.append(key) }
+                    positions[key] = position
+                    risks[position].groups.append(group)
+                }
+            }
+        }
+        return risks
+    }
+
+    public func risks(in groups: Groups) -> [DomainRisk] {
+        risks(of: groups.elements.map { ($0.record.id, $0.record.placements.map(\.node)) })
+    }
+
+    /// The risks of the groups that `plans` change, once all are carried out.
+    public func risks(after plans: [Replacement], in groups: Groups) -> [DomainRisk] {
+        var layouts = SortedRecords<GroupID, Layout>()
+        for plan in plans {
+            let before =
+                layouts[plan.group]?.nodes ?? groups[plan.group]?.record.placements.map(\.node)
+            let kept = (before ?? []).filter { $0 != plan.old.node }
+            layouts.set((plan.group, kept + [plan.node]), for: plan.group)
+        }
+        return risks(of: Array(layouts.elements))
+    }
+}
+
+extension [DomainRisk] {
+    /// What a plan with these risks tells the operator; nil without any.
+    public var warning: String? {
+        guard !isEmpty else { return nil }
+        let named = prefix(3).map { "losing \($0.domain.description) would stop \($0.groupList)" }
+        return "one failure domain will hold a majority of the replicas: "
+            + named.joined(separator: "; ")
+            + (count > named.count ? "; and \(count - named.count) more" : "") + " (RK036)"
+    }
+}
