@@ -1,5 +1,6 @@
 // Saying what was decided, and noting what operators ask for.
 
+import BalanceCore
 import KVBase
 import ShardCore
 
@@ -9,18 +10,24 @@ extension Controller {
 
     public var auditHead: AuditHead { log.auditHead }
 
+    /// How many predictions this controller has checked with that verdict.
+    public func checkCount(_ verdict: DecisionCheck.Verdict) -> UInt64 {
+        log.verdicts[verdict] ?? 0
+    }
+
     /// Notes a decision for the log and for operators. It goes to the store with the next transaction, at
     /// the end of the step at the latest: what is decided and that it was decided are never apart.
     ///
     /// `groups`: all, where it is about more than one. `cause`: what `Decision` has there, unless it is the command under
-    /// way. `ago`: how long ago it happened.
+    /// way. `ago`: how long ago it happened. `check`: stored as fields, or below level 6 as part of the text.
     mutating func decide(
         _ text: String, kind: Decision.Kind = .decision, nodes: [NodeID] = [],
         group: GroupID = .none, groups: [GroupID] = [], operation: OperationID = .none,
-        shard: ShardID = .none, cause: UInt64 = 0, ago: Nanoseconds = .zero, now: Instant,
-        into effects: inout ControllerEffects
+        shard: ShardID = .none, cause: UInt64 = 0, ago: Nanoseconds = .zero,
+        check: DecisionCheck? = nil, now: Instant, into effects: inout ControllerEffects
     ) {
-        effects.append(.decided(text))
+        let fullText = check?.appended(to: text) ?? text
+        effects.append(.decided(fullText))
         let clock = wallClock(now)
         var decision = Decision(
             number: log.next, at: clock - min(clock, ago.count / 1_000_000), nodes: nodes,
@@ -31,6 +38,8 @@ extension Controller {
             decision.table = tableName(shard, operation)
             decision.cause = cause == 0 ? log.command : cause
         }
+        if level >= .sixth { decision.check = check } else { decision.text = fullText }
+        if let check { log.count(check) }
         log.add(decision)
     }
 

@@ -1,5 +1,6 @@
 // What was decided and noticed, as `kvctl why` and `kvctl story` read it, and where the audit log stands. Both are durable.
 
+import BalanceCore
 import KVBase
 import ShardCore
 
@@ -16,6 +17,8 @@ struct DecisionLog: Sendable {
     /// The entry of the audit log for which decisions are made now; 0 for none.
     var command: UInt64 = 0
     private(set) var auditHead: AuditHead
+    /// Counts since this controller acts. For look-up only.
+    private(set) var verdicts: [DecisionCheck.Verdict: UInt64] = [:]
 
     /// As the store has them.
     init(_ decisions: [Decision], _ auditHead: AuditHead) {
@@ -35,6 +38,10 @@ struct DecisionLog: Sendable {
 
     /// `decision` has the next number.
     mutating func add(_ decision: Decision) { new.append(decision) }
+
+    mutating func count(_ check: DecisionCheck) {
+        if check.verdict != .pending { verdicts[check.verdict, default: 0] += 1 }
+    }
 
     mutating func noteStored(_ number: UInt64) { storedNumber = max(storedNumber, number) }
 

@@ -1,5 +1,6 @@
 // What the log of decisions holds: what was decided, and what was noticed.
 
+import BalanceCore
 import KVBase
 import ShardCore
 
@@ -41,6 +42,11 @@ public struct Decision: Hashable, Sendable {
     public var table = ""
     /// The entry of the audit log that asked for it; of a relief the decision that told of the finding. 0 of most.
     public var cause: UInt64 = 0
+    /// From level 6 on. A step has the prediction; a later entry with the same id has the verdict.
+    public var check: DecisionCheck?
+
+    /// The text with the check.
+    public var fullText: String { check?.appended(to: text) ?? text }
 
     init(
         number: UInt64, at: UInt64, nodes: [NodeID], group: GroupID, operation: OperationID,
@@ -68,11 +74,12 @@ public struct Decision: Hashable, Sendable {
         writer.write(operation)
         writer.write(shard)
         writer.write(text)
-        guard saysMore else { return }
+        guard saysMore || check != nil else { return }
         writer.write(kind.rawValue)
         writer.write(list: groups) { writer, group in writer.write(group) }
         writer.write(table)
         writer.write(cause)
+        check?.encode(into: &writer)
     }
 
     init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -92,5 +99,6 @@ public struct Decision: Hashable, Sendable {
         }
         table = try reader.readString()
         cause = try reader.readUInt64()
+        if !reader.isAtEnd { check = try DecisionCheck(from: &reader) }
     }
 }
