@@ -115,7 +115,7 @@ struct KeySamples: Sendable {
     /// Finds the figures anew. The window before counts with `part` of `whole`: as much of it as
     /// still lies in the last ten seconds.
     mutating func figure(
-        _ owned: OwnedShard, part: UInt64, whole: UInt64, now: Instant
+        _ owned: OwnedShard, part: UInt64, whole: UInt64, spreadParts: UInt64, now: Instant
     ) {
         figuredAt = now
         epoch = owned.shard.epoch
@@ -126,10 +126,10 @@ struct KeySamples: Sendable {
         let total = samples.reduce(0) { $0 + $1.weight }
         nameHottest(samples, total)
         figures.median = median(samples, total, owned.partitioning)
-        figures.spread = spread(of: samples, total)
+        figures.spread = spread(of: samples, total, parts: spreadParts)
     }
 
-    private func spread(of samples: [Weighted], _ total: UInt64) -> KeySpread {
+    private func spread(of samples: [Weighted], _ total: UInt64, parts: UInt64) -> KeySpread {
         var keys: [(key: Bytes, below: UInt64)] = []
         var below: UInt64 = 0
         for sample in samples {
@@ -137,7 +137,7 @@ struct KeySamples: Sendable {
             below += sample.weight
         }
         guard let last = keys.last else { return KeySpread() }
-        return KeySpread(keys, greatest: last.key, own: total - last.below, of: total)
+        return KeySpread(keys, greatest: last.key, own: total - last.below, of: total, parts: parts)
     }
 
     private mutating func nameHottest(_ samples: [Weighted], _ total: UInt64) {

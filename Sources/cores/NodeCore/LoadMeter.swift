@@ -13,7 +13,7 @@ import ShardCore
 /// group that was not counted before starts from zero. Only a shard that another group has handed over is taken
 /// to have been asked before as it is since: its load leaves one group and is in the other at once.
 ///
-/// Memory: 96 bytes for each shard asked within 20 s, `countedShardsMax` of them at most; samples of
+/// Memory: 160 bytes for each shard asked within 20 s, `countedShardsMax` of them at most; samples of
 /// `sampledShardsMax` shards, 2 x `KeyReservoir.samplesMax` keys of up to
 /// `ShardLoad.sampledKeyBytesMax` bytes each.
 public struct LoadMeter: Sendable {
@@ -23,6 +23,11 @@ public struct LoadMeter: Sendable {
     /// One operation in so many is sampled, at irregular distances, so that no rhythm of the clients
     /// can hide from it.
     static let sampleInterval: UInt64 = 16
+    /// Bounds the samples of one large request, so that it does not pass for a hot key.
+    private static let weightMax = 4 * sampleInterval
+    private static let samplesPerPageMax: UInt64 = 32
+    /// A shard with less than one request per second is named only from this cost on, in µs/s.
+    private static let rareCostMin: UInt32 = 1_000
     static let sampledShardsMax = LoadReport.shardsMax
     static let countedShardsMax = 65_536
     /// The keys of so many shards are evaluated for one report: those whose turn was longest ago.
@@ -63,10 +68,16 @@ public struct LoadMeter: Sendable {
             previous -= min(other.previous, previous)
         }
 
+        mutating func take(_ other: Tally) {
+            total += other.current
+            previous += other.previous
+        }
+
         /// Gives `part` of `whole` away.
         mutating func split(_ part: UInt64, of whole: UInt64) -> Tally {
             let given = Tally(
-                total: current * part / whole, atTurn: 0, previous: previous * part / whole)
+                total: current.share(part, of: whole), atTurn: 0,
+                previous: previous.share(part, of: whole))
             total -= given.total
             previous -= given.previous
             return given
@@ -78,9 +89,11 @@ public struct LoadMeter: Sendable {
         var group: GroupID
         var reads = Tally()
         var writes = Tally()
-        /// Of keys and values, and records that lists have brought: in the window that runs.
-        var bytes: UInt64 = 0
-        var listed: UInt64 = 0
+        /// Of keys and values.
+        var bytesRead = Tally()
+        var bytesWritten = Tally()
+        /// Records that lists returned.
+        var listed = Tally()
         /// The place in `samples`; -1 for none.
         var samples = -1
         /// When another group handed it over to this one; nil once that no longer matters.
@@ -90,13 +103,36 @@ public struct LoadMeter: Sendable {
 
         /// Of the window that runs.
         var heat: Heat {
-            Heat(reads: reads.current, writes: writes.current, bytes: bytes, listed: listed)
+            Heat(
+                reads: reads.current, writes: writes.current,
+                bytes: bytesRead.current + bytesWritten.current, listed: listed.current)
         }
 
         mutating func turn() {
             reads.turn()
             writes.turn()
-            (bytes, listed) = (0, 0)
+            bytesRead.turn()
+            bytesWritten.turn()
+            listed.turn()
+        }
+    }
+
+    /// What requests carry, per second.
+    private struct Payload {
+        var bytesRead: UInt64 = 0
+        var bytesWritten: UInt64 = 0
+        var listed: UInt64 = 0
+
+        mutating func add(_ other: Payload) {
+            bytesRead += other.bytesRead
+            bytesWritten += other.bytesWritten
+            listed += other.listed
+        }
+
+        func cost(reads: UInt64, writes: UInt64) -> LoadCost {
+            LoadCost(
+                reads: reads, writes: writes, bytesRead: bytesRead, bytesWritten: bytesWritten,
+                listed: listed)
         }
     }
 
@@ -123,6 +159,7 @@ public struct LoadMeter: Sendable {
     private var sampleNumber: UInt64 = 0
     private var windowStart: Instant
     private var previousLength = window
+    private var reportsCosts = true
     /// Samples that were left out because the key is too long.
     public private(set) var keysSkipped: UInt64 = 0
 
@@ -139,23 +176,45 @@ public struct LoadMeter: Sendable {
         routedKey: UnsafeRawBufferPointer
     ) {
         guard let place = place(of: owned.shard.id, group) else { return }
-        slots[place].bytes &+= UInt64(bytes)
         if isWrite {
             slots[place].writes.total += 1
+            slots[place].bytesWritten.total &+= UInt64(bytes)
         } else {
             slots[place].reads.total += 1
+            slots[place].bytesRead.total &+= UInt64(bytes)
         }
-        untilSample -= 1
-        guard untilSample == 0 else { return }
-        // Evenly from 1 to twice the interval less one: the interval on average.
-        untilSample = 1 + generator.below(2 * Self.sampleInterval - 1)
-        sample(place, routedKey)
+        let weight = 1 + Self.weight(ofBytes: bytes, isWrite: isWrite)
+        for _ in 0..<samplesDue(after: weight) { sample(place, routedKey) }
+    }
+
+    /// For sampling: the number of small requests that cost as much as this payload.
+    @inline(__always) static func weight(ofBytes bytes: Int, isWrite: Bool) -> UInt64 {
+        guard bytes >= 2_048 else { return 0 }
+        let cost = LoadCost(
+            reads: 0, writes: 0, bytesRead: isWrite ? 0 : UInt64(bytes),
+            bytesWritten: isWrite ? UInt64(bytes) : 0)
+        return min(weight(of: cost), weightMax)
+    }
+
+    private static func weight(of cost: LoadCost) -> UInt64 {
+        UInt64(cost.leader / LoadCost(reads: 1, writes: 0).leader)
+    }
+
+    @inline(__always) private mutating func samplesDue(after weight: UInt64) -> Int {
+        var due = 0
+        while untilSample <= weight {
+            // Evenly from 1 to twice the interval less one: the interval on average.
+            untilSample += 1 + generator.below(2 * Self.sampleInterval - 1)
+            due += 1
+        }
+        untilSample -= weight
+        return due
     }
 
     public mutating func count(_ reads: ReadTally, group: GroupID) {
         for run in reads.runs {
             guard let place = place(of: run.shard, group) else { continue }
-            slots[place].bytes &+= UInt64(run.receivedBytes + run.sentBytes)
+            slots[place].bytesRead.total &+= UInt64(run.receivedBytes + run.sentBytes)
             slots[place].reads.total += UInt64(run.count)
         }
         for (shard, key) in reads.samples {
@@ -178,22 +237,40 @@ public struct LoadMeter: Sendable {
     }
 
     /// What an operation that was counted has brought.
-    public mutating func add(bytes: Int, to owned: OwnedShard, group: GroupID) {
+    public mutating func add(
+        bytes: Int, to owned: OwnedShard, group: GroupID, routedKey: UnsafeRawBufferPointer? = nil
+    ) {
         guard let place = place(of: owned.shard.id, group) else { return }
-        slots[place].bytes &+= UInt64(bytes)
+        slots[place].bytesRead.total &+= UInt64(bytes)
+        let weight = Self.weight(ofBytes: bytes, isWrite: false)
+        guard weight > 0, let routedKey else { return }
+        for _ in 0..<samplesDue(after: weight) { sample(place, routedKey) }
     }
 
     /// The same of a page of a list. In a RANGE table it begins in the first shard and seldom goes further; in a HASH
-    /// table all have their part.
+    /// table all have their part. `key` returns the key of one of the page's records, as a sample.
     public mutating func addList(
-        _ parts: [OwnedShard], group: GroupID, records: Int, bytes: Int
+        _ parts: [OwnedShard], group: GroupID, records: Int, bytes: Int,
+        key: (Int) -> Bytes? = { _ in nil }
     ) {
         guard let first = parts.first else { return }
         let sources = first.partitioning == .range ? parts.prefix(1) : parts[...]
         for owned in sources {
             guard let place = place(of: owned.shard.id, group) else { return }
-            slots[place].listed &+= UInt64(records / sources.count)
-            slots[place].bytes &+= UInt64(bytes / sources.count)
+            slots[place].listed.total &+= UInt64(records / sources.count)
+            slots[place].bytesRead.total &+= UInt64(bytes / sources.count)
+        }
+        let cost = LoadCost(reads: 0, writes: 0, bytesRead: UInt64(bytes), listed: UInt64(records))
+        let weight = min(
+            Self.weight(of: cost), UInt64(records) * Self.weightMax,
+            Self.samplesPerPageMax * Self.sampleInterval)
+        for _ in 0..<samplesDue(after: weight) {
+            guard let key = key(Int(generator.below(UInt64(records)))) else { return }
+            let routed = key.withUnsafeBytes { first.partitioning.routedKey($0) }
+            guard let owned = sources.first(where: { $0.shard.range.contains(routed) }),
+                let place = place(of: owned.shard.id, group)
+            else { continue }
+            routed.withUnsafeBytes { sample(place, $0) }
         }
     }
 
@@ -262,10 +339,9 @@ public struct LoadMeter: Sendable {
         }
         upper.reads = slots[place].reads.split(part.above, of: part.all)
         upper.writes = slots[place].writes.split(part.above, of: part.all)
-        upper.bytes = slots[place].bytes / part.all * part.above
-        upper.listed = slots[place].listed / part.all * part.above
-        slots[place].bytes -= upper.bytes
-        slots[place].listed -= upper.listed
+        upper.bytesRead = slots[place].bytesRead.split(part.above, of: part.all)
+        upper.bytesWritten = slots[place].bytesWritten.split(part.above, of: part.all)
+        upper.listed = slots[place].listed.split(part.above, of: part.all)
         _ = add(upper)
     }
 
@@ -275,12 +351,11 @@ public struct LoadMeter: Sendable {
         let taken = slots[other]
         remove(other)
         guard let place = place(of: shard, taken.group) else { return }
-        slots[place].reads.total += taken.reads.current
-        slots[place].reads.previous += taken.reads.previous
-        slots[place].writes.total += taken.writes.current
-        slots[place].writes.previous += taken.writes.previous
-        slots[place].bytes &+= taken.bytes
-        slots[place].listed &+= taken.listed
+        slots[place].reads.take(taken.reads)
+        slots[place].writes.take(taken.writes)
+        slots[place].bytesRead.take(taken.bytesRead)
+        slots[place].bytesWritten.take(taken.bytesWritten)
+        slots[place].listed.take(taken.listed)
         releaseSamples(of: place)
     }
 
@@ -335,10 +410,12 @@ public struct LoadMeter: Sendable {
 
     /// The load as of now; about once a second. `totals`: of the groups that are led here, in order
     /// of their ids. `held` finds a shard in a group that is led here, nil when it is not there to be
-    /// asked any more.
+    /// asked any more. Unless `withCosts`, shards are ranked by requests and costs ignore sizes, as below level 6.
     public mutating func report(
-        _ totals: [GroupTotals], now: Instant, held: (GroupID, ShardID) -> OwnedShard?
+        _ totals: [GroupTotals], withCosts: Bool = true, now: Instant,
+        held: (GroupID, ShardID) -> OwnedShard?
     ) -> LoadReport {
+        reportsCosts = withCosts
         note(totals)
         var heat: [ShardHeat] = []
         if now - windowStart >= Self.window {
@@ -353,20 +430,43 @@ public struct LoadMeter: Sendable {
         }
         figure(busy, now: now)
         let newcomers = slots.filter { $0.since != nil }
+        // For look-up only.
+        var payloads: [GroupID: Payload] = [:]
+        for slot in slots { payloads[slot.group, default: Payload()].add(payload(slot, now)) }
         return LoadReport(
-            groups: groups.map { load($0, newcomers, now) },
+            groups: groups.map { load($0, payloads[$0.group] ?? Payload(), newcomers, now) },
             shards: busy.map { load($0.place, $0.owned, now) }, heat: heat)
     }
 
     /// With what shards that came a moment ago had before.
-    private func load(_ group: GroupSlot, _ newcomers: [Slot], _ now: Instant) -> GroupLoad {
+    private func load(_ group: GroupSlot, _ payload: Payload, _ newcomers: [Slot], _ now: Instant)
+        -> GroupLoad
+    {
         var (reads, writes) = (rate(group.reads, now), rate(group.writes, now))
         for slot in newcomers where slot.group == group.group {
             reads += missing(slot.reads, slot.since, now)
             writes += missing(slot.writes, slot.since, now)
         }
         return GroupLoad(
-            group: group.group, reads: UInt32(clamping: reads), writes: UInt32(clamping: writes))
+            group: group.group, reads: UInt32(clamping: reads), writes: UInt32(clamping: writes),
+            cost: payload.cost(reads: reads, writes: writes))
+    }
+
+    private func payload(_ slot: Slot, _ now: Instant) -> Payload {
+        guard reportsCosts else { return Payload() }
+        return Payload(
+            bytesRead: rate(slot.bytesRead, since: slot.since, now),
+            bytesWritten: rate(slot.bytesWritten, since: slot.since, now),
+            listed: rate(slot.listed, since: slot.since, now))
+    }
+
+    /// The figure by which shards are ranked; 0 for a shard that is left out.
+    private func rank(_ slot: Slot, _ now: Instant) -> UInt64 {
+        let reads = rate(slot.reads, since: slot.since, now)
+        let writes = rate(slot.writes, since: slot.since, now)
+        guard reportsCosts else { return reads + writes }
+        let cost = payload(slot, now).cost(reads: reads, writes: writes).leader
+        return reads + writes > 0 || cost >= Self.rareCostMin ? UInt64(cost) : 0
     }
 
     /// What the rate lacks of that of a shard that is counted since then.
@@ -450,44 +550,49 @@ public struct LoadMeter: Sendable {
         }
     }
 
-    /// Places of the shards that are asked most, those first. One of equals goes by its id.
+    /// Places of the shards that rank highest, in order. One of equals goes by its id.
     private func busiest(_ now: Instant) -> [Int] {
-        var top: [(operations: UInt64, place: Int)] = []
+        var top: [(rank: UInt64, place: Int)] = []
         for place in slots.indices {
-            let slot = slots[place]
-            let operations =
-                rate(slot.reads, since: slot.since, now) + rate(slot.writes, since: slot.since, now)
-            func precedes(_ other: (operations: UInt64, place: Int)) -> Bool {
-                operations == other.operations
+            let rank = rank(slots[place], now)
+            func precedes(_ other: (rank: UInt64, place: Int)) -> Bool {
+                rank == other.rank
                     ? slots[place].shard < slots[other.place].shard
-                    : operations > other.operations
+                    : rank > other.rank
             }
-            guard operations > 0 else { continue }
+            guard rank > 0 else { continue }
             if top.count == Self.sampledShardsMax {
                 guard let least = top.last, precedes(least) else { continue }
                 top.removeLast()
             }
             let position = top.firstIndex(where: precedes) ?? top.count
-            top.insert((operations, place), at: position)
+            top.insert((rank, place), at: position)
         }
         return top.map(\.place)
     }
 
     /// Per second. `since`: nothing was counted before, though there was something.
     private func rate(_ tally: Tally, since: Instant? = nil, _ now: Instant) -> UInt64 {
+        guard !tally.isIdle else { return 0 }
         let elapsed = now - windowStart
         guard let since else {
-            let count = tally.current + tally.previous * share(now) / previousLength.count
-            return count * 1_000_000_000 / max(elapsed, Self.window).count
+            let count = tally.current + tally.previous.share(share(now), of: previousLength.count)
+            return Self.perSecond(count, in: max(elapsed, Self.window))
         }
         let age = now - since
         // Of the window before: for how long it was counted, and how much of that lies in the last ten seconds.
         let before = min(age - elapsed, previousLength)
         let part = min(Self.window - elapsed, before)
         let count =
-            tally.current + (before == .zero ? 0 : tally.previous * part.count / before.count)
+            tally.current
+            + (before == .zero ? 0 : tally.previous.share(part.count, of: before.count))
         let length = age < Self.window ? max(age, Self.shortest) : max(elapsed, Self.window)
-        return count * 1_000_000_000 / length.count
+        return Self.perSecond(count, in: length)
+    }
+
+    /// Bytes times nanoseconds can exceed 64 bits.
+    private static func perSecond(_ count: UInt64, in time: Nanoseconds) -> UInt64 {
+        time.count.dividingFullWidth(count.multipliedFullWidth(by: 1_000_000_000)).quotient
     }
 
     /// How much of the window before lies in the last ten seconds, of `previousLength`.
@@ -511,8 +616,10 @@ public struct LoadMeter: Sendable {
         let millisecond: UInt64 = 1_000_000
         let part = share(now) / millisecond
         let whole = max(1, previousLength.count / millisecond)
-        for (_, shard) in due.prefix(Self.figuresPerReport) {
-            samples[shard.at]?.figure(shard.owned, part: part, whole: whole, now: now)
+        for (rank, shard) in due.prefix(Self.figuresPerReport) {
+            let parts = rank < LoadReport.fineSpreadsMax ? KeySpread.fineParts : KeySpread.parts
+            samples[shard.at]?.figure(
+                shard.owned, part: part, whole: whole, spreadParts: parts, now: now)
         }
     }
 
@@ -522,12 +629,13 @@ public struct LoadMeter: Sendable {
         if slot.samples >= 0, let known = samples[slot.samples], known.epoch == owned.shard.epoch {
             figures = known.figures
         }
+        let reads = rate(slot.reads, since: slot.since, now)
+        let writes = rate(slot.writes, since: slot.since, now)
         return ShardLoad(
             shard: slot.shard, epoch: owned.shard.epoch,
-            reads: UInt32(clamping: rate(slot.reads, since: slot.since, now)),
-            writes: UInt32(clamping: rate(slot.writes, since: slot.since, now)),
+            reads: UInt32(clamping: reads), writes: UInt32(clamping: writes),
             median: figures.median,
             hottest: figures.hottest, hottestPercent: figures.hottestPercent,
-            spread: figures.spread)
+            spread: figures.spread, cost: payload(slot, now).cost(reads: reads, writes: writes))
     }
 }

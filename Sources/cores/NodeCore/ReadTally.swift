@@ -29,7 +29,9 @@ public struct ReadTally: Sendable {
         runs[last].count += 1
         runs[last].receivedBytes += received
         runs[last].sentBytes += sent
-        if generator.below(LoadMeter.sampleInterval) == 0 {
+        let weight = 1 + LoadMeter.weight(ofBytes: sent, isWrite: false)
+        let interval = LoadMeter.sampleInterval
+        for _ in stride(from: generator.below(interval), to: weight, by: Int(interval)) {
             samples.append((shard.id, Bytes(routedKey)))
         }
     }

@@ -47,7 +47,11 @@ final class ControllerLink {
             isRegistered: isRegistered, heardAt: heardAt, problem: lastError?.message)
     }
 
-    func close() { client?.close() }
+    /// The node shuts down.
+    func close() {
+        client?.connection?.close(.nodeStops)
+        client?.close()
+    }
 
     func sendHeartbeat() {
         guard isRegistered, let connection = client?.connection, !connection.isCongested else {

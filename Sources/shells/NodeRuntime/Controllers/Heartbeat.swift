@@ -61,13 +61,17 @@ extension NodeServer {
 
     /// The load of the groups that are led here.
     func measureLoad() -> LoadReport {
-        load.report(groupTotals, now: now) { group, shard in
+        let measured = vitals.take()
+        var report = load.report(groupTotals, withCosts: level >= .sixth, now: now) {
+            group, shard in
             guard let replica = replicas[group], replica.isLeader,
                 let owned = replica.store.state.shards[shard]
             else { return nil }
             if case .fenced = owned.phase { return nil }
             return owned
         }
+        if level >= .sixth { report.vitals = measured }
+        return report
     }
 }
 

@@ -54,7 +54,7 @@ extension NodeServer {
     private func sayGoodbye() {
         // First: they need not hear of replicas that end.
         controllers.close()
-        let reason = DatabaseError(.unavailable, "the node stops")
+        let reason = DatabaseError.nodeStops
         for replica in replicas.elements { replica.end(reason) }
         for session in sessions.all {
             session.flush()
@@ -81,6 +81,7 @@ extension NodeServer {
         closeBackupReaders()
         digests = ShardDigests()
         surveys.close()
+        vitals.close()
         keyring.close()
         for disk in disks { disk.close() }
     }

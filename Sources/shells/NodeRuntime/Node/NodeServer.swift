@@ -40,6 +40,7 @@ final class NodeServer: LoopService {
     @exclusivity(unchecked) var tableLoads: TableLoads
     private(set) var loadReport = LoadReport(groups: [], shards: [])
     private(set) var loadNumber: UInt64 = 0
+    let vitals = VitalsProbe()
     /// Those that could be opened.
     let disks: [Disk]
     let lostDisks: [LostDisk]
@@ -192,6 +193,7 @@ final class NodeServer: LoopService {
     /// Starts to serve.
     func start() throws(DatabaseError) {
         LSMReadCounts.countOnThisThread()
+        try vitals.start()
         marks = loop.makeMailbox(capacity: 1) { [unowned self] results in
             for result in results { didMark(result) }
         }

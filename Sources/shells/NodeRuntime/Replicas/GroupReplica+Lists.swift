@@ -157,7 +157,8 @@ extension GroupReplica {
             node.tableLoads.add(
                 to: parts[0].shard.table, records: page.records.count, sent: writer.count)
             node.load.addList(
-                parts, group: group, records: page.records.count, bytes: writer.count)
+                parts, group: group, records: page.records.count, bytes: writer.count,
+                key: { page.records[$0].key })
             writer.bytes.withUnsafeBytes {
                 node.answer(waiter, flags: .found, sequencer: .zero, payload: $0)
             }

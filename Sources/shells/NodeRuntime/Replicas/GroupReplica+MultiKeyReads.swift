@@ -41,7 +41,9 @@ extension GroupReplica {
             let owned = try store.locate(look)
             count(look, owned)
             node.tableLoads.add(to: owned.shard.table, sent: subject.presentBytes)
-            node.load.add(bytes: subject.presentBytes, to: owned, group: group)
+            node.load.add(
+                bytes: subject.presentBytes, to: owned, group: group, routedKey: store.key.routedKey
+            )
         }
         node.metrics.gets.increment(by: UInt64(looks.count))
         return true

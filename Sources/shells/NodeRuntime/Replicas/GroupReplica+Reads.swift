@@ -41,7 +41,8 @@ extension GroupReplica {
                 return .comesAgain
             }
             node.tableLoads.add(to: owned.shard.table, sent: presentBytes)
-            node.load.add(bytes: presentBytes, to: owned, group: group)
+            node.load.add(
+                bytes: presentBytes, to: owned, group: group, routedKey: store.key.routedKey)
             let place: RequestQueue.ReadPlace =
                 requests.isEmpty
                 ? .now

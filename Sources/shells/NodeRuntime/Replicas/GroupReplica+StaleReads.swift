@@ -83,6 +83,10 @@ extension GroupReplica {
             payload.write(age.count)
             if let value { payload.writeRaw(value) }
             node.tableLoads.add(to: owned.shard.table, sent: value?.count ?? 0)
+            if isLeader, let value {
+                node.load.add(
+                    bytes: value.count, to: owned, group: group, routedKey: store.key.routedKey)
+            }
             payload.bytes.withUnsafeBytes {
                 node.answer(
                     waiter, flags: found == nil ? .aged : [.aged, .found],

@@ -1,0 +1,44 @@
+// Turns clock readings into a node's vitals.
+
+import KVBase
+import ShardCore
+
+/// Adds up by how much a sleeping thread oversleeps.
+public struct VitalsMeter: Sendable {
+    /// Well below the 100 ms period of a CPU quota. Up to this much of each stall goes unnoticed.
+    public static let sleepTime = Nanoseconds.milliseconds(25)
+    /// Ordinary scheduling latency, which is no stall.
+    private static let tolerance = Nanoseconds.milliseconds(5)
+
+    private var windowStart: Instant
+    private var cpuTimeAtStart: Nanoseconds
+    private var stalled = Nanoseconds.zero
+    /// Time after this counts as stalled, until the next wake-up.
+    private var overdueAt = Instant.distantFuture
+
+    public init(cpuTime: Nanoseconds, now: Instant) {
+        windowStart = now
+        cpuTimeAtStart = cpuTime
+    }
+
+    /// The thread runs, and is about to sleep for `sleepTime`.
+    public mutating func noteWakeUp(at now: Instant) {
+        stalled = stalled + (now - overdueAt)
+        overdueAt = now + Self.sleepTime + Self.tolerance
+    }
+
+    /// Ends the window. `cpuTime` is cumulative.
+    public mutating func take(cpuTime: Nanoseconds, now: Instant) -> NodeVitals {
+        let window = now - windowStart
+        func permille(_ time: Nanoseconds) -> UInt32 {
+            UInt32(UInt64(1_000).share(min(time, window).count, of: max(1, window.count)))
+        }
+        // After a stall the caller may run before the sleeping thread does.
+        let vitals = NodeVitals(
+            window: window, cpu: permille(cpuTime - cpuTimeAtStart),
+            stalled: permille(stalled + (now - overdueAt)))
+        (windowStart, cpuTimeAtStart, stalled) = (now, cpuTime, .zero)
+        overdueAt = max(overdueAt, now)
+        return vitals
+    }
+}
