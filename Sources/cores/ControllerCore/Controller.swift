@@ -35,6 +35,7 @@ public struct Controller: Sendable {
     /// When the metadata was restored last, in milliseconds since 1970; 0 for never.
     public let restoredAt: UInt64
     public internal(set) var nodes = Nodes()
+    var peerComparison = PeerComparison()
     public internal(set) var groups = Groups()
     public internal(set) var tables: Tables
     public internal(set) var shards: Shards
@@ -164,6 +165,7 @@ public struct Controller: Sendable {
         case .unreachable(let connection, let node):
             observeUnreachable(node, by: connection, now: now, into: &effects)
         case .clientHeat(let clients): observe(clients)
+        case .nodeStops(let connection): noteShutdown(on: connection, now: now)
         case .connectionClosed(let connection): closed(connection, now: now, into: &effects)
         case .tableRequest(let request, let body):
             handle(request, body, now: now, into: &effects)
@@ -231,7 +233,6 @@ public struct Controller: Sendable {
         tellOwners(now: now)
         expireWaiters(now: now)
         retryParked(now: now, into: &effects)
-        moveLeadersOffIllNodes(now: now, into: &effects)
         tellLeaders(now: now, into: &effects)
         if now >= upkeepAt {
             upkeepAt = now + settings.commandTimeout

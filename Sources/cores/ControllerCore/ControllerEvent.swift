@@ -48,6 +48,8 @@ public enum ControllerEvent: Sendable {
     case unreachable(ConnectionID, node: NodeID)
     /// What a router's clients have asked for in the last seconds.
     case clientHeat([ClientHeat])
+    /// The node shuts down cleanly. `connectionClosed` follows.
+    case nodeStops(ConnectionID)
     case connectionClosed(ConnectionID)
     case tableRequest(RequestID, TableRequest)
     case operationRequest(RequestID, OperationRequest)

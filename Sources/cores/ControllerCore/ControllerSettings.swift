@@ -24,6 +24,8 @@ public struct ControllerSettings: Hashable, Sendable {
     /// Replicas of a node or disk that is ill for this long are replaced, like those of a disk that
     /// failed.
     public var illAfter: Nanoseconds = .seconds(30)
+    /// Whether nodes are compared with their peers, and put on probation when they keep failing.
+    public var detectsGrayFailures = true
     /// A leader on an ill disk that is asked to hand over is asked again after this: more than a
     /// replica takes to give a hand-over up.
     public var moveTimeout: Nanoseconds = .milliseconds(600)

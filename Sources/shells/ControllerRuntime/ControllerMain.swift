@@ -94,6 +94,10 @@ public enum ControllerMain {
             "ill.after", .duration(.seconds(1)...(.seconds(86_400))), default: "30s",
             help: "How long a node or disk answers late before its replicas are replaced."),
         Setting(
+            "gray.detection", .choice(["off", "auto"]), default: "auto",
+            help: "auto: a node that is much slower than its peers counts as ill, and one that"
+                + " keeps failing is put on probation."),
+        Setting(
             "backup.to", .string,
             help:
                 "Where the metadata is backed up to, without pause: a directory, or "
@@ -242,6 +246,7 @@ extension ControllerServerSettings {
         core.repairs = settings.string("repair") == "auto"
         core.repairAfter = settings.duration("repair.after")
         core.illAfter = settings.duration("ill.after")
+        core.detectsGrayFailures = settings.string("gray.detection") == "auto"
         guard core.nodeSuspectAfter < core.nodeDownAfter else {
             throw DatabaseError(
                 .invalidRequest, "node.suspect.after must be shorter than node.down.after")

@@ -149,6 +149,7 @@ final class ControllerSession: RPCConnectionDelegate {
     }
 
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
+        if reason == .nodeStops { server.step(.nodeStops(id)) }
         server.closed(self)
     }
 }

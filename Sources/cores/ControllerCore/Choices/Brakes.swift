@@ -23,7 +23,9 @@ struct Brakes: Sendable {
         // For look-up and counting only.
         var zones: [String: Bool] = [:]
         for node in nodes where !node.isInMaintenance {
-            let isLost = !node.isLive || node.loopIllness != nil
+            let isLost =
+                !node.isLive || node.loopIllness?.isFading == false
+                || node.probation.isReplacementDue
             count += 1
             if !node.isLive { silent += 1 } else if isLost { ill += 1 }
             if !node.record.zone.isEmpty {
@@ -34,7 +36,7 @@ struct Brakes: Sendable {
             disks.lost += node.disks.indices.count { index in
                 node.disks[index].state == .failed
                     || index < node.diskIllnesses.count
-                        && node.diskIllnesses[index]?.isFull == false
+                        && node.diskIllnesses[index].map { !$0.isFull && !$0.isFading } == true
             }
         }
         let state = ill == 0 ? "lost" : silent == 0 ? "ill" : "lost or ill"

@@ -5,6 +5,7 @@ import ShardCore
 
 struct RuleSet: Sendable {
     // Availability.
+    var evacuation = EvacuationRule()
     var lag = LagRule()
     var repair = RepairRule()
     var substitutes = SubstituteRule()
@@ -28,6 +29,7 @@ struct RuleSet: Sendable {
     /// Earlier rules get the free slots for operations first.
     static let order: [RuleSlot] = [
         // Availability.
+        RuleSlot(\.evacuation),
         RuleSlot(\.lag),
         RuleSlot(\.repair),
         RuleSlot(\.substitutes),

@@ -12,6 +12,8 @@ enum NodeChange: Sendable {
     case removed(NodeID, isSentAway: Bool)
     /// Its beginning or its end: either counts since it was decided.
     case maintenance
+    /// Only the decision is stored.
+    case probationEnded
 }
 
 extension Controller {
@@ -163,7 +165,7 @@ extension Controller {
         case .pool(let record):
             if record.isSpare { nodes.update(record.id) { $0.isHeld = false } }
             outbox.publish(.node(record))
-        case .maintenance: break
+        case .maintenance, .probationEnded: break
         case .removed(let id, let isSentAway):
             if let connection = nodes.remove(id)?.connection {
                 effects.append(
@@ -171,6 +173,7 @@ extension Controller {
             }
             if isSentAway { securityStored(now: stepTime, into: &effects) }
             for replica in leftovers.retired(on: id) { leftovers.remove(replica.replica) }
+            peerComparison.forget(id)
             outbox.publish(.nodeRemoved(id))
         }
         if let request { outbox.answer(request, .success(.none)) }

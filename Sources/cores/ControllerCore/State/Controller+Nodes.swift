@@ -45,6 +45,7 @@ extension Controller {
             node.mapRevision = heartbeat.mapRevision
             node.loopDelay = heartbeat.loopDelay
             node.disks = heartbeat.disks
+            if let load = heartbeat.load { node.vitals = load.vitals }
             node.marked = heartbeat.marked
             node.silentFollowers = heartbeat.silentFollowers
             node.datedAhead = heartbeat.datedAhead
@@ -52,7 +53,9 @@ extension Controller {
             node.hasReported = true
             node.reporters = []
         }
+        if heartbeat.load != nil { compareWithPeers(id, now: now) }
         observeHealth(of: id, now: now, into: &effects)
+        if !node.probation.isIdle { advanceProbation(of: id, now: now, into: &effects) }
         if isFirst { takeStock(heartbeat.replicas, of: id, now: now) }
         for report in heartbeat.replicas { observe(report, of: id, now: now, into: &effects) }
         for report in heartbeat.shards { observe(report) }
@@ -72,6 +75,7 @@ extension Controller {
             nodes.update(node.record.id) { $0.reporters.removeAll { $0 == connection } }
         }
         guard let id = nodes.disconnect(connection), isActing else { return }
+        noteFailure(of: id, now: now)
         suspect(id, because: "its connection broke", now: now, into: &effects)
     }
 
@@ -136,6 +140,9 @@ extension Controller {
         _ id: NodeID, because reason: String, now: Instant, into effects: inout ControllerEffects
     ) {
         guard let node = nodes[id], node.health == .up else { return }
+        // A node that is heard here may be unreachable through the fault of those that report it.
+        let isSilent = now - node.lastHeard > min(settings.heartbeatDue, settings.nodeSuspectAfter)
+        if isSilent, node.connection != nil { noteFailure(of: id, now: now) }
         nodes.update(id) { node in
             node.health = .suspect
             node.reporters = []
@@ -165,7 +172,12 @@ extension Controller {
         reportsOf id: NodeID, now: Instant, into effects: inout ControllerEffects
     ) {
         guard let node = nodes[id] else { return }
+        // The new process may register before the old connection is found broken.
+        if node.isLive { noteFailure(of: id, now: now) }
+        peerComparison.forget(id)
         nodes.update(id) { node in
+            node.probation.noteRestart()
+            node.vitals = nil
             node.sequence = 0
             node.loopIllness = nil
             node.diskIllnesses = []

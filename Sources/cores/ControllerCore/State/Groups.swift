@@ -38,11 +38,6 @@ public struct GroupStatus: Sendable {
     fileprivate(set) var attempt: Attempt?
     /// Nominations since it had a leader, less those after which the nominee was behind.
     var attempts = 0
-    /// The leader's term in which it was last asked to go, for illness, how often, and when it is asked
-    /// again.
-    var moveTerm = Term.none
-    var moveAttempts = 0
-    var moveAgainAt = Instant.origin
     /// The newest nomination that is durable or on its way there.
     var nomination: Nomination?
     /// Repeat `createReplica` to place i after this.

@@ -51,12 +51,13 @@ public struct NodeStatus: Sendable {
     public internal(set) var maintenanceEnd: Instant?
     /// Since when it reports a disk or a replica that failed; nil while it reports none.
     var failedSince: Instant?
-    /// What ails its event loop, and each of its disks; see `Controller+Illness`.
+    /// What ails its event loop, and each of its disks; see `Illness`.
     public internal(set) var loopIllness: Illness?
     public internal(set) var diskIllnesses: [Illness?] = []
     /// When it was well again last, and how often it fell ill again soon after that.
     var recoveredAt: Instant?
     var relapses = 0
+    public internal(set) var probation = Probation()
     /// When it last connected, fell silent, fell ill or recovered.
     var unsettledAt = Instant.origin
     /// From its latest load report; nil below level 6.
@@ -92,7 +93,7 @@ public struct NodeStatus: Sendable {
 
     /// Whether rules may move leaders to it.
     public var mayLead: Bool {
-        isLive && hasReported && !isIll && !isInMaintenance && !isClockAhead
+        isLive && hasReported && !isIll && !isInMaintenance && !isClockAhead && !probation.isActive
     }
 
     /// Whether its health, good or bad, has not changed for `duration`.
@@ -118,6 +119,15 @@ public struct NodeStatus: Sendable {
 
     /// Why it is given no replica, whatever the group; nil when it may be. `now` is for the words only.
     func objection(now: Instant) -> String? {
+        firmObjection(now: now) ?? (probation.isActive ? "is on probation" : nil)
+    }
+
+    /// Whether only its probation speaks against it. An unreliable replica is better than a missing one.
+    var isLastResort: Bool {
+        probation.isActive && firmObjection(now: lastHeard) == nil
+    }
+
+    private func firmObjection(now: Instant) -> String? {
         guard isLive else {
             let seconds = (now - lastHeard).count / 1_000_000_000
             return "\(health == .down ? "down" : "suspect"), no heartbeat for \(seconds) s"
@@ -152,14 +162,17 @@ struct Pulse: Sendable {
     var node: NodeID
     var lastHeard: Instant
     var isDown: Bool
-    /// It is ill, and leads.
+    /// It leads, although it is ill or on probation.
     var isUnfitLeader: Bool
+    var failedAt: Instant?
 
     fileprivate init(_ status: NodeStatus) {
         node = status.record.id
         lastHeard = status.lastHeard
         isDown = status.health == .down
-        isUnfitLeader = status.leaders > 0 && status.isLive && status.isIll
+        isUnfitLeader =
+            status.leaders > 0 && status.isLive && (status.isIll || status.probation.isActive)
+        failedAt = status.probation.failedAt
     }
 }
 

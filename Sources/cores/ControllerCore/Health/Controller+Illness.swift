@@ -1,0 +1,100 @@
+// Judges the health of a node with each of its heartbeats.
+
+import KVBase
+import ShardCore
+
+extension Controller {
+    /// Who falls ill again within this was not cured.
+    private static let relapseMax = Nanoseconds.seconds(600)
+    private static let relapsesCounted = 4
+
+    /// How long a node has to report well before it is. Each relapse doubles that: else the leaders would come back
+    /// to a disk that stalls now and then, and go again, without end.
+    private func wellAfter(_ node: NodeStatus) -> Nanoseconds {
+        settings.wellAfter * (1 << UInt64(min(node.relapses, Self.relapsesCounted)))
+    }
+
+    /// Judges what the newest heartbeat of a node says of its loop and its disks.
+    mutating func observeHealth(
+        of id: NodeID, now: Instant, into effects: inout ControllerEffects
+    ) {
+        guard let node = nodes[id] else { return }
+        let wasIll = node.illness
+        let wellAfter = wellAfter(node)
+        let loop: String? =
+            node.loopDelay <= settings.loopDelayMax
+            ? nil : "its event loop stood still for \(milliseconds(node.loopDelay))"
+        let symptoms = peerComparison.symptoms(of: id)
+        let loopIllness = Illness.after(
+            node.loopIllness, overLimit: loop, relative: symptoms.stall, wellAfter: wellAfter,
+            now: now)
+        let diskIllnesses = node.disks.enumerated().map { index, disk -> Illness? in
+            // A failed disk is another matter: its replicas are gone.
+            guard disk.state != .failed else { return nil }
+            let before = index < node.diskIllnesses.count ? node.diskIllnesses[index] : nil
+            let reason: String? =
+                switch disk.state {
+                case .healthy, .failed: nil
+                case .full: "its disk \(disk.path) is full"
+                case .slow:
+                    "its disk \(disk.path) takes \(milliseconds(disk.logDelay)) for a write of "
+                        + "the log and \(milliseconds(disk.engineDelay)) for a read"
+                }
+            var illness = Illness.after(
+                before, overLimit: reason, relative: symptoms.disk(index), wellAfter: wellAfter,
+                now: now)
+            if reason != nil { illness?.isFull = disk.state == .full }
+            return illness
+        }
+        guard loopIllness != nil || wasIll != nil || diskIllnesses.contains(where: { $0 != nil })
+        else { return }
+        nodes.update(id) { node in
+            node.loopIllness = loopIllness
+            node.diskIllnesses = diskIllnesses
+        }
+        if !node.isSlow, nodes[id]?.isSlow == true { noteFailure(of: id, now: now) }
+        let isIll = nodes[id]?.illness
+        if let isIll, wasIll == nil {
+            nodes.update(id) { $0.unsettledAt = now }
+            let isRelapse = node.recoveredAt.map { now - $0 < Self.relapseMax } ?? false
+            nodes.update(id) { $0.relapses = isRelapse ? $0.relapses + 1 : 0 }
+            decide(
+                "\(node.record.name) is ill: \(isIll.reason)", nodes: [id], now: now,
+                into: &effects)
+            evacuate(into: &effects)
+        } else if isIll == nil, let wasIll {
+            nodes.update(id) { $0.unsettledAt = now }
+            nodes.update(id) { $0.recoveredAt = now }
+            // Those nominated in place of a leader here that stayed.
+            for group in node.groups where groups[group]?.leader.node == id { endAttempt(group) }
+            decide(
+                "\(node.record.name) is well again: good reports for "
+                    + "\(milliseconds(wellAfter)), after it was ill for "
+                    + "\(milliseconds(now - wasIll.since))", nodes: [id], now: now,
+                into: &effects)
+        }
+    }
+
+    /// Call with each load report, which a node sends once a second.
+    mutating func compareWithPeers(_ id: NodeID, now: Instant) {
+        guard settings.detectsGrayFailures, let node = nodes[id] else { return }
+        // Taken out, because the closures read the controller.
+        var comparison = exchange(&peerComparison, with: PeerComparison())
+        comparison.observe(
+            id, vitals: node.vitals, disks: node.disks, now: now, peers: { peers(of: node) },
+            led: { node.groups.filter { groups[$0]?.leader.node == id } })
+        peerComparison = comparison
+    }
+
+    /// Does not wait for the rule's next turn.
+    private mutating func evacuate(into effects: inout ControllerEffects) {
+        var rule = rules.evacuation
+        let proposals = rule.evaluate(self)
+        rules.evacuation = rule
+        for proposal in proposals { execute(proposal, into: &effects) }
+    }
+
+    private func milliseconds(_ duration: Nanoseconds) -> String {
+        "\(duration.count / 1_000_000) ms"
+    }
+}

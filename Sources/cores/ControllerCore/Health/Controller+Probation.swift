@@ -1,0 +1,68 @@
+// Decides which failures count against a node, and logs its probation.
+
+import KVBase
+import ShardCore
+
+extension Controller {
+    /// The node lost its connection, fell silent or fell ill.
+    mutating func noteFailure(of id: NodeID, now: Instant) {
+        guard settings.detectsGrayFailures, let node = nodes[id] else { return }
+        guard !node.isInMaintenance else { return excuse([id], now: now) }
+        nodes.update(id) { $0.probation.noteFailure(now: now) }
+        let running = nodes.pulses.elements.filter { !$0.isDown }
+        let failed = running.filter { pulse in
+            pulse.failedAt.map { now - $0 <= Probation.coincidence } ?? false
+        }
+        // If no other node is heard either, the controller itself was stalled or cut off.
+        let hearsOthers = running.contains {
+            $0.node != id && (now - $0.lastHeard) * 2 <= settings.nodeSuspectAfter
+        }
+        if !hearsOthers || failed.count > max(1, running.count / 3) {
+            excuse(failed.map(\.node), now: now)
+        }
+    }
+
+    /// The node on this connection shuts down cleanly.
+    mutating func noteShutdown(on connection: ConnectionID, now: Instant) {
+        if let id = nodes.id(on: connection) { excuse([id], now: now) }
+    }
+
+    private mutating func excuse(_ ids: [NodeID], now: Instant) {
+        for id in ids { nodes.update(id) { $0.probation.excuse(now: now) } }
+    }
+
+    mutating func advanceProbation(
+        of id: NodeID, now: Instant, into effects: inout ControllerEffects
+    ) {
+        guard let node = nodes[id] else { return }
+        var probation = node.probation
+        let change = probation.advance(now: now, isIll: node.isSlow) {
+            peers(of: node).compactMap { nodes[$0]?.probation.score }.upperMedian ?? 0
+        }
+        nodes.update(id) { $0.probation = probation }
+        guard let change else { return }
+        let text =
+            switch change {
+            case .imposed(let term):
+                "\(node.record.name) is on probation for \(RuntimeSetting.written(term)), "
+                    + "after \(probation.summary)"
+            case .ended: "the probation of \(node.record.name) has ended: no further failure"
+            }
+        decide(text, nodes: [id], now: now, into: &effects)
+    }
+
+    /// Also forgets the node's failures: the operator has removed their cause.
+    mutating func endProbation(
+        of name: String, _ request: RequestID, now: Instant, into effects: inout ControllerEffects
+    ) throws(DatabaseError) {
+        let node = try find(node: name)
+        guard node.probation.isActive else {
+            throw DatabaseError(.refused, "\(name) is not on probation")
+        }
+        nodes.update(node.record.id) { $0.probation = Probation() }
+        decide(
+            "the probation of \(name) has ended: \(OperationRecord.operatorReason)",
+            nodes: [node.record.id], now: now, into: &effects)
+        store(MetadataTransaction(), then: .nodeChanged(.probationEnded, request), into: &effects)
+    }
+}

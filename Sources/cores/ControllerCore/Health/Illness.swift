@@ -1,0 +1,112 @@
+// Nodes that are heard but not well: a disk that answers late, an event loop that stands still.
+//
+// An ill node is not a lost one. It votes, its replicas follow, and it may lead when nobody else can;
+// but leaders are moved off, nobody is nominated on it while others can do it, and no replica is
+// placed there. It is well again after a while of good reports, a longer one with each relapse; ill for
+// long, its replicas are replaced. Illness belongs to a disk, or, for the loop, to the whole node.
+
+import KVBase
+import ShardCore
+
+/// Why a node or one of its disks is ill.
+public struct Illness: Hashable, Sendable {
+    /// Ill since then, without good reports for so long that it was well again.
+    public var since: Instant
+    /// The newest report that showed it, and the newest one of all.
+    var shownAt: Instant
+    var judgedAt: Instant
+    /// How long reports showed it, less the time in which they did not.
+    var lasted = Nanoseconds.zero
+    /// With the numbers of that report.
+    public var reason: String
+    /// Of a disk that answers in time, but takes no more.
+    var isFull = false
+    /// It shows only in comparison with the node's peers.
+    var isRelative = false
+
+    /// Whether a relative illness no longer shows. Its symptoms are already smoothed over seconds, so the node can be
+    /// expected to answer in time.
+    var isFading: Bool { isRelative && shownAt < judgedAt }
+
+    /// The illness after another report. `overLimit` and `relative` are the symptoms that the report shows.
+    static func after(
+        _ before: Illness?, overLimit: String?, relative: String?, wellAfter: Nanoseconds,
+        now: Instant
+    ) -> Illness? {
+        let passed = before.map { now - $0.judgedAt } ?? .zero
+        guard let reason = overLimit ?? relative else {
+            guard var illness = before, now - illness.shownAt < wellAfter else { return nil }
+            illness.judgedAt = now
+            illness.lasted = illness.lasted - passed
+            return illness
+        }
+        return Illness(
+            since: before?.since ?? now, shownAt: now, judgedAt: now,
+            lasted: (before?.lasted ?? .zero) + passed, reason: reason, isRelative: overLimit == nil
+        )
+    }
+}
+
+extension NodeStatus {
+    public var isIll: Bool { loopIllness != nil || diskIllnesses.contains { $0 != nil } }
+
+    /// Ill for more than a full disk, which answers in time.
+    var isSlow: Bool { loopIllness != nil || diskIllnesses.contains { $0?.isFull == false } }
+
+    /// What ails the node, the loop first.
+    public var illness: Illness? { loopIllness ?? diskIllnesses.lazy.compactMap { $0 }.first }
+
+    /// What ails the replicas on one of its disks.
+    func illness(onDisk disk: UInt8) -> Illness? {
+        if let loopIllness { return loopIllness }
+        return Int(disk) < diskIllnesses.count ? diskIllnesses[Int(disk)] : nil
+    }
+
+    /// Whether replicas on the disk may be expected to answer in time.
+    func isFit(disk: UInt8) -> Bool {
+        isLive && illness(onDisk: disk) == nil && !probation.isReplacementDue
+    }
+}
+
+extension ClusterView {
+    /// The places that count when a leader is sought: those of fit replicas when they are a majority,
+    /// else all that are live.
+    func electablePlaces(of group: Group) -> [Int] {
+        let live = group.placements.indices.filter {
+            nodes[group.placements[$0].node]?.isLive ?? false
+        }
+        let fit = live.filter {
+            nodes[group.placements[$0].node]?.isFit(disk: group.placements[$0].disk) ?? false
+        }
+        return fit.count > group.placements.count / 2 ? fit : live
+    }
+
+    /// The nodes against which a node is judged: those that share a group with it, and therefore its writes. If there
+    /// are none, all others. Nodes that are down are left out.
+    func peers(of node: NodeStatus) -> [NodeID] {
+        let members = Set(node.groups.flatMap { groups[$0]?.record.placements.map(\.node) ?? [] })
+        let others = nodes.pulses.elements.filter { !$0.isDown && $0.node != node.record.id }
+            .map(\.node)
+        let sharing = others.filter(members.contains)
+        return sharing.isEmpty ? others : sharing
+    }
+
+    /// Groups whose replica on the node is to be replaced, and why: it has been ill for long, or the node keeps failing.
+    func incurable(on node: NodeStatus, now: Instant) -> [(group: GroupID, reason: String)] {
+        if node.probation.isReplacementDue, node.health != .down {
+            let reason = "\(node.record.name) keeps failing: \(node.probation.summary)"
+            return node.groups.map { ($0, reason) }
+        }
+        guard node.isIll, node.isLive else { return [] }
+        return node.groups.compactMap { group in
+            guard let status = groups[group],
+                let index = status.placementIndex(node: node.record.id),
+                let illness = node.illness(onDisk: status.record.placements[index].disk),
+                // A replica that is merely slower than its peers does little harm as a follower.
+                illness.lasted >= settings.illAfter * (illness.isRelative ? 10 : 1)
+            else { return nil }
+            let seconds = illness.lasted.count / 1_000_000_000
+            return (group, "\(node.record.name) is ill for \(seconds) s: \(illness.reason)")
+        }
+    }
+}

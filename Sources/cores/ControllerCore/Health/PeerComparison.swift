@@ -1,0 +1,145 @@
+// Finds nodes that are much slower than their peers, although no single delay exceeds a fixed limit.
+
+import KVBase
+import ShardCore
+
+/// Takes one sample per node and second. Peers are looked up only for a node whose own figures are bad.
+struct PeerComparison: Sendable {
+    /// What sets a node apart, with the figures.
+    struct Symptoms: Hashable, Sendable {
+        var stall: String?
+        /// By index of the disk.
+        var disks: [String?] = []
+
+        var isEmpty: Bool { stall == nil && disks.allSatisfy { $0 == nil } }
+
+        func disk(_ index: Int) -> String? { index < disks.count ? disks[index] : nil }
+    }
+
+    /// A figure is a symptom if it reaches both `floor` and `factor` times that of the peers.
+    private struct Limit: Sendable {
+        /// In thousandths of the time.
+        static let stall = Limit(floor: 250, factor: 3)
+        /// In milliseconds.
+        static let logWrite = Limit(floor: 100, factor: 5)
+
+        let floor: UInt64
+        let factor: UInt64
+    }
+
+    /// The five latest samples, oldest first.
+    private struct Series: Sendable {
+        private var samples = [UInt64](repeating: 0, count: 5)
+
+        var latest: UInt64 { samples[4] }
+        /// The median. An isolated stall touches at most two samples, so it does not show here.
+        var sustained: UInt64 { samples.sorted()[2] }
+        /// For a peer, which may be a report behind when all nodes slow down together.
+        var pessimistic: UInt64 { max(sustained, samples[3], samples[4]) }
+
+        mutating func add(_ sample: UInt64) {
+            samples.removeFirst()
+            samples.append(sample)
+        }
+    }
+
+    private struct History: Sendable {
+        /// Nil for a node that reports no vitals.
+        var stall: Series?
+        var logWrites: [Series] = []
+        var symptoms = Symptoms()
+        /// When symptoms last appeared, and the groups that the node led then.
+        var onset: (at: Instant, led: [GroupID])?
+
+        var looksWell: Bool {
+            (stall?.latest ?? 0) < Limit.stall.floor
+                && logWrites.allSatisfy { $0.latest < Limit.logWrite.floor }
+        }
+    }
+
+    /// Time for leaders to leave a node, and for symptoms to appear on the next one.
+    private static let followTime = Nanoseconds.seconds(10)
+    private static let overloadMemory = Nanoseconds.seconds(600)
+
+    private var histories = SortedRecords<NodeID, History>()
+    /// Groups that slow down whichever node leads them, and when they last did.
+    private var overloading: [(group: GroupID, at: Instant)] = []
+
+    func symptoms(of node: NodeID) -> Symptoms { histories[node]?.symptoms ?? Symptoms() }
+
+    /// The node restarted or was removed.
+    mutating func forget(_ node: NodeID) { histories.remove(node) }
+
+    /// Adds a node's sample and judges the node. `led` returns the groups that it leads.
+    mutating func observe(
+        _ node: NodeID, vitals: NodeVitals?, disks: [DiskReport], now: Instant,
+        peers: () -> [NodeID], led: () -> [GroupID]
+    ) {
+        var history = histories[node] ?? History()
+        history.stall = vitals == nil ? nil : history.stall ?? Series()
+        history.stall?.add(UInt64(vitals?.stalled ?? 0))
+        if history.logWrites.count != disks.count {
+            history.logWrites = disks.map { _ in Series() }
+        }
+        for (index, disk) in disks.enumerated() {
+            history.logWrites[index].add(
+                disk.state == .failed ? 0 : disk.logDelay.count / 1_000_000)
+        }
+        var symptoms = judge(history, disks, peers)
+        if !symptoms.isEmpty, history.symptoms.isEmpty {
+            let groups = led()
+            if isOverloaded(by: groups, peers: peers(), now: now) {
+                symptoms = Symptoms()
+            } else {
+                history.onset = (now, groups)
+            }
+        }
+        history.symptoms = symptoms
+        histories.set(history, for: node)
+    }
+
+    private func judge(_ history: History, _ disks: [DiskReport], _ peers: () -> [NodeID])
+        -> Symptoms
+    {
+        func excess(
+            _ series: Series?, _ limit: Limit, ofPeer: (History) -> UInt64?
+        ) -> (own: UInt64, usual: UInt64)? {
+            guard let own = series?.sustained, own >= limit.floor,
+                let usual = peers().compactMap({ histories[$0].flatMap(ofPeer) }).upperMedian,
+                own >= usual * limit.factor
+            else { return nil }
+            return (own, usual)
+        }
+        return Symptoms(
+            stall: excess(history.stall, .stall) { $0.stall?.pessimistic }.map {
+                "its process is stalled \($0.own / 10) % of the time, its peers \($0.usual / 10) %"
+            },
+            disks: zip(disks, history.logWrites).map { disk, series in
+                excess(series, .logWrite) { $0.logWrites.map(\.pessimistic).max() }.map {
+                    "its disk \(disk.path) takes \($0.own) ms for a log write, "
+                        + "those of its peers \($0.usual) ms"
+                }
+            })
+    }
+
+    /// Whether the symptoms came with the leadership of these groups, from a peer that recovered when it lost them. That
+    /// happens when all nodes have the same CPU quota. Moving the leaders again would only pass the overload on.
+    private mutating func isOverloaded(by led: [GroupID], peers: [NodeID], now: Instant) -> Bool {
+        overloading.removeAll { now - $0.at > Self.overloadMemory }
+        var suspects = overloading.map(\.group)
+        for peer in peers {
+            guard let history = histories[peer], history.looksWell, let onset = history.onset,
+                now - onset.at <= Self.followTime
+            else { continue }
+            suspects += onset.led
+        }
+        let causes = led.filter(suspects.contains)
+        overloading = overloading.filter { !causes.contains($0.group) } + causes.map { ($0, now) }
+        return !causes.isEmpty
+    }
+}
+
+extension [UInt64] {
+    /// Of two peers this is the worse one, so a node stands out only against a majority of its peers.
+    var upperMedian: UInt64? { isEmpty ? nil : sorted()[count / 2] }
+}

@@ -1,0 +1,108 @@
+// The recent failures of one node, and the probation that follows from them.
+
+import KVBase
+
+/// A failure is noted when it begins. It is counted when the node is back, and it is known whether the process
+/// restarted and whether other nodes failed at the same time.
+public struct Probation: Sendable {
+    enum Change: Equatable, Sendable {
+        /// Begun or extended, for this long.
+        case imposed(Nanoseconds)
+        case ended
+    }
+
+    private enum Pending { case interruption, crash, excused }
+
+    /// Failures this close together have one cause, on one node or on several.
+    static let coincidence = Nanoseconds.seconds(2)
+    /// Failures are forgotten after this long without a failure or a probation.
+    private static let memory = Nanoseconds.seconds(600)
+    private static let firstTerm = Nanoseconds.seconds(60)
+    private static let termMax = Nanoseconds.seconds(32 * 60)
+    /// Two crashes or three interruptions.
+    private static let scoreForProbation: UInt64 = 6
+    /// Five crashes or eight interruptions.
+    private static let scoreForReplacement: UInt64 = 15
+
+    /// Nil when the node is not on probation.
+    public private(set) var end: Instant?
+    /// Whether repair should replace the node's replicas.
+    public private(set) var isReplacementDue = false
+    /// When the latest failure began, counted or not.
+    private(set) var failedAt: Instant?
+    private var pending: (kind: Pending, since: Instant)?
+    private var crashes: UInt64 = 0
+    /// Freezes, lost connections and illnesses.
+    private var interruptions: UInt64 = 0
+    private var countedAt: Instant?
+    private var cleanSince = Instant.origin
+    private var term = Nanoseconds.zero
+
+    public var isActive: Bool { end != nil }
+    var score: UInt64 { 3 * crashes + 2 * interruptions }
+    /// Whether `advance` has nothing to do.
+    var isIdle: Bool { pending == nil && score == 0 }
+
+    /// For example `2 crashes and 1 interruption`.
+    public var summary: String {
+        [(crashes, "crash", "crashes"), (interruptions, "interruption", "interruptions")]
+            .filter { $0.0 > 0 }.map { "\($0.0) \($0.0 == 1 ? $0.1 : $0.2)" }
+            .joined(separator: " and ")
+    }
+
+    mutating func noteFailure(now: Instant) {
+        failedAt = now
+        if pending == nil { pending = (.interruption, now) }
+    }
+
+    /// The node came back from the failure as a new process.
+    mutating func noteRestart() {
+        if pending?.kind == .interruption { pending?.kind = .crash }
+    }
+
+    /// The failure was planned, or is not this node's own.
+    mutating func excuse(now: Instant) { pending = (.excused, now) }
+
+    /// Call with each heartbeat. A term does not run while the node is ill. `peerScore` returns the typical score of
+    /// its peers: where all nodes fail now and then, a node must be clearly worse than they are.
+    mutating func advance(now: Instant, isIll: Bool, peerScore: () -> UInt64) -> Change? {
+        if let (kind, since) = pending {
+            guard now - since > Self.coincidence else { return nil }
+            pending = nil
+            return count(kind, since: since, now: now) ? impose(peerScore(), now: now) : nil
+        }
+        guard let until = end else {
+            if now - cleanSince >= Self.memory { self = Probation() }
+            return nil
+        }
+        if isIll {
+            end = now + term
+        } else if now >= until {
+            (end, isReplacementDue, cleanSince) = (nil, false, now)
+            return .ended
+        }
+        return nil
+    }
+
+    private mutating func count(_ kind: Pending, since: Instant, now: Instant) -> Bool {
+        switch kind {
+        case .excused: return false
+        case .crash: crashes += 1
+        case .interruption:
+            // A node that returns from a freeze then reports it as a delay of its loop or disk.
+            if let countedAt, since - countedAt <= Self.coincidence { return false }
+            interruptions += 1
+        }
+        (countedAt, cleanSince) = (now, now)
+        return true
+    }
+
+    private mutating func impose(_ peerScore: UInt64, now: Instant) -> Change? {
+        let excess = score - min(score, 2 * peerScore)
+        guard excess >= Self.scoreForProbation else { return nil }
+        term = min(max(Self.firstTerm, term * 2), Self.termMax)
+        end = now + term
+        isReplacementDue = excess >= Self.scoreForReplacement
+        return .imposed(term)
+    }
+}

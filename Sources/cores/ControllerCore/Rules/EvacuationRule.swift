@@ -1,0 +1,127 @@
+// Moves leaders off nodes that are ill or on probation. No mode governs it, because it copies nothing.
+
+import KVBase
+import ShardCore
+
+struct EvacuationRule: Rule {
+    /// The latest request to a group's leader.
+    private struct Attempt: Sendable {
+        let term: Term
+        /// Earlier requests in the same term.
+        let number: Int
+        let retryAt: Instant
+    }
+
+    private var attempts = SortedRecords<GroupID, Attempt>()
+
+    func interval(_ settings: ControllerSettings) -> Nanoseconds { .milliseconds(100) }
+
+    mutating func observe(_ event: RuleEvent, now: Instant) {
+        if case .groupDissolved(let group) = event { attempts.remove(group) }
+    }
+
+    mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
+        let unfit = cluster.nodes.pulses.elements.filter(\.isUnfitLeader)
+        guard !unfit.isEmpty else { return [] }
+        // Silent nodes are no reason to stay: a group moves its leader only with a responsive majority.
+        let brakes = Brakes(
+            cluster.nodes.elements.filter(\.isLive), lostMax: cluster.runtime[.repairLostMax])
+        var proposals: [Proposal] = []
+        for node in unfit.compactMap({ cluster.nodes[$0.node] }) {
+            proposals += evacuate(node, isBraked: brakes.pace == .stopped, cluster)
+        }
+        return proposals
+    }
+
+    private mutating func evacuate(
+        _ node: NodeStatus, isBraked: Bool, _ cluster: any ClusterView
+    ) -> [Proposal] {
+        let pinned = node.probation.isActive ? cluster.pinnedLeaders : []
+        var proposals: [Proposal] = []
+        var begun: [GroupID] = []
+        for id in node.groups {
+            let last = attempts[id]
+            guard let group = cluster.groups[id], group.leader.node == node.record.id,
+                let own = group.placementIndex(node: node.record.id),
+                cluster.now >= last?.retryAt ?? .origin
+            else { continue }
+            let number = last.map { $0.term == group.leader.term ? $0.number + 1 : 0 } ?? 0
+            var action: Proposal.Action?
+            if let illness = node.illness(onDisk: group.record.placements[own].disk) {
+                // A full disk takes no writes while it leads, and a transfer costs nothing.
+                if illness.isFull || !isBraked { action = force(group, attempt: number, cluster) }
+            } else if node.probation.isActive, !pinned.contains(id) {
+                action = ask(group, attempt: number, cluster)
+            }
+            guard let action else { continue }
+            let pause = cluster.settings.moveTimeout * (1 << UInt64(max(0, min(number, 6) - 1)))
+            attempts.set(
+                Attempt(term: group.leader.term, number: number, retryAt: cluster.now + pause),
+                for: id)
+            if number == 0 { begun.append(id) }
+            let state = node.isIll ? "ill" : "on probation"
+            proposals.append(Proposal(action: action, reason: "\(node.record.name) is \(state)"))
+        }
+        return begun.isEmpty ? proposals : [note(begun, off: node)] + proposals
+    }
+
+    /// A leader on probation serves well for now, so it only yields to a follower that is ready.
+    private func ask(
+        _ group: GroupStatus, attempt: Int, _ cluster: any ClusterView
+    ) -> Proposal.Action? {
+        let ready = cluster.successors(in: group).compactMap { cluster.nodes[$0.node] }
+            .filter(\.mayLead).sorted { $0.expectedLeaders < $1.expectedLeaders }
+        guard !ready.isEmpty else { return nil }
+        return .transferLeader(group.record.id, to: ready[attempt % ready.count].record.id)
+    }
+
+    /// An ill leader is asked to transfer its leadership. If that keeps failing, an election is held.
+    private func force(
+        _ group: GroupStatus, attempt: Int, _ cluster: any ClusterView
+    ) -> Proposal.Action? {
+        var fit: [(node: NodeStatus, report: ReplicaReport)] = []
+        var recovering = 0
+        for (place, report) in zip(group.record.placements, group.reports) {
+            guard place.node != group.leader.node, let report, report.state == .active,
+                report.role != .learner, let node = cluster.nodes[place.node], node.isLive
+            else { continue }
+            if let illness = node.illness(onDisk: place.disk) {
+                if illness.isFading { recovering += 1 }
+            } else {
+                fit.append((node, report))
+            }
+        }
+        // Without a responsive majority the next leader would wait for the same disk.
+        let majority = group.record.placements.count / 2 + 1
+        guard !fit.isEmpty, fit.count + recovering >= majority else { return nil }
+        let transfersMax = cluster.settings.moveAttemptsMax
+        if attempt % (transfersMax + 1) == transfersMax, fit.count >= majority {
+            return .nominate(group.record.id)
+        }
+        fit.sort { left, right in
+            let (one, other) = (left.node, right.node)
+            if one.isClockAhead != other.isClockAhead { return other.isClockAhead }
+            if one.probation.isActive != other.probation.isActive {
+                return other.probation.isActive
+            }
+            // The longer log first, then the node with fewer leaders.
+            return (
+                right.report.lastTerm, right.report.lastIndex, one.expectedLeaders, one.record.id
+            )
+                < (
+                    left.report.lastTerm, left.report.lastIndex, other.expectedLeaders,
+                    other.record.id
+                )
+        }
+        return .transferLeader(group.record.id, to: fit[attempt % fit.count].node.record.id)
+    }
+
+    private func note(_ groups: [GroupID], off node: NodeStatus) -> Proposal {
+        let named = groups.prefix(8).map { "\($0)" }.joined(separator: ", ")
+        let rest = groups.count > 8 ? " and \(groups.count - 8) more" : ""
+        return Proposal(
+            action: .note(nodes: [node.record.id], group: groups.count == 1 ? groups[0] : .none),
+            reason: "moves the leaders of groups \(named)\(rest) off \(node.record.name): "
+                + (node.illness?.reason ?? "it is on probation"))
+    }
+}
