@@ -38,6 +38,11 @@ extension Command {
                 "node maintenance node-2 --end --dir /tmp/rk",
             ],
             run: maintainNode),
+        Command(
+            path: ["node", "probation"], summary: "end the probation of a node that kept failing",
+            details: "Its failures are forgotten, and it may get leaders and replicas again.",
+            positionals: [node], flags: [.toggle("end", "the cause of the failures is fixed")],
+            examples: ["node probation node-2 --end --dir /tmp/rk"], run: endProbation),
         nodeScrub,
         Command(
             path: ["node", "remove"], summary: "forget a node that holds nothing and does not run",
@@ -80,6 +85,16 @@ extension Command {
         return try change(
             "node.maintenance", ["node": .string(name), "seconds": .number(seconds)],
             "\(name) is in maintenance for \(Quantity.duration(seconds: seconds)) at most",
+            invocation)
+    }
+
+    private static func endProbation(_ invocation: Invocation) throws(Failure) -> ExitCode {
+        let name = invocation.positionals[0]
+        guard invocation.has("end") else {
+            throw invocation.usage("--end is required: only the controller begins a probation")
+        }
+        return try change(
+            "node.probation.end", ["node": .string(name)], "the probation of \(name) is over",
             invocation)
     }
 

@@ -92,10 +92,11 @@ struct StatusReport {
             let bad = disks.compactMap { $0["state"].string }.filter { $0 != "healthy" }
             let state = palette.state(node["state"].text)
             let until = node["maintenanceUntil"].int.map { " until " + OperationReport.time($0) }
+            let probation = node["probationUntil"].int == nil ? "" : " (probation)"
             table.add(
                 [
                     node["name"].text, node["id"].text,
-                    state + (until ?? "")
+                    "\(state)\(until ?? "")\(probation)"
                         + (bad.isEmpty ? "" : " (disk \(bad.joined(separator: ",")))"),
                     node["zone"].string.flatMap { $0.isEmpty ? nil : $0 } ?? "-",
                 ] + (hasWeights ? [node["weight"].text] : []) + [

@@ -26,10 +26,12 @@ private struct MeteredNode {
         }
     }
 
-    mutating func report() -> LoadReport {
+    mutating func report(withCosts: Bool = true) -> LoadReport {
         let shards = shards
         let totals = LoadMeter.GroupTotals(group: group, reads: reads, writes: writes)
-        return meter.report([totals], now: now) { _, id in shards.first { $0.shard.id == id } }
+        return meter.report([totals], withCosts: withCosts, now: now) { _, id in
+            shards.first { $0.shard.id == id }
+        }
     }
 
     /// `perSecond` requests a second to the first shard; the report after the last second.
@@ -149,6 +151,86 @@ private struct MeteredNode {
         #expect(node.report().shards.map(\.shard) == [ShardID(1), ShardID(2)])
         node.shards.removeFirst()
         #expect(node.report().shards.map(\.shard) == [ShardID(2)])
+    }
+
+    // MARK: Costs
+
+    @Test func aFewScansOutrankManyReadsAndHaveAMedian() throws {
+        var node = MeteredNode([Self.shard(1), Self.shard(2)], seed: 21)
+        var report = node.report()
+        for _ in 0..<20 {
+            node.reads += 2
+            for _ in 0..<2 {
+                node.meter.countList([node.shards[1]], group: node.group, from: [])
+                node.meter.addList(
+                    [node.shards[1]], group: node.group, records: 5_000, bytes: 500_000
+                ) {
+                    Self.key(UInt64($0))
+                }
+            }
+            report = node.run(seconds: 1, perSecond: 300) { Self.key($0.below(100)) }
+        }
+        let scans = LoadCost(reads: 2, writes: 0, bytesRead: 1_000_000, listed: 10_000)
+        let reads = LoadCost(reads: 300, writes: 0)
+        #expect(report.shards.map(\.cost) == [scans, reads])
+        #expect(report.groups.map(\.cost) == [scans + reads])
+        let median = try #require(report.shards[0].median)
+        #expect((36...64).contains(Self.percent(below: median, of: (0..<5_000).map(Self.key))))
+
+        report = node.report(withCosts: false)
+        #expect(report.shards.map(\.cost) == [reads, LoadCost(reads: 2, writes: 0)])
+        #expect(report.groups == [GroupLoad(group: node.group, reads: 302, writes: 0)])
+    }
+
+    /// Half of the requests are for one large value.
+    @Test(arguments: ["write", "read", "lane"]) func largeValuesWeighMoreInSamples(path: String)
+        throws
+    {
+        var node = MeteredNode([Self.shard()], seed: 22)
+        let (owned, group) = (node.shards[0], node.group)
+        var tally = ReadTally()
+        for number: UInt64 in 0..<200 {
+            node.count(0, Self.key(number))
+            Self.key(500).withUnsafeBytes { key in
+                switch path {
+                case "write":
+                    node.meter.count(
+                        owned, group: group, isWrite: true, bytes: 500_000, routedKey: key)
+                case "read": node.meter.add(bytes: 500_000, to: owned, group: group, routedKey: key)
+                default: tally.add(owned.shard, key, received: 8, sent: 500_000, &node.generator)
+                }
+            }
+        }
+        node.meter.count(tally, group: group)
+        node.now = node.now + .seconds(5)
+        let load = try #require(node.report().shards.first)
+        #expect(load.hottest == Self.key(500) && load.hottestPercent > 90)
+        #expect(load.cost.leader > 30_000 && (load.cost.follower > 0) == (path == "write"))
+    }
+
+    @Test func costsOfGigabytesPerSecondFollowSplitsMergesAndMoves() {
+        var node = MeteredNode([Self.shard(1), Self.shard(2)], seed: 23)
+        _ = node.report()
+        for _ in 0..<14 {
+            node.meter.add(bytes: 4_000_000_000, to: node.shards[0], group: node.group)
+            _ = node.run(seconds: 1, perSecond: 10) { _ in Self.key(1) }
+        }
+        let whole = LoadCost(reads: 10, writes: 0, bytesRead: 4_000_000_000)
+        node.meter.split(ShardID(1), at: Self.key(1), into: ShardID(2))
+        #expect(node.report().shards.map(\.cost) == [whole.share(500), whole.share(500)])
+        node.meter.merge(ShardID(1), with: ShardID(2))
+        #expect(node.report().groups.map(\.cost) == [whole])
+        node.meter.leave(ShardID(1), from: node.group)
+        #expect(node.report().groups.map(\.cost) == [.zero])
+    }
+
+    @Test func onlyTheCostliestShardsHaveFineSpreads() {
+        var node = MeteredNode((1...10).map { Self.shard($0) }, seed: 24)
+        for shard in 0..<10 {
+            for _ in 0..<3_000 { node.count(shard, Self.key(node.generator.below(1_000_000))) }
+        }
+        let report = node.run(seconds: 2, perSecond: 0) { _ in [] }
+        #expect(report.shards.map(\.spread.marks.count) == Array(repeating: 16, count: 8) + [4, 4])
     }
 
     // MARK: Heat

@@ -65,6 +65,8 @@ extension Controller {
                 try beginMaintenance(of: node, for: time, request, now: now, into: &effects)
             case .endMaintenance(let node):
                 try endMaintenance(of: node, request, now: now, into: &effects)
+            case .endProbation(let node):
+                try endProbation(of: node, request, now: now, into: &effects)
             case .finishUpgrade(let names):
                 try finishUpgrade(without: names, request, now: now, into: &effects)
             }

@@ -56,6 +56,7 @@ public enum OperationRequest: Hashable, Sendable {
     /// Leaders leave the node and repair leaves its replicas alone, for so long at most.
     case maintenance(node: String, for: Nanoseconds)
     case endMaintenance(node: String)
+    case endProbation(node: String)
     /// The next level comes into force as soon as the disks are marked. Not waited for are the daemons of these
     /// names, which must hold no data that could be saved.
     case finishUpgrade(without: [String])
@@ -95,6 +96,7 @@ extension OperationRequest {
         case .setSpare(let node, let isSpare): "\(node) as \(isSpare ? "a spare" : "no spare")"
         case .removeNode(let node): "removal of \(node)"
         case .maintenance(let node, _): "maintenance of \(node)"
+        case .endProbation(let node): "the end of the probation of \(node)"
         case .endMaintenance(let node): "the end of the maintenance of \(node)"
         case .finishUpgrade: "the end of the upgrade"
         }

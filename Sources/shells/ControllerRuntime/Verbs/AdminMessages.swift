@@ -165,6 +165,8 @@ struct NodeView: Encodable {
     var weight: UInt8
     /// When its maintenance ends by itself, in milliseconds since 1970.
     var maintenanceUntil: UInt64?
+    /// When its probation ends unless it fails again, in milliseconds since 1970.
+    var probationUntil: UInt64?
     var disks: [DiskView]
 }
 

@@ -89,6 +89,7 @@ struct AdminVerb {
             AdminVerb("node.spare.end", .operator, .changes, ControllerServer.endSpare),
             AdminVerb("node.maintenance", .operator, .changes, ControllerServer.beginMaintenance),
             AdminVerb("node.maintenance.end", .operator, .changes, ControllerServer.endMaintenance),
+            AdminVerb("node.probation.end", .operator, .changes, ControllerServer.endProbation),
             AdminVerb("node.remove", .operator, .changes, ControllerServer.removeNode),
 
             AdminVerb(

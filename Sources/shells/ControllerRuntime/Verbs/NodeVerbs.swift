@@ -60,6 +60,10 @@ extension ControllerServer {
         submit(.endMaintenance(node: try node(call)), call)
     }
 
+    func endProbation(_ call: AdminCall) throws(DatabaseError) {
+        submit(.endProbation(node: try node(call)), call)
+    }
+
     func removeNode(_ call: AdminCall) throws(DatabaseError) {
         submit(.removeNode(try node(call)), call)
     }

@@ -28,6 +28,7 @@ struct ClusterViews {
                 maintenanceUntil: node.maintenanceEnd.map {
                     wallClock + ($0 - now).count / 1_000_000
                 },
+                probationUntil: node.probation.end.map { wallClock + ($0 - now).count / 1_000_000 },
                 disks: node.disks.map { disk in
                     DiskView(
                         path: disk.path, state: "\(disk.state)",
