@@ -48,6 +48,8 @@ final class ControllerSession: RPCConnectionDelegate {
         if let controller = server.controller, controller.isActing {
             tell(controller.security.state)
         }
+        // Before the map, so that a new router enforces quotas from its first command.
+        if connection.peer?.role == .router { server.sendQuotaShares() }
         server.noteStranger(on: self)
     }
 
@@ -84,6 +86,10 @@ final class ControllerSession: RPCConnectionDelegate {
             var clients: [ClientHeat] = []
             while !reader.isAtEnd { clients.append(try ClientHeat(from: &reader)) }
             server.step(.clientHeat(clients))
+        case .quotaUsage:
+            var usage: [QuotaUsage] = []
+            while !reader.isAtEnd { usage.append(try QuotaUsage(from: &reader)) }
+            server.observe(usage, from: id)
         case .watchMap:
             let revision: Revision = try reader.read()
             server.watchMap(self, from: revision, reader.isAtEnd ? .whole : try reader.readEnum())

@@ -133,6 +133,7 @@ extension Controller {
         transaction.changes = [
             .delete(key: StoreKey.node(id)), .delete(key: StoreKey.held(id)),
             .delete(key: StoreKey.weight(id)), .delete(key: StoreKey.maintenance(id)),
+            .delete(key: PendingAdmission.key(id)),
         ]
         let left = leftovers.retired(on: id)
         for replica in left {

@@ -31,6 +31,7 @@ extension Controller {
             nodes.update(id) { $0.unsettledAt = now }
         }
         let isFirst = !node.hasReported
+        if isFirst { confirmAdmission(of: id, into: &effects) }
         if isFirst || node.health != .up { owners.wake() }
         let hasFailure =
             heartbeat.disks.contains { $0.state == .failed }
