@@ -75,6 +75,20 @@ enum Repository {
         #expect(readers > 3)
     }
 
+    /// A rule reads a view and returns proposals. With the controller itself it could act, and share state.
+    @Test func rulesDoNotExtendTheController() throws {
+        let paths = Repository.swiftFiles(below: "Sources/cores/ControllerCore/Rules")
+        for path in paths {
+            let text = try Repository.read(path)
+            for forbidden in [
+                "extension Controller ", "extension Controller:", "ControllerEffects",
+            ] {
+                #expect(!text.contains(forbidden), "\(path) has \(forbidden)")
+            }
+        }
+        #expect(paths.count > 10)
+    }
+
     @Test func everyCModuleHasItsOneImporter() throws {
         let modules = try FileManager.default.contentsOfDirectory(
             atPath: Repository.root.appending(path: "Sources/C").path)

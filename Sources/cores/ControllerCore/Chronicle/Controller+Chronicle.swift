@@ -35,7 +35,7 @@ extension Controller {
         chronicle.leaders.note(
             LeaderChange(
                 group: id, from: former.node, to: group.leader.node, reason: former.reason,
-                gap: now - former.since), now: now)
+                gap: now - former.since, isPlanned: former.isPlanned), now: now)
     }
 
     mutating func tellLeaders(now: Instant, into effects: inout ControllerEffects) {

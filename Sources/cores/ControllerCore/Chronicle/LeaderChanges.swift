@@ -12,6 +12,8 @@ struct FormerLeader: Sendable {
     var since: Instant
     /// Why it leads no more; empty when it simply handed over.
     var reason: String
+    /// The controller or an operator asked it to hand over.
+    var isPlanned = false
 }
 
 struct LeaderChange: Hashable, Sendable {
@@ -22,6 +24,7 @@ struct LeaderChange: Hashable, Sendable {
     var reason: String
     /// For how long at most nobody served the group.
     var gap: Nanoseconds
+    var isPlanned = false
 }
 
 struct LeaderChanges: Sendable {
@@ -29,7 +32,7 @@ struct LeaderChanges: Sendable {
     private static let quiet = Nanoseconds.seconds(1)
     private static let patience = Nanoseconds.seconds(5)
 
-    /// Not told of yet, one of a group at most.
+    /// Not logged yet.
     private var changes: [LeaderChange] = []
     private var firstAt = Instant.origin
     private var lastAt = Instant.origin
@@ -39,7 +42,11 @@ struct LeaderChanges: Sendable {
     mutating func note(_ change: LeaderChange, now: Instant) {
         if changes.isEmpty { firstAt = now }
         lastAt = now
-        if let known = changes.firstIndex(where: { $0.group == change.group }) {
+        // Successive failures are one event, but a planned change neither hides nor borrows another reason.
+        if let known = changes.lastIndex(where: { $0.group == change.group }),
+            changes[known].reason == change.reason
+                || !(changes[known].isPlanned || change.isPlanned)
+        {
             changes[known].to = change.to
             changes[known].gap = max(changes[known].gap, change.gap)
         } else {
@@ -57,6 +64,7 @@ struct LeaderChanges: Sendable {
             let place = lists.firstIndex { list in
                 list[0].from == change.from && list[0].reason == change.reason
                     && (list[0].to == list[0].from) == (change.to == change.from)
+                    && !list.contains { $0.group == change.group }
             }
             if let place { lists[place].append(change) } else { lists.append([change]) }
         }

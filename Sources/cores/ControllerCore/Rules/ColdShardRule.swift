@@ -193,9 +193,11 @@ struct ColdShardRule: Rule {
         }
         let named = cluster.loads.shards(namedBy: leader)
         if named.contains(shard.id) { return cluster.loads.shards[shard.id]?.operations }
-        // A full report names the busiest only: the others have no more than the last of them.
+        // A full report names the costliest only: the others cost no more than the last of them, and a read is the cheapest request.
         guard named.count >= LoadReport.shardsMax, let last = named.last else { return 0 }
-        return cluster.loads.shards[last]?.operations
+        return cluster.loads.shards[last].map {
+            max($0.operations, UInt64($0.cost.leader / LoadCost(reads: 1, writes: 0).leader))
+        }
     }
 
     /// The places where a split has cut, in order of tables and keys.

@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 struct LeaderSpreadRule: Rule {
-    /// When a `kvctl transfer` last ended. An operator who arranges leaders gets time to finish.
+    /// When an operator last moved a leader or a replica. More may follow.
     private var arrangedAt = Instant.origin
 
     func interval(_ settings: ControllerSettings) -> Nanoseconds { settings.rebalanceInterval }
@@ -32,10 +32,9 @@ struct LeaderSpreadRule: Rule {
     }
 
     mutating func observe(_ event: RuleEvent, now: Instant) {
-        if case .operationEnded(let record) = event, record.kind == .transfer, record.step == .done
-        {
-            arrangedAt = now
-        }
+        guard case .operationEnded(let record) = event, record.step == .done, record.rule == nil
+        else { return }
+        if record.kind == .transfer || record.kind.bringsReplica { arrangedAt = now }
     }
 }
 

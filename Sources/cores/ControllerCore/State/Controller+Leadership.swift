@@ -204,7 +204,10 @@ extension Controller {
             groups.update(leader.group) { $0.former = former }
         }
         if let reason = endTransfer(of: leader.group, at: leader.node) {
-            groups.update(leader.group) { $0.former?.reason = reason }
+            groups.update(leader.group) { group in
+                group.former?.reason = reason
+                group.former?.isPlanned = true
+            }
         } else {
             leaderTransfers.noteUnplanned(leader.group, now: now)
         }
