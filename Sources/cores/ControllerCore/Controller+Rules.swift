@@ -29,7 +29,8 @@ extension Controller: ClusterView {
         case .noteOnce(let subject, let nodes):
             sayOnce(origin, subject, reason, nodes: nodes, now: now, into: &effects)
         case .note(let nodes, let group):
-            decide(reason, nodes: nodes, group: group, now: now, into: &effects)
+            decide(
+                reason, nodes: nodes, group: group, check: proposal.check, now: now, into: &effects)
         case _ where mode == .off: break
         case .shards(let plan):
             start(

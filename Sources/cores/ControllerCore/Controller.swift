@@ -119,6 +119,9 @@ public struct Controller: Sendable {
         for (group, nomination) in durable.nominations {
             groups.update(group) { $0.nomination = nomination }
         }
+        for pending in durable.admissions {
+            nodes.update(pending.node) { $0.pendingIncarnation = pending.incarnation }
+        }
         for id in durable.held { nodes.update(id) { $0.isHeld = true } }
         ignoredSettings = adopt(durable.settings)
         for history in durable.histories { rules.histories.set(history, for: history.shard) }

@@ -99,7 +99,7 @@ extension ClusterView {
         else { return [] }
         return zip(group.record.placements, group.reports).compactMap { place, report in
             guard let to = nodes[place.node], to.isFit(disk: place.disk), !to.isHeld,
-                !to.isInMaintenance, !to.isClockAhead || from.isClockAhead,
+                !to.isInMaintenance, !to.probation.isActive, !to.isClockAhead || from.isClockAhead,
                 let report, report.role == .follower, report.state == .active,
                 from.hears(place.replica)
             else { return nil }

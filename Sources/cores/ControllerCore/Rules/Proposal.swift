@@ -35,7 +35,7 @@ struct Proposal: Sendable {
     /// operations and refusals need one.
     var origin: RuleName?
     var reason = ""
-    /// Stored with the decision that the action logs.
+    /// Only of a `note`: stored with its decision.
     var check: DecisionCheck?
 }
 

@@ -268,7 +268,7 @@ extension Controller {
         var index: Int
         var lastTerm: Term
         var lastIndex: LogIndex
-        /// Its node is in maintenance.
+        /// Its node is in maintenance or on probation.
         var isAway: Bool
         var leaders: Int
         var node: NodeID
@@ -312,7 +312,9 @@ extension Controller {
                 Nominee(
                     index: index, lastTerm: report?.lastTerm ?? .none,
                     lastIndex: report?.lastIndex ?? .none,
-                    isAway: nodes[placement.node]?.isInMaintenance == true,
+                    isAway: nodes[placement.node].map {
+                        $0.isInMaintenance || $0.probation.isActive
+                    } == true,
                     leaders: nodes[placement.node]?.expectedLeaders ?? 0, node: placement.node,
                     isLagging: !wasBehind && (unapplied ?? 0) > settings.unappliedMax,
                     isAhead: !wasBehind && nodes[placement.node]?.isClockAhead == true))

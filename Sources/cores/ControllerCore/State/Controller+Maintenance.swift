@@ -194,7 +194,7 @@ extension Controller {
                 let index = group.placementIndex(node: node.record.id),
                 let leading = group.reports[index]
             else { continue }
-            var best: (rank: (Int, Int), placement: Placement)?
+            var best: (rank: (Int, Int, Int), placement: Placement)?
             for (index, placement) in group.record.placements.enumerated() {
                 guard let to = nodes[placement.node], to.isFit(disk: placement.disk),
                     !to.isInMaintenance,
@@ -202,7 +202,9 @@ extension Controller {
                     report.state == .active, report.lastIndex >= leading.commit,
                     node.isInMaintenance || !to.isClockAhead, node.hears(placement.replica)
                 else { continue }
-                let rank = (to.isClockAhead ? 1 : 0, to.expectedLeaders)
+                let rank = (
+                    to.isClockAhead ? 1 : 0, to.probation.isActive ? 1 : 0, to.expectedLeaders
+                )
                 if best.map({ rank < $0.rank }) ?? true { best = (rank, placement) }
             }
             guard let best else { continue }
