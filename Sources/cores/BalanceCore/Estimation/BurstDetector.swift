@@ -1,0 +1,34 @@
+// Tells a load that comes and goes from one that has changed.
+
+import KVBase
+
+/// Counts swings: rises or falls by a factor of 1.5 or more, against the direction of the last one.
+struct BurstDetector: Sendable {
+    private static let memory = Nanoseconds.seconds(90)
+
+    /// The peak while rising, the trough while falling.
+    private var extreme: Int? = 0
+    private var isRising = false
+    private var swings = 0
+    private var lastSwing = Instant.origin
+
+    /// A load that has only started and stopped is not.
+    var isBursty: Bool { swings >= 3 }
+
+    mutating func observe(_ report: Load, now: Instant) {
+        if now - lastSwing > Self.memory { swings = 0 }
+        let cost = report.leader
+        let (low, high) = (min(cost, extreme ?? cost), max(cost, extreme ?? cost))
+        if cost == (isRising ? high : low) {
+            extreme = cost
+        } else if high * 2 > low * 3 {
+            isRising.toggle()
+            extreme = cost
+            swings += 1
+            lastSwing = now
+        }
+    }
+
+    /// The next report differs because a shard moved, which is no swing.
+    mutating func rebase() { extreme = nil }
+}

@@ -1,0 +1,102 @@
+// Turns the noisy, lagging reports of one group into an estimate with a known error.
+
+import KVBase
+
+struct LoadAverage: Sendable {
+    /// A report is itself an average over this many seconds.
+    static let reportSeconds = 10
+    private static let samplesMax = 120
+
+    /// Since the load last changed. Both means are in thousandths, so that small steps add up.
+    private var recent = Load.zero
+    private var samples = 0
+    /// Across changes, over a window that all groups share.
+    private var long = Load.zero
+    private var noise = Noise()
+    private var bursts = BurstDetector()
+    private var lagsUntil = Instant.origin
+
+    var isBursty: Bool { bursts.isBursty }
+
+    var load: Load { (isBursty ? long : recent).scaled(1) }
+
+    /// The standard error of `load`, in thousandths of it.
+    var error: Int {
+        let seconds = Self.reportSeconds + (isBursty ? Self.samplesMax : samples)
+        let ofReport = isBursty ? Noise.ofCounting(load) : noise.relative(to: load)
+        return (ofReport * ofReport * Self.reportSeconds / seconds).squareRoot
+    }
+
+    /// Takes one report per second. `window` is the length of the long mean, in samples.
+    mutating func observe(_ report: Load, window: Int, now: Instant) {
+        let known = recent.scaled(1)
+        guard now >= lagsUntil || report.leader > known.leader else { return }
+        let tolerance = known.leader.scaled(max(4 * noise.relative(to: known), 40))
+        if abs(report.leader - known.leader) > tolerance { samples = 0 }
+        samples = min(samples + 1, Self.samplesMax)
+        recent = Self.blend(recent, report, window: samples)
+        long = Self.blend(long, report, window: window)
+        noise.observe(report)
+        bursts.observe(report, now: now)
+    }
+
+    /// Reports understate the load until then, as when a new leader counts from zero.
+    mutating func expectLag(until: Instant) { lagsUntil = max(lagsUntil, until) }
+
+    /// Forgets the reports so far, except for bursts.
+    mutating func restart() { samples = 0 }
+
+    /// Follows a shard from this group to another.
+    mutating func give(_ moved: Load, to other: inout LoadAverage) {
+        let whole = max(load.leader, moved.leader)
+        let recentPart = recent.scaled(moved.leader, of: whole)
+        let longPart = long.scaled(moved.leader, of: whole)
+        (recent, other.recent) = (recent - recentPart, other.recent + recentPart)
+        (long, other.long) = (long - longPart, other.long + longPart)
+        (samples, other.samples) = (0, 0)
+        bursts.rebase()
+        if !other.isBursty { other.bursts = bursts }
+        other.bursts.rebase()
+    }
+
+    private static func blend(_ mean: Load, _ report: Load, window: Int) -> Load {
+        mean.scaled(window - 1, of: window) + report.scaled(1_000, of: window)
+    }
+}
+
+/// How much reports scatter while the load stays the same.
+private struct Noise: Sendable {
+    private var last = 0
+    private var slope = 0
+    /// The mean change of slope, which a ramp does not raise. In sixteenths.
+    private var roughness = 0
+
+    /// The standard error of counting independent requests, in thousandths.
+    static func ofCounting(_ load: Load) -> Int {
+        1_000 / (max(1, load.requests) * LoadAverage.reportSeconds).squareRoot
+    }
+
+    /// Exceeds the error of counting if a few requests, such as scans, cause most of the cost.
+    func relative(to load: Load) -> Int {
+        // A sliding sum of ten seconds scatters about 2.4 times as much as its slope changes.
+        min(300, max(Self.ofCounting(load), roughness.scaled(2_400 / 16, of: load.leader)))
+    }
+
+    mutating func observe(_ report: Load) {
+        let change = abs(report.leader - last - slope)
+        (slope, last) = (report.leader - last, report.leader)
+        // A single jump is a change of load, not noise.
+        let limit = report.leader.scaled(max(5, relative(to: report)))
+        roughness += min(change, limit) - roughness / 16
+    }
+}
+
+extension Int {
+    /// Rounded down, by Newton's method: cores use no floating point.
+    var squareRoot: Int {
+        guard self > 1 else { return self }
+        var root = 1 << ((bitWidth - leadingZeroBitCount + 1) / 2)
+        while root > self / root { root = (root + self / root) / 2 }
+        return root
+    }
+}

@@ -1,0 +1,54 @@
+// The smoothed loads of all groups, kept right across leader changes and shard moves.
+
+import KVBase
+
+struct LoadEstimates: Sendable {
+    /// How long reports take to reflect a change.
+    static let lag = Nanoseconds.seconds(12)
+    /// A moved shard is reported at its full rate almost at once.
+    private static let handoverLag = Nanoseconds.seconds(3)
+    private static let windowMax = 180
+
+    private struct Entry: Sendable {
+        var average = LoadAverage()
+        var leader: NodeID?
+    }
+
+    private var entries: [GroupID: Entry] = [:]
+    /// Shared, so that groups with the same bursts stay in proportion at every moment.
+    private var window = 0
+
+    subscript(group: GroupID) -> LoadAverage { entries[group]?.average ?? LoadAverage() }
+
+    /// Once a second. Reports of groups in `moving` may or may not include the move, so they are skipped.
+    mutating func observe(_ groups: [LoadSnapshot.Group], except moving: Set<GroupID>, now: Instant)
+    {
+        window = min(window + 1, Self.windowMax)
+        var present = [GroupID: Entry](minimumCapacity: groups.count)
+        for group in groups {
+            var entry = entries[group.id] ?? Entry()
+            if let leader = group.leader, leader != entry.leader {
+                if entry.leader != nil { entry.average.expectLag(until: now + Self.lag) }
+                entry.leader = leader
+            }
+            if let load = group.load, !moving.contains(group.id) {
+                entry.average.observe(load, window: window, now: now)
+            }
+            present[group.id] = entry
+        }
+        entries = present
+    }
+
+    mutating func move(_ load: Load, from source: GroupID, to target: GroupID, now: Instant) {
+        var receiver = entries[target] ?? Entry()
+        entries[source]?.average.give(load, to: &receiver.average)
+        receiver.average.expectLag(until: now + Self.handoverLag)
+        entries[target] = receiver
+    }
+
+    /// Starts a measurement that owes nothing to predictions.
+    mutating func restart(_ groups: [LoadSnapshot.Group]) {
+        window = 0
+        for group in groups { entries[group.id]?.average.restart() }
+    }
+}

@@ -1,0 +1,75 @@
+// What only successive reports reveal about a busy shard: its age, and whether it is appended to.
+
+import KVBase
+
+struct ShardWatch: Sendable {
+    /// Under a stationary load the greatest sampled key hardly ever rises this often in a row.
+    private static let risesMin = 3
+    /// A node evaluates the samples of each shard at least this often.
+    private static let pauseMax = Nanoseconds.seconds(9)
+    /// Key samples cover at most this long.
+    private static let samplingTime = Nanoseconds.seconds(20)
+
+    private struct Entry: Sendable {
+        var epoch: Epoch
+        var since: Instant
+        var greatest = Bytes()
+        /// The greatest key before the rises began.
+        var anchor = Bytes()
+        var rises = 0
+        var roseAt = Instant.origin
+    }
+
+    private var entries: [ShardID: Entry] = [:]
+
+    /// Watches the shards with a large part of the load of these groups, and forgets all others.
+    mutating func observe(_ groups: [GroupID], in source: any ShardSource, now: Instant) {
+        var watched: [ShardID: Entry] = [:]
+        for group in groups {
+            let shards = source.shards(in: group)
+            let total = shards.reduce(0) { $0 + $1.load.leader }
+            for shard in shards where shard.load.leader * 8 > total {
+                var entry = Entry(epoch: shard.epoch, since: now)
+                if let known = entries[shard.id], known.epoch == shard.epoch { entry = known }
+                if shard.load.follower > 0, let key = source.keys(of: shard.id).cuts.last?.key {
+                    Self.note(key, in: &entry, now: now)
+                }
+                watched[shard.id] = entry
+            }
+        }
+        entries = watched
+    }
+
+    private static func note(_ key: Bytes, in entry: inout Entry, now: Instant) {
+        let order = compareBytes(key, entry.greatest)
+        if order > 0, !entry.greatest.isEmpty {
+            entry.rises += 1
+            entry.roseAt = now
+        } else if order != 0 || now - entry.roseAt > pauseMax {
+            entry.rises = 0
+            entry.anchor = key
+        }
+        entry.greatest = key
+    }
+
+    /// Whether a lack of cuts may only mean that too few keys are sampled yet.
+    func isYoung(_ shard: LoadedShard, now: Instant) -> Bool {
+        entries[shard.id].map { $0.epoch != shard.epoch || now - $0.since < Self.samplingTime }
+            ?? false
+    }
+
+    /// The thousandths of the load that will stay beyond the last cut; nil if keys are not accessed
+    /// in order.
+    func tailShare(of shard: LoadedShard, _ keys: KeyProfile) -> Int? {
+        // A follower does three fifths of a leader's work for a write, and none for a read.
+        let writes = min(1_000, shard.load.follower.scaled(5_000, of: 3 * shard.load.leader))
+        if let entry = entries[shard.id], entry.rises >= Self.risesMin,
+            let firstNew = keys.cuts.first(where: { compareBytes($0.key, entry.anchor) > 0 }),
+            firstNew.loadBelow <= 900
+        {
+            return max(writes, 1_000 - firstNew.loadBelow)
+        }
+        guard keys.isSequential else { return nil }
+        return writes >= 500 ? writes : 1_000
+    }
+}

@@ -1,0 +1,67 @@
+// What a whole round would achieve.
+
+import KVBase
+
+struct Forecast: Sendable {
+    let moves: [Move]
+    let before: Layout
+    let after: Layout
+
+    init(_ layout: Layout, _ catalog: ShardCatalog, _ permits: Permits) {
+        var planner = Planner(layout, catalog, permits)
+        moves = planner.plan()
+        before = layout
+        after = planner.layout
+    }
+
+    var bytes: Int { moves.flatMap(\.steps).reduce(0) { $0 + $1.bytes } }
+
+    /// The nodes that the prediction is about. One that the round cannot help would mask its effect.
+    var affected: [Int] {
+        before.eligible.filter {
+            abs(after.level($0) - before.level($0)) > before.level($0).scaled(Thresholds.roundGain)
+        }
+    }
+
+    func relieves(_ node: Int) -> Bool {
+        before.level(node) - after.level(node) > before.level(node).scaled(Thresholds.roundGain)
+    }
+
+    func check(id: UInt64) -> DecisionCheck {
+        DecisionCheck(
+            id: id, before: UInt32(clamping: before.imbalance(of: affected)),
+            expected: UInt32(clamping: after.imbalance(of: affected)))
+    }
+
+    /// The steps in order, with groups that the plan forms named by their members.
+    func script(checkID: UInt64) -> [BalanceStep] {
+        let check = check(id: checkID)
+        return moves.flatMap { move in
+            move.steps.map { step in
+                var step = step
+                switch step.action {
+                case .moveShard(let id, let to): step.action = .moveShard(id, to: spelled(to))
+                case .splitAndMove(let id, let key, let side, let to):
+                    step.action = .splitAndMove(id, at: key, side: side, to: spelled(to))
+                case .transferLeader, .moveReplica, .split: break
+                }
+                return BalanceStep(step, relieving: move.node, urgency: .moderate, check: check)
+            }
+        }
+    }
+
+    private func spelled(_ destination: BalanceStep.Destination) -> BalanceStep.Destination {
+        guard case .group(let id) = destination, let index = after.index(of: id),
+            after.groups[index].isPlanned, let leader = after.groups[index].facts.leader
+        else { return destination }
+        return .newGroup(members: after.groups[index].facts.members, leader: leader)
+    }
+}
+
+extension BalanceStep {
+    init(_ step: PlannedStep, relieving node: NodeLoad, urgency: Urgency, check: DecisionCheck) {
+        self.init(
+            action: step.action, group: step.group, node: node, load: step.load,
+            isRelief: urgency == .busy && step.action.shard != nil, check: check)
+    }
+}

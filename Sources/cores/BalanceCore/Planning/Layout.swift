@@ -1,0 +1,213 @@
+// A model of the cluster on which steps can be tried out.
+
+import KVBase
+
+/// Nodes and groups are addressed by index. A node's *level* is its cost scaled to the mean weight, so
+/// levels are comparable between nodes.
+struct Layout: Sendable {
+    struct Node: Sendable {
+        var facts: LoadSnapshot.Node
+        /// In thousandths of the mean.
+        var weight: Int
+        var cost = 0
+        var leaderCost = 0
+        /// The standard error of its level.
+        var error = 0
+        var isBursty = false
+        var groups: [Int] = []
+    }
+
+    struct Group: Sendable {
+        var facts: LoadSnapshot.Group
+        var load: Load
+        var members: [Int]
+        var leader: Int?
+        /// A step of the plan forms it.
+        var isPlanned = false
+
+        var id: GroupID { facts.id }
+        func cost(on node: Int) -> Int { node == leader ? load.leader : load.follower }
+    }
+
+    private(set) var nodes: [Node] = []
+    private(set) var groups: [Group] = []
+    /// The nodes that take part in balancing.
+    private(set) var eligible: [Int] = []
+    private(set) var mean = 0
+    /// The level to which nodes are filled: the mean, unless that would spread a small load thinly.
+    private(set) var target = 1
+    /// The part of `target` that falls to leading.
+    private(set) var leaderTarget = 1
+    private var nodeIndices: [NodeID: Int] = [:]
+    private var groupIndices: [GroupID: Int] = [:]
+
+    init() {}
+
+    init(_ snapshot: LoadSnapshot, _ estimates: LoadEstimates) {
+        eligible = snapshot.nodes.indices.filter {
+            snapshot.nodes[$0].mayLead && snapshot.nodes[$0].weight > 0
+        }
+        let weights = eligible.reduce(0) { $0 + snapshot.nodes[$1].weight }
+        for var node in snapshot.nodes {
+            node.mayLead = node.mayLead && node.weight > 0
+            nodeIndices[node.id] = nodes.count
+            let weight = node.weight.scaled(1_000 * eligible.count, of: weights)
+            nodes.append(Node(facts: node, weight: weight > 0 ? weight : 1_000))
+        }
+        let averages = snapshot.groups.map { estimates[$0.id] }
+        for (group, average) in zip(snapshot.groups, averages) { add(group, load: average.load) }
+        for node in nodes.indices where nodes[node].cost > 0 { noteErrors(of: node, averages) }
+
+        let total = eligible.reduce(0) { $0 + nodes[$1].cost }
+        mean = total / max(1, eligible.count)
+        target = max(1, mean, snapshot.policy.busyCost.scaled(Thresholds.light))
+        leaderTarget = max(
+            1, target.scaled(eligible.reduce(0) { $0 + nodes[$1].leaderCost }, of: total))
+    }
+
+    private mutating func noteErrors(of node: Int, _ averages: [LoadAverage]) {
+        var (variance, bursty) = (0, 0)
+        for group in nodes[node].groups {
+            let share = groups[group].cost(on: node).scaled(1_000, of: nodes[node].cost)
+            guard share > 0 else { continue }
+            let error = share * averages[group].error
+            variance += error * error
+            if averages[group].isBursty { bursty += share }
+        }
+        nodes[node].error = level(node).scaled(variance.squareRoot, of: 1_000_000)
+        nodes[node].isBursty = bursty > 200
+    }
+
+    // MARK: Questions
+
+    func index(of node: NodeID) -> Int? { nodeIndices[node] }
+    func index(of group: GroupID) -> Int? { groupIndices[group] }
+    func id(_ node: Int) -> NodeID { nodes[node].facts.id }
+
+    func level(_ node: Int, adding cost: Int = 0) -> Int {
+        (nodes[node].cost + cost).scaled(1_000, of: nodes[node].weight)
+    }
+
+    func cost(atLevel level: Int, on node: Int) -> Int { level.scaled(nodes[node].weight) }
+
+    func load(of node: Int) -> NodeLoad {
+        NodeLoad(id: id(node), cost: nodes[node].cost, imbalance: imbalance(of: [node]))
+    }
+
+    /// Of the busiest of these nodes, in thousandths.
+    func imbalance(of nodes: [Int]) -> Int {
+        mean == 0 ? 1_000 : (nodes.map { level($0) }.max() ?? mean).scaled(1_000, of: mean)
+    }
+
+    /// The nodes whose level exceeds `ratio` thousandths of the target by more than so many standard
+    /// errors, busiest first.
+    func nodes(above ratio: Int, errors: Int) -> [Int] {
+        eligible.filter { level($0) - errors * nodes[$0].error > target.scaled(ratio) }
+            .sorted { (level($1), $0) < (level($0), $1) }
+    }
+
+    var isBursty: Bool { eligible.contains { nodes[$0].isBursty && level($0) > target / 2 } }
+
+    /// Whether the group carries too little to matter.
+    func isIdle(_ group: Int) -> Bool { groups[group].load.leader < max(1, target / 50) }
+
+    func accepts(_ node: Int, bytes: Int) -> Bool {
+        let facts = nodes[node].facts
+        return facts.mayLead && facts.mayReceive && facts.room >= bytes
+    }
+
+    /// How much a replica on `node` would share with `others`. One zone outweighs all hosts.
+    func overlap(of node: Int, with others: [Int]) -> Int {
+        others.reduce(0) { sum, other in
+            sum + (nodes[node].facts.zone == nodes[other].facts.zone ? 16 : 0)
+                + (nodes[node].facts.host == nodes[other].facts.host ? 1 : 0)
+        }
+    }
+
+    // MARK: Changes
+
+    mutating func update(_ group: GroupID, _ change: (inout LoadSnapshot.Group) -> Void) {
+        if let index = index(of: group) { change(&groups[index].facts) }
+    }
+
+    mutating func exclude(_ node: NodeID) {
+        if let index = index(of: node) { nodes[index].facts.mayReceive = false }
+    }
+
+    /// With `occupies`, the groups involved are busy afterwards.
+    mutating func apply(_ step: PlannedStep, occupies: Bool) {
+        guard let source = index(of: step.group) else { return }
+        if occupies { groups[source].facts.isBusy = true }
+        switch step.action {
+        case .split: break
+        case .transferLeader(_, let to):
+            guard let to = index(of: to) else { return }
+            change(source) {
+                $0.leader = to
+                $0.facts.mayTransferLeader = false
+            }
+        case .moveReplica(_, let from, let to):
+            guard let from = index(of: from), let to = index(of: to) else { return }
+            nodes[to].facts.room -= step.bytes
+            change(source) {
+                $0.members = $0.members.filter { $0 != from && $0 != to } + [to]
+                $0.facts.mayMoveReplica = false
+            }
+        case .moveShard(_, let destination), .splitAndMove(_, _, _, let destination):
+            guard let target = resolve(destination, kind: groups[source].facts.kind) else { return }
+            for node in groups[target].members { nodes[node].facts.room -= step.bytes }
+            change(source) {
+                $0.load = $0.load - step.load
+                $0.facts.bytes = max(0, $0.facts.bytes - step.bytes)
+            }
+            change(target) {
+                $0.load = $0.load + step.load
+                $0.facts.bytes += step.bytes
+                $0.facts.room? -= step.bytes
+                $0.facts.isBusy = $0.facts.isBusy || occupies
+            }
+        }
+    }
+
+    private mutating func resolve(_ destination: BalanceStep.Destination, kind: Int) -> Int? {
+        switch destination {
+        case .group(let id): return index(of: id)
+        case .newGroup(let members, let leader):
+            var facts = LoadSnapshot.Group(
+                id: GroupID(.max - UInt32(groups.count)), kind: kind, members: members,
+                leader: leader, bytes: 0, load: nil)
+            (facts.mayTransferLeader, facts.mayMoveReplica) = (false, false)
+            add(facts, load: .zero)
+            groups[groups.count - 1].isPlanned = true
+            return groups.count - 1
+        }
+    }
+
+    private mutating func add(_ facts: LoadSnapshot.Group, load: Load) {
+        groupIndices[facts.id] = groups.count
+        groups.append(
+            Group(
+                facts: facts, load: load, members: facts.members.compactMap { index(of: $0) },
+                leader: facts.isLeaderless ? nil : facts.leader.flatMap { index(of: $0) }))
+        charge(groups.count - 1, sign: 1)
+    }
+
+    private mutating func change(_ group: Int, _ change: (inout Group) -> Void) {
+        charge(group, sign: -1)
+        change(&groups[group])
+        charge(group, sign: 1)
+    }
+
+    private mutating func charge(_ index: Int, sign: Int) {
+        let group = groups[index]
+        for node in group.members {
+            nodes[node].cost += sign * group.cost(on: node)
+            if node == group.leader { nodes[node].leaderCost += sign * group.load.leader }
+            if sign > 0 {
+                nodes[node].groups.append(index)
+            } else {
+                nodes[node].groups.removeAll { $0 == index }
+            }
+        }
+    }
+}

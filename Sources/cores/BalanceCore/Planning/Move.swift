@@ -1,0 +1,71 @@
+// The planner's unit of choice.
+
+import KVBase
+
+struct PlannedStep: Sendable {
+    var action: BalanceStep.Action
+    var group: GroupID
+    var load: Load
+    /// That it copies.
+    var bytes = 0
+
+    var destination: BalanceStep.Destination? { action.destination }
+
+    /// The existing groups that it involves.
+    var groups: [GroupID] {
+        if case .group(let target) = destination { [group, target] } else { [group] }
+    }
+}
+
+/// Steps that pay off only together, in order.
+struct Move: Sendable {
+    /// That it relieves.
+    var node: NodeLoad
+    var steps: [PlannedStep]
+    /// Useful relief per byte, comparable between copies that relieve the same node.
+    var merit = 0
+    var piece: Piece?
+    var cutsTail = false
+    /// Set if the piece is finer than any known cut. This split in place is then started instead of
+    /// `steps`, which only stand for what finer samples will allow.
+    var refinement: PlannedStep?
+
+    /// The leader cost that it shifts.
+    var cost: Int { steps.last?.load.leader ?? 0 }
+    var executable: [PlannedStep] { refinement.map { [$0] } ?? steps }
+}
+
+extension BalanceStep.Action {
+    var shard: ShardID? {
+        switch self {
+        case .transferLeader, .moveReplica: nil
+        case .moveShard(let id, _), .split(let id, _), .splitAndMove(let id, _, _, _): id
+        }
+    }
+
+    var destination: BalanceStep.Destination? {
+        switch self {
+        case .transferLeader, .moveReplica, .split: nil
+        case .moveShard(_, let to), .splitAndMove(_, _, _, let to): to
+        }
+    }
+}
+
+/// Ranks copies by relief per byte.
+struct CopyPrice {
+    /// What an operation costs apart from its bytes, expressed in bytes. Without it the densest crumb
+    /// would always win.
+    private let overhead: Int
+
+    init(relieving node: Int, in layout: Layout) {
+        let led = layout.nodes[node].groups.filter {
+            layout.groups[$0].leader == node && !layout.isIdle($0)
+        }
+        let bytes = led.reduce(0) { $0 + layout.groups[$1].facts.bytes }
+        overhead = max(1_024, bytes.scaled(layout.target / 16, of: layout.level(node)))
+    }
+
+    func merit(relief: Int, bytes: Int, operations: Int) -> Int {
+        (relief * 1_000).scaled(overhead, of: bytes + operations * overhead)
+    }
+}

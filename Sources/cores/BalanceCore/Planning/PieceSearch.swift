@@ -1,0 +1,187 @@
+// Which shard, or which part of one, a group should give to a receiver.
+
+import KVBase
+
+struct PieceSearch {
+    let layout: Layout
+    let node: Int
+    let source: Layout.Group
+    let receiver: Receiver
+    let filling: Filling
+    let permits: Permits
+    let price: CopyPrice
+
+    /// A piece may exceed what is wanted by a little, which saves a second move.
+    private var costMax: Int { receiver.wanted + min(receiver.wanted / 2, layout.target / 30) }
+
+    func best(of shards: [ShardModel]) -> Move? {
+        var best: (merit: Int, piece: Piece)?
+        for (index, shard) in shards.enumerated()
+        where shard.id != .none || permits.horizon == .forecast {
+            let whole = (cost: shard.cost, bytes: shard.segments.reduce(0) { $0 + $1.bytes })
+            for piece in runs(of: shard, index) + partials(of: shard, index) {
+                // What cannot be divided goes first, while there are nodes with room for it.
+                let isAtom = shard.segments[piece.range].contains {
+                    $0.obstacle != nil && $0.cost > layout.leaderTarget / 3
+                }
+                let useful =
+                    isAtom ? 2 * piece.cost : min(piece.cost, 2 * receiver.wanted - piece.cost)
+                let merit = price.merit(
+                    relief: max(1, useful), bytes: Self.rankedBytes(of: piece, in: whole),
+                    operations: 1 + splits(for: piece, of: shard))
+                if merit > best?.merit ?? -1, isWorthMoving(piece, of: shard) {
+                    best = (merit, piece)
+                }
+            }
+        }
+        return best.map { move($0.piece, of: shards[$0.piece.shard], merit: $0.merit) }
+    }
+
+    /// A piece that looks only a little denser than its shard has probably just drawn more samples.
+    private static func rankedBytes(of piece: Piece, in whole: (cost: Int, bytes: Int)) -> Int {
+        let even = whole.bytes.scaled(piece.cost, of: whole.cost)
+        return min(max(even, piece.bytes.scaled(2, of: 3)), piece.bytes.scaled(3, of: 2))
+    }
+
+    // MARK: Candidates
+
+    private func runs(of shard: ShardModel, _ index: Int) -> [Piece] {
+        var pieces: [Piece] = []
+        let count = shard.segments.count
+        for lower in 0..<count {
+            var (cost, bytes, atom) = (0, 0, 0)
+            for upper in lower..<count {
+                cost += shard.segments[upper].cost
+                bytes += shard.segments[upper].bytes
+                if shard.segments[upper].obstacle != nil {
+                    atom = max(atom, shard.segments[upper].cost)
+                }
+                let mayOvershoot = filling == .lastResort || atom > layout.leaderTarget
+                // A script has no second pass, so it makes do with the segments that it has.
+                let isCoarse =
+                    permits.horizon == .script && filling == .lastResort && upper == lower
+                guard cost <= costMax || mayOvershoot && cost <= atom.scaled(1_020) || isCoarse
+                else { break }
+                if lower == 0, upper == count - 1, shard.moveObstacle != nil { continue }
+                // A script can go on only with the lower part, which keeps the id.
+                if permits.horizon == .script, upper < count - 1 { continue }
+                pieces.append(
+                    Piece(
+                        group: source.id, shard: index, range: lower..<upper + 1, cost: cost,
+                        bytes: bytes))
+            }
+        }
+        return pieces
+    }
+
+    /// Parts of segments that are too large to move whole.
+    private func partials(of shard: ShardModel, _ index: Int) -> [Piece] {
+        guard
+            permits.horizon == .forecast || permits.horizon == .next && refinement(of: shard) != nil
+        else { return [] }
+        return shard.segments.enumerated().compactMap { position, segment in
+            guard segment.obstacle == nil, segment.cost > costMax else { return nil }
+            return Piece(
+                group: source.id, shard: index, range: position..<position + 1,
+                cost: receiver.wanted,
+                bytes: segment.bytes.scaled(receiver.wanted, of: segment.cost), isPartial: true)
+        }
+    }
+
+    private func splits(for piece: Piece, of shard: ShardModel) -> Int {
+        if piece.isPartial { return 4 + shard.segments[piece.range.lowerBound].cost / piece.cost }
+        return (piece.range.lowerBound > 0 ? 1 : 0)
+            + (piece.range.upperBound < shard.segments.count ? 1 : 0)
+    }
+
+    private func shift(_ load: Load) -> Shift {
+        Shift(load, from: source, to: receiver.members, leader: receiver.leader)
+    }
+
+    private func isWorthMoving(_ piece: Piece, of shard: ShardModel) -> Bool {
+        let load = shard.load(of: piece)
+        guard permits.splits || splits(for: piece, of: shard) == 0,
+            piece.bytes <= min(receiver.bytesMax, permits.bytes),
+            load.requests <= receiver.requestsMax
+        else { return false }
+        let (shift, level) = (shift(load), layout.level(node))
+        let relief = level - layout.level(node, adding: shift[node])
+        // Whole shards may be tiny, since many of them add up; but a large, nearly idle one stays.
+        let least =
+            splits(for: piece, of: shard) > 0
+            ? min(level.scaled(Thresholds.stepGain), layout.target / 4) : layout.target / 2_000
+        guard relief > least,
+            relief >= (level / 30).scaled(piece.bytes, of: max(piece.bytes, source.facts.bytes))
+        else { return false }
+        guard piece.cost <= costMax else {
+            return shift.relieves(node, by: load.leader / 20 + layout.nodes[node].error, in: layout)
+        }
+        // A follower of the receiver may be as busy as this node: its own turn comes next.
+        return shift.gain(in: layout) > 0
+            && (filling == .share || shift.peak(in: layout) < level + relief / 4)
+    }
+
+    // MARK: Steps
+
+    private func move(_ piece: Piece, of shard: ShardModel, merit: Int) -> Move {
+        let (load, leader) = (shard.load(of: piece), layout.id(receiver.leader))
+        var steps: [PlannedStep] = []
+        var destination = BalanceStep.Destination.newGroup(
+            members: receiver.members.map(layout.id), leader: leader)
+        if let group = receiver.group.map({ layout.groups[$0] }) {
+            destination = .group(group.id)
+            if group.leader != receiver.leader {
+                steps.append(
+                    PlannedStep(
+                        action: .transferLeader(group.id, to: leader), group: group.id,
+                        load: group.load))
+            }
+        }
+        steps += actions(for: piece, of: shard, to: destination).map {
+            PlannedStep(
+                action: $0, group: source.id, load: load,
+                bytes: $0.destination == nil ? 0 : piece.bytes)
+        }
+        return Move(
+            node: layout.load(of: node), steps: steps,
+            merit: merit.scaled(-shift(load)[node], of: load.leader), piece: piece,
+            cutsTail: shard.hasTail,
+            refinement: piece.isPartial ? refinement(of: shard) : nil)
+    }
+
+    private func actions(
+        for piece: Piece, of shard: ShardModel, to destination: BalanceStep.Destination
+    ) -> [BalanceStep.Action] {
+        let start = piece.range.lowerBound > 0 ? shard.segments[piece.range.lowerBound].start : nil
+        let end = shard.segments.dropFirst(piece.range.upperBound).first?.start
+        switch (start, end) {
+        case (nil, nil): return [.moveShard(shard.id, to: destination)]
+        case (nil, let end?):
+            return [.splitAndMove(shard.id, at: end, side: .lower, to: destination)]
+        case (let start?, nil):
+            return [.splitAndMove(shard.id, at: start, side: .upper, to: destination)]
+        case (let start?, let end?):
+            return [
+                .split(shard.id, at: end),
+                .splitAndMove(shard.id, at: start, side: .upper, to: destination),
+            ]
+        }
+    }
+
+    /// A split near the middle of the load, after which each half gets samples of its own.
+    private func refinement(of shard: ShardModel) -> PlannedStep? {
+        let total = shard.cost
+        var below = 0
+        var best: (smaller: Int, key: Bytes)?
+        for segment in shard.segments {
+            let smaller = min(below, total - below)
+            if smaller > best?.smaller ?? total / 50 { best = (smaller, segment.start) }
+            below += segment.cost
+        }
+        return best.map {
+            PlannedStep(
+                action: .split(shard.id, at: $0.key), group: source.id,
+                load: shard.mix.scaled($0.smaller, of: shard.mix.leader))
+        }
+    }
+}

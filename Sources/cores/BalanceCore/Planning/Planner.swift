@@ -1,0 +1,178 @@
+// Chooses moves, cheapest first, and applies them to a model until no node can be relieved.
+
+import KVBase
+
+/// What a plan may contain.
+struct Permits: Sendable {
+    enum Horizon: Sendable {
+        /// Only moves that can start now, side by side.
+        case next
+        /// All moves, including those whose cuts are not known yet.
+        case forecast
+        /// All moves that can be spelled out now.
+        case script
+    }
+
+    var horizon: Horizon
+    var leaders = true
+    var replicas = true
+    var shards = true
+    /// Without it only whole shards move.
+    var splits = true
+    var bytes = Int.max
+    var groupRateMax = Int.max
+}
+
+struct Planner {
+    /// Bound the work of one plan. What they cut off is left to the next.
+    private static let searchesMax = 1_024
+    private static let sourcesMax = 4
+    private static let receiversMax = 6
+
+    private(set) var layout: Layout
+    private(set) var catalog: ShardCatalog
+    private var permits: Permits
+    /// Whether a move was left out because its groups are busy.
+    private(set) var isBlocked = false
+
+    init(_ layout: Layout, _ catalog: ShardCatalog, _ permits: Permits) {
+        self.layout = layout
+        self.catalog = catalog
+        self.permits = permits
+    }
+
+    mutating func plan() -> [Move] {
+        var moves: [Move] = []
+        // A node that cannot be relieved must not hide the next busiest.
+        var stuck: Set<Int> = []
+        var movesAtRetry = 0
+        for _ in 0..<Self.searchesMax {
+            let nodes = layout.nodes(above: Thresholds.stop, errors: 1)
+            guard let node = nodes.first(where: { !stuck.contains($0) }) else {
+                guard moves.count > movesAtRetry, permits.horizon != .next else { break }
+                (stuck, movesAtRetry) = ([], moves.count)
+                continue
+            }
+            if let move = move(relieving: node) {
+                apply(move)
+                moves.append(move)
+            } else {
+                stuck.insert(node)
+            }
+        }
+        return moves
+    }
+
+    private mutating func apply(_ move: Move) {
+        for step in permits.horizon == .next ? move.executable : move.steps {
+            layout.apply(step, occupies: permits.horizon == .next)
+            permits.bytes -= step.bytes
+            if case .group(let receiver) = step.destination { catalog.resting.insert(receiver) }
+        }
+        if let piece = move.piece { catalog.remove(piece) }
+    }
+
+    private mutating func move(relieving node: Int) -> Move? {
+        if permits.leaders, let move = LeaderSearch(layout: layout, node: node).best() {
+            return move
+        }
+        guard permits.shards || permits.replicas else { return nil }
+        let sources = sources(on: node)
+        // Waiting for the main source is cheaper than making do with the others.
+        if let main = sources.first {
+            if mustWait(for: [main.id]) { return nil }
+            if permits.shards, main.leader != node, isShrinking(main) { return nil }
+        }
+        for filling in Filling.allCases {
+            var moves =
+                permits.shards ? sources.compactMap { shardMove(from: $0, node, filling) } : []
+            if permits.replicas, let move = replicaMove(node, filling, rivals: moves) {
+                moves.append(move)
+            }
+            guard let best = moves.max(by: { $0.merit < $1.merit }) else { continue }
+            return mustWait(for: best.executable.flatMap(\.groups)) ? nil : best
+        }
+        return nil
+    }
+
+    private mutating func mustWait(for groups: [GroupID]) -> Bool {
+        let waits =
+            permits.horizon != .forecast
+            && groups.contains {
+                layout.index(of: $0).map { layout.groups[$0].facts.isBusy } ?? false
+            }
+        isBlocked = isBlocked || waits
+        return waits
+    }
+
+    /// The groups that cost the node most.
+    private func sources(on node: Int) -> [Layout.Group] {
+        let groups = layout.nodes[node].groups.lazy.map { layout.groups[$0] }
+            .filter { $0.leader != nil && $0.cost(on: node) > layout.nodes[node].cost / 100 }
+            .sorted { ($1.cost(on: node), $0.id) < ($0.cost(on: node), $1.id) }
+        return Array(groups.prefix(Self.sourcesMax))
+    }
+
+    /// Whether relieving the group's leader is going to relieve its followers too.
+    private mutating func isShrinking(_ group: Layout.Group) -> Bool {
+        guard let leader = group.leader,
+            group.load.leader > layout.cost(atLevel: layout.target, on: leader)
+        else { return false }
+        let fixed = catalog.shards(of: group).flatMap(\.segments).filter { $0.obstacle != nil }
+        return fixed.reduce(0) { $0 + $1.cost } < group.load.leader / 2
+    }
+
+    private mutating func replicaMove(_ node: Int, _ filling: Filling, rivals: [Move]) -> Move? {
+        // A replica is a lot of data: it must beat the shard moves, or be all that is left.
+        guard !rivals.isEmpty || filling == .lastResort else { return nil }
+        let search = ReplicaSearch(
+            layout: layout, node: node, bytesMax: permits.bytes,
+            mayOvershoot: filling == .lastResort)
+        let groups = layout.nodes[node].groups.map { layout.groups[$0] }
+        guard permits.shards else { return search.best(of: groups) }
+        // Shard moves may only be waiting for a measurement.
+        if rivals.isEmpty, groups.contains(where: { $0.leader == node && catalog.isPending($0.id) })
+        {
+            return nil
+        }
+        return search.best(of: groups.filter { $0.leader == node || !isShrinking($0) })
+    }
+
+    private mutating func shardMove(from source: Layout.Group, _ node: Int, _ filling: Filling)
+        -> Move?
+    {
+        guard source.leader == node || filling == .lastResort && !isShrinking(source) else {
+            return nil
+        }
+        let shards = catalog.shards(of: source)
+        guard !shards.isEmpty else { return nil }
+        let price = CopyPrice(relieving: node, in: layout)
+        let search = ReceiverSearch(
+            layout: layout, node: node, source: source, filling: filling, permits: permits)
+        for receiver in search.receivers().prefix(Self.receiversMax) {
+            let pieces = PieceSearch(
+                layout: layout, node: node, source: source, receiver: receiver, filling: filling,
+                permits: permits, price: price)
+            if let move = pieces.best(of: shards) { return move }
+        }
+        return nil
+    }
+
+    /// What keeps the largest part of the node's load where it is.
+    mutating func obstacle(on node: Int) -> Obstacle {
+        var worst = (cost: layout.nodes[node].cost / 4, obstacle: Obstacle.noEligibleNode)
+        for source in sources(on: node) {
+            let shards = catalog.shards(of: source)
+            var parts = shards.flatMap(\.segments).map { ($0.cost, $0.obstacle) }
+            let held = shards.filter { $0.moveObstacle != nil && $0.segments.count == 1 }
+            if held.count > 1 {
+                parts.append((held.reduce(0) { $0 + $1.cost } / 2, held[0].moveObstacle))
+            }
+            for case (let cost, let obstacle?) in parts {
+                let own = cost.scaled(source.cost(on: node), of: source.load.leader)
+                if own > worst.cost { worst = (own, obstacle) }
+            }
+        }
+        return worst.obstacle
+    }
+}

@@ -1,0 +1,194 @@
+// Which groups, existing or new, could take load from a group, and how much.
+
+import KVBase
+
+/// The ways of filling nodes, in the order in which they are tried.
+enum Filling: CaseIterable {
+    /// Gives each node its share of the leader cost. That leaves room for the follower cost that later
+    /// steps add, so that no data has to move twice.
+    case share
+    /// Fills nodes up to the target with the groups that they lead.
+    case level
+    /// Also forms a second group for a node, and lets what cannot be divided overshoot the target.
+    case lastResort
+}
+
+struct Receiver {
+    /// Nil if it has to be formed.
+    var group: Int?
+    var members: [Int]
+    var leader: Int
+    /// The leader cost that it should get.
+    var wanted = 0
+    var bytesMax: Int
+    var requestsMax: Int
+}
+
+struct ReceiverSearch {
+    private static let leadersMax = 6
+
+    let layout: Layout
+    let node: Int
+    let source: Layout.Group
+    let filling: Filling
+    let permits: Permits
+
+    /// Best first. Groups that are busy come last, as they would have to be waited for.
+    func receivers() -> [Receiver] {
+        let rooms = layout.eligible.map { (node: $0, room: room(on: $0)) }
+            .filter { $0.node != node && $0.room > 0 }
+            .sorted { ($1.room, $0.node) < ($0.room, $1.node) }
+        var ranked: [(rank: (Int, Int), receiver: Receiver)] = []
+        var leaders = 0
+        for (leader, room) in rooms where leaders < Self.leadersMax {
+            let candidates = candidates(ledBy: leader, room: room)
+            if candidates.contains(where: { !isBusy($0) }) { leaders += 1 }
+            for var receiver in candidates {
+                receiver.wanted = wanted(by: receiver, room: room)
+                guard receiver.wanted > 0 else { continue }
+                let gain = shift(receiver.wanted, to: receiver).gain(in: layout)
+                // Every busy group makes the batches of the others smaller.
+                ranked.append(
+                    ((isBusy(receiver) ? 0 : 1, receiver.group == nil ? gain / 2 : gain), receiver))
+            }
+        }
+        return ranked.sorted { $0.rank > $1.rank }.map(\.receiver)
+    }
+
+    private func isBusy(_ receiver: Receiver) -> Bool {
+        receiver.group.map { layout.groups[$0].facts.isBusy } ?? false
+    }
+
+    private func shift(_ cost: Int, to receiver: Receiver) -> Shift {
+        Shift(
+            source.load.scaled(cost, of: source.load.leader), from: source, to: receiver.members,
+            leader: receiver.leader)
+    }
+
+    // MARK: Amounts
+
+    private func room(on other: Int) -> Int {
+        let cost = layout.nodes[other].cost
+        guard filling == .share else {
+            let level = filling == .level ? layout.target.scaled(1_015) : layout.level(node)
+            return layout.cost(atLevel: level, on: other) - cost
+        }
+        let share = layout.cost(atLevel: layout.leaderTarget, on: other)
+        let room = min(
+            share - layout.nodes[other].leaderCost,
+            layout.cost(atLevel: layout.target, on: other) - layout.nodes[other].leaderCost
+                - followerCost(on: other))
+        return room > share / 8 && excessWithoutSource(on: other) == 0 ? room : 0
+    }
+
+    /// The cost above the target that a node keeps however much the source gives away.
+    private func excessWithoutSource(on other: Int) -> Int {
+        let own = source.members.contains(other) ? source.cost(on: other) : 0
+        return max(
+            0,
+            layout.nodes[other].cost - own
+                - layout.cost(atLevel: layout.target.scaled(1_250), on: other))
+    }
+
+    /// What a node will do as a follower once every leader is down to its share.
+    private func followerCost(on node: Int) -> Int {
+        layout.nodes[node].groups.reduce(0) { sum, index in
+            let (leader, cost) = (layout.groups[index].leader, layout.groups[index].load.follower)
+            guard let leader else { return sum + cost }
+            guard leader != node else { return sum }
+            let share = layout.cost(atLevel: layout.leaderTarget, on: leader)
+            return sum + cost.scaled(share, of: max(share, layout.nodes[leader].leaderCost))
+        }
+    }
+
+    private func wanted(by receiver: Receiver, room: Int) -> Int {
+        let byRate = source.load.leader.scaled(
+            receiver.requestsMax, of: max(1, source.load.requests))
+        if filling == .share {
+            let share = layout.cost(atLevel: layout.leaderTarget, on: node)
+            let excess = layout.nodes[node].leaderCost - share
+            return excess > share / 8 ? min(room, excess, byRate) : 0
+        }
+        let whole = shift(source.load.leader, to: receiver)
+        guard whole[node] < 0 else { return 0 }
+        let excess = layout.nodes[node].cost - layout.cost(atLevel: layout.target, on: node)
+        let fitting =
+            whole[receiver.leader] > 0 ? room.scaled(1_000, of: whole[receiver.leader]) : 1_000
+        let share = min(
+            1_000, whole.bestShare(in: layout), excess.scaled(1_000, of: -whole[node]), fitting)
+        return min(source.load.leader.scaled(share), byRate)
+    }
+
+    // MARK: Candidates
+
+    /// Groups that the node leads; failing those, idle ones that it could lead; failing those, a new one.
+    private func candidates(ledBy leader: Int, room: Int) -> [Receiver] {
+        let usable = layout.nodes[leader].groups.compactMap { existing($0, ledBy: leader) }
+        let led = usable.filter { $0.group.map { layout.groups[$0].leader } == leader }
+        let working = led.filter { $0.group.map(layout.isIdle) == false }
+        if filling != .lastResort, let found = [working, led, usable].first(where: { !$0.isEmpty })
+        {
+            return found
+        }
+        guard working.count < 2,
+            layout.level(leader) < layout.target.scaled(920) || filling == .share,
+            let formed = newGroup(ledBy: leader),
+            !usable.contains(where: { $0.members.sorted() == formed.members.sorted() })
+        else { return usable }
+        return usable + [formed]
+    }
+
+    private func existing(_ index: Int, ledBy leader: Int) -> Receiver? {
+        let group = layout.groups[index]
+        let mayChangeLeader =
+            permits.leaders && group.facts.mayTransferLeader && layout.isIdle(index)
+        guard group.id != source.id, group.facts.kind == source.facts.kind, group.leader != nil,
+            group.leader == leader || mayChangeLeader && !group.facts.isBusy,
+            // A busy group may have room again when its operation ends: that is no reason for a new one.
+            let room = group.facts.room ?? (group.facts.isBusy ? .max : nil),
+            room
+                >= source.facts.bytes.scaled(
+                    layout.target / 16, of: max(layout.target, source.load.leader))
+        else { return nil }
+        let requests = permits.groupRateMax - group.load.requests
+        guard requests > permits.groupRateMax / 10 else { return nil }
+        return Receiver(
+            group: index, members: group.members, leader: leader, bytesMax: room,
+            requestsMax: requests)
+    }
+
+    /// Spreads over failure domains first, then over load.
+    private func newGroup(ledBy leader: Int) -> Receiver? {
+        let bytes = source.facts.bytes.scaled(
+            layout.target / 2, of: max(layout.target, source.load.leader))
+        guard layout.accepts(leader, bytes: bytes) else { return nil }
+        let others = layout.eligible.filter { layout.accepts($0, bytes: bytes) }
+            .map { (node: $0, burden: burden(on: $0)) }
+        var members = [leader]
+        while members.count < source.facts.members.count {
+            let ranks = others.lazy.filter { !members.contains($0.node) }.map {
+                (
+                    layout.overlap(of: $0.node, with: members), $0.burden,
+                    layout.nodes[$0.node].groups.count, $0.node
+                )
+            }
+            guard let best = ranks.min(by: <) else { return nil }
+            members.append(best.3)
+        }
+        return Receiver(
+            members: members, leader: leader,
+            bytesMax: members.map { layout.nodes[$0].facts.room }.min() ?? 0,
+            requestsMax: permits.groupRateMax)
+    }
+
+    /// Ranks followers. Those that lead nothing yet come first among equals: otherwise the last node to
+    /// get a group would be left to follow itself.
+    private func burden(on other: Int) -> Int {
+        guard filling == .share else { return layout.level(other) }
+        let added = max(1, source.load.follower.scaled(layout.leaderTarget, of: source.load.leader))
+        let leads = layout.nodes[other].leaderCost > layout.leaderTarget / 2
+        let cost =
+            followerCost(on: other) + excessWithoutSource(on: other) + (leads ? added : added / 2)
+        return cost.scaled(1_000, of: layout.nodes[other].weight)
+    }
+}

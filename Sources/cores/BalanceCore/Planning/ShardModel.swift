@@ -1,0 +1,105 @@
+// A shard as a row of segments between the cuts that are known.
+
+import KVBase
+
+struct ShardModel: Sendable {
+    struct Segment: Sendable {
+        /// Empty for the first of a shard.
+        var start = Bytes()
+        /// On the leader.
+        var cost: Int
+        var bytes: Int
+        /// Why finer samples would not divide it; nil if they might.
+        var obstacle: Obstacle?
+    }
+
+    /// `.none` for a shard that exists only in a forecast.
+    var id: ShardID
+    /// Gives the proportions of leader cost, follower cost and requests.
+    var mix: Load
+    var segments: [Segment]
+    var moveObstacle: Obstacle?
+    /// The last segment takes the writes of an appending writer.
+    var hasTail = false
+
+    var cost: Int { segments.reduce(0) { $0 + $1.cost } }
+
+    /// Unsplit, with a load that has been scaled to the estimate of its group.
+    init(_ shard: LoadedShard) {
+        id = shard.id
+        mix = shard.load
+        moveObstacle = shard.moveObstacle
+        segments = [
+            Segment(cost: shard.load.leader, bytes: shard.bytes, obstacle: shard.splitObstacle)
+        ]
+    }
+
+    /// `isYoung`: more samples may yet reveal cuts.
+    mutating func divide(by keys: KeyProfile, isYoung: Bool) {
+        let whole = segments[0]
+        var lower = KeyProfile.Cut(key: [], loadBelow: 0, bytesBelow: 0)
+        segments = (keys.cuts + [.init(key: [], loadBelow: 1_000, bytesBelow: 1_000)]).map { cut in
+            let load = max(0, min(1_000, cut.loadBelow) - lower.loadBelow)
+            let bytes = max(0, min(1_000, cut.bytesBelow) - lower.bytesBelow)
+            defer {
+                lower = .init(
+                    key: cut.key, loadBelow: lower.loadBelow + load,
+                    bytesBelow: lower.bytesBelow + bytes)
+            }
+            return Segment(
+                start: lower.key, cost: whole.cost.scaled(load), bytes: whole.bytes.scaled(bytes))
+        }
+        let largest = segments.indices.max { segments[$0].cost < segments[$1].cost } ?? 0
+        if whole.cost.scaled(keys.hotKeyShare) > segments[largest].cost.scaled(750) {
+            segments[largest].obstacle = .hotKey(id, share: keys.hotKeyShare)
+        } else if keys.cuts.isEmpty, !isYoung {
+            segments[0].obstacle = .indivisible(id)
+        }
+    }
+
+    /// Samples of an appending writer are out of date when they arrive: only the last cut still
+    /// separates the tail from the rest.
+    mutating func divide(tailShare: Int, at cut: KeyProfile.Cut?) {
+        segments[0].obstacle = .sequentialKeys(id)
+        // A tail that has just moved is not cut off again.
+        guard let cut, tailShare < 950, moveObstacle == nil else { return }
+        let tail = Segment(
+            start: cut.key, cost: cost.scaled(tailShare),
+            bytes: segments[0].bytes.scaled(1_000 - cut.bytesBelow), obstacle: .sequentialKeys(id))
+        segments = [Segment(cost: cost - tail.cost, bytes: segments[0].bytes - tail.bytes), tail]
+        hasTail = true
+    }
+
+    func load(of piece: Piece) -> Load {
+        var load = mix.scaled(piece.cost, of: mix.leader)
+        if hasTail { load.follower = piece.range.contains(1) ? mix.follower : 0 }
+        return load
+    }
+
+    /// What is left without the piece. The lowest part keeps the id, as in a real split.
+    func removing(_ piece: Piece) -> [ShardModel] {
+        var rest = self
+        if piece.isPartial {
+            rest.segments[piece.range.lowerBound].cost -= piece.cost
+            rest.segments[piece.range.lowerBound].bytes -= piece.bytes
+            return [rest]
+        }
+        if hasTail { (rest.mix, rest.hasTail) = (mix - load(of: piece), false) }
+        var (lower, upper) = (rest, rest)
+        lower.segments = Array(segments[..<piece.range.lowerBound])
+        upper.segments = Array(segments[piece.range.upperBound...])
+        upper.id = .none
+        return [lower, upper].filter { $0.cost > 0 }
+    }
+}
+
+/// Adjacent segments of a shard, or a part of one segment.
+struct Piece: Sendable {
+    var group: GroupID
+    /// Among the models of the group.
+    var shard: Int
+    var range: Range<Int>
+    var cost: Int
+    var bytes: Int
+    var isPartial = false
+}

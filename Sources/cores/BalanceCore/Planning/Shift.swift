@@ -1,0 +1,57 @@
+// How a step changes the cost of each node, and whether that is an improvement.
+
+struct Shift {
+    private(set) var changes: [(node: Int, cost: Int)] = []
+
+    init() {}
+
+    /// `load` leaves a group for these members.
+    init(_ load: Load, from source: Layout.Group, to members: [Int], leader: Int?) {
+        changes.reserveCapacity(2 * members.count)
+        for node in source.members {
+            add(node == source.leader ? -load.leader : -load.follower, to: node)
+        }
+        for node in members { add(node == leader ? load.leader : load.follower, to: node) }
+    }
+
+    mutating func add(_ cost: Int, to node: Int) {
+        if let index = changes.firstIndex(where: { $0.node == node }) {
+            changes[index].cost += cost
+        } else {
+            changes.append((node, cost))
+        }
+    }
+
+    subscript(node: Int) -> Int { changes.first { $0.node == node }?.cost ?? 0 }
+
+    /// By how much the weighted sum of squared levels falls. Unlike the maximum, this sum also rewards
+    /// relieving one of two equally busy nodes; and steps that all lower it cannot form a cycle.
+    func gain(in layout: Layout) -> Int {
+        changes.reduce(0) { sum, change in
+            let levels = layout.level(change.node) + layout.level(change.node, adding: change.cost)
+            return sum - change.cost.scaled(levels, of: layout.target)
+        }
+    }
+
+    /// The thousandths of this shift at which `gain` is greatest.
+    func bestShare(in layout: Layout) -> Int {
+        var (slope, curvature) = (0, 0)
+        for (node, cost) in changes {
+            slope -= cost.scaled(layout.level(node), of: layout.target)
+            curvature += cost.scaled(
+                layout.level(node, adding: cost) - layout.level(node), of: layout.target)
+        }
+        return max(0, slope.scaled(1_000, of: curvature))
+    }
+
+    /// The highest level among the nodes that get more.
+    func peak(in layout: Layout) -> Int {
+        changes.reduce(0) { $1.cost > 0 ? max($0, layout.level($1.node, adding: $1.cost)) : $0 }
+    }
+
+    /// Whether `node`, and every node that gets more, ends more than `margin` below its present level.
+    func relieves(_ node: Int, by margin: Int, in layout: Layout) -> Bool {
+        max(peak(in: layout), layout.level(node, adding: self[node])) + margin < layout.level(node)
+            && gain(in: layout) > 0
+    }
+}

@@ -1,0 +1,148 @@
+// One attempt to even out the cluster: act, wait for the reports, measure, and correct.
+
+import KVBase
+
+/// Cuts come from a few hundred samples, so the first pass misses by some percent. Later passes move
+/// only that error.
+struct Round: Sendable {
+    enum Phase: Sendable { case acting, settling, measuring }
+
+    private static let passesMax = 5
+    /// For this long a pass plans on the loads that it started with. Reports of a new load are still
+    /// rising then, and not at the same pace for all groups.
+    private static let ledgerTime = Nanoseconds.seconds(15)
+    private static let restTime = Nanoseconds.seconds(20)
+
+    let urgency: Urgency
+    private(set) var prediction: Prediction
+    private(set) var phase = Phase.acting
+    private var phaseStart: Instant
+    private var lastActivity: Instant
+    private var passes = 0
+    /// The sum of the nodes' excess over the target when the pass began, in thousandths of it.
+    private var excess = 0
+    /// By how much the pass was forecast to lower `excess`, and by shifting how much cost.
+    private var promised = (relief: 0, cost: 0)
+    private var shifted = 0
+    /// Kept for the whole round, since a measurement that starts in a pause sees no load at all.
+    private var isBursty = false
+    /// A pass that needs far more than was forecast is chasing a load that moves.
+    private var movesLeft = 0
+    private var bytesLeft = 0
+    private var ledger: LoadEstimates
+    /// The ledger holds averages of bursts, which the reports of a few minutes cannot improve.
+    private var isLedgerSlow = false
+    private var changes: [(group: GroupID, isLeader: Bool, at: Instant)] = []
+
+    init(
+        _ forecast: Forecast, urgency: Urgency, id: UInt64, _ estimates: LoadEstimates, now: Instant
+    ) {
+        self.urgency = urgency
+        prediction = Prediction(forecast, id: id, now: now)
+        (phaseStart, lastActivity, ledger) = (now, now, estimates)
+        beginPass(forecast, estimates, now: now)
+    }
+
+    mutating func observe(_ layout: Layout, now: Instant) {
+        prediction.observe(layout, now: now)
+        isBursty = isBursty || layout.isBursty
+    }
+
+    // MARK: Acting
+
+    mutating func beginPass(_ forecast: Forecast, _ estimates: LoadEstimates, now: Instant) {
+        enter(.acting, now: now)
+        passes += 1
+        excess = Self.excess(in: forecast.before)
+        promised = (
+            excess - Self.excess(in: forecast.after), forecast.moves.reduce(0) { $0 + $1.cost }
+        )
+        shifted = 0
+        movesLeft = 3 * forecast.moves.count + 8
+        bytesLeft = 2 * forecast.bytes + (1 << 20)
+        ledger = estimates
+        isLedgerSlow = forecast.before.isBursty
+        changes = []
+    }
+
+    var mayAct: Bool { phase == .acting && movesLeft > 0 && bytesLeft > 0 }
+
+    func ledger(now: Instant) -> LoadEstimates? {
+        now - phaseStart < Self.ledgerTime * (isLedgerSlow ? 40 : 1) ? ledger : nil
+    }
+
+    /// Keeps the planner from reacting to figures that the round itself has just disturbed.
+    func restrict(_ layout: inout Layout, _ catalog: inout ShardCatalog, now: Instant) {
+        for change in changes where now - change.at < Self.restTime {
+            layout.update(change.group) {
+                ($0.mayTransferLeader, $0.mayMoveReplica) = (false, false)
+            }
+            if !change.isLeader { catalog.resting.insert(change.group) }
+        }
+    }
+
+    mutating func note(_ move: Move, now: Instant) {
+        // The meter credits past appends to the part that stays.
+        if move.cutsTail, let piece = move.piece { rest(piece.group, now: now) }
+        // Whole shards are limited by their bytes: the forecast cannot count those that no report names.
+        switch move.executable[0].action {
+        case .moveShard: break
+        default: movesLeft -= 1
+        }
+        if move.refinement == nil { shifted += move.cost }
+        bytesLeft -= move.executable.reduce(0) { $0 + $1.bytes }
+    }
+
+    /// The group's reports will be wrong for a while.
+    private mutating func rest(_ group: GroupID, now: Instant) {
+        changes.append((group, false, now))
+    }
+
+    mutating func note(_ outcome: RunningMoves.Outcome, now: Instant) {
+        lastActivity = now
+        changes.removeAll { now - $0.at >= Self.restTime }
+        if let receiver = outcome.receiver {
+            ledger.move(outcome.step.load, from: outcome.step.group, to: receiver, now: now)
+            prediction.noteExchange(between: [outcome.step.group, receiver])
+            rest(receiver, now: now)
+        } else if outcome.step.action.shard == nil {
+            changes.append((outcome.step.group, true, now))
+        }
+    }
+
+    /// Nothing runs and nothing could start. `isWaiting`: that may change with the next reports.
+    mutating func idle(isWaiting: Bool, now: Instant) {
+        let patience: Nanoseconds = isBursty ? .seconds(40) : .seconds(10)
+        if !isWaiting || now - lastActivity >= patience { phase = .settling }
+    }
+
+    // MARK: Measuring
+
+    func hasSettled(now: Instant) -> Bool { now - lastActivity >= LoadEstimates.lag + .seconds(2) }
+
+    mutating func enter(_ phase: Phase, now: Instant) {
+        (self.phase, phaseStart, lastActivity) = (phase, now, now)
+    }
+
+    /// Few requests, and bursts, take longer to measure, unless the result is plain anyway.
+    func isMeasured(_ layout: Layout, now: Instant) -> Bool {
+        let isPrecise = layout.eligible.allSatisfy {
+            layout.nodes[$0].error <= max(layout.level($0), layout.target) / 50
+        }
+        let isPlain = !layout.nodes(above: 1_250, errors: 4).isEmpty
+        let seconds: UInt64 = isBursty ? 64 : isPrecise || isPlain || urgency == .light ? 4 : 60
+        return now - phaseStart >= .seconds(seconds)
+    }
+
+    /// Whether the last pass brought enough to justify another.
+    func deservesAnotherPass(_ layout: Layout) -> Bool {
+        let due = promised.relief.scaled(min(shifted, promised.cost), of: promised.cost)
+        return passes < Self.passesMax && shifted > 0 && excess - Self.excess(in: layout) > due / 3
+            && !prediction.hasLoadFallen(in: layout)
+    }
+
+    private static func excess(in layout: Layout) -> Int {
+        layout.eligible.reduce(0) { $0 + max(0, layout.level($1) - layout.target) }.scaled(
+            1_000, of: layout.target)
+    }
+}

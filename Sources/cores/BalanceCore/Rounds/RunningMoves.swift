@@ -1,0 +1,129 @@
+// Follows moves step by step. A step's outcome is read from the cluster, so no notification can be lost.
+
+import KVBase
+
+struct RunningMoves: Sendable {
+    /// A step that shows no trace for this long has failed.
+    private static let patience = Nanoseconds.seconds(3)
+
+    struct Outcome {
+        var step: BalanceStep
+        var bytes: Int
+        var succeeded: Bool
+        /// The group that got a shard.
+        var receiver: GroupID?
+    }
+
+    private struct Entry: Sendable {
+        var node: NodeLoad
+        /// The first is under way if `started` is set.
+        var steps: [PlannedStep]
+        var started: BalanceStep?
+        var lastSeen = Instant.origin
+        /// Of the step's shard, when it started.
+        var epoch: Epoch?
+        /// A group that the step forms has a greater id.
+        var lastGroup = GroupID.none
+    }
+
+    private var entries: [Entry] = []
+
+    var isEmpty: Bool { entries.isEmpty }
+    var steps: [PlannedStep] { entries.flatMap(\.steps) }
+
+    /// The groups between which a shard is on its way.
+    func exchanging(in snapshot: LoadSnapshot) -> Set<GroupID> {
+        Set(
+            entries.flatMap { entry -> [GroupID] in
+                guard entry.steps[0].destination != nil else { return [] }
+                return [entry.steps[0].group, Self.receiver(of: entry, in: snapshot)?.id].compactMap
+                { $0 }
+            })
+    }
+
+    mutating func add(_ move: Move) {
+        entries.append(Entry(node: move.node, steps: move.executable))
+    }
+
+    /// Drops the rest of the step's move too.
+    mutating func cancel(_ step: BalanceStep) {
+        entries.removeAll { $0.started?.action == step.action }
+    }
+
+    /// Starts the next step of every move that has none under way, unless `describe` withholds it.
+    mutating func start(
+        _ snapshot: LoadSnapshot, _ shards: any ShardSource, now: Instant,
+        describe: (PlannedStep, NodeLoad) -> BalanceStep?
+    ) -> [BalanceStep] {
+        var started: [BalanceStep] = []
+        for index in entries.indices where entries[index].started == nil {
+            let planned = entries[index].steps[0]
+            guard let step = describe(planned, entries[index].node) else { continue }
+            entries[index].started = step
+            entries[index].lastSeen = now
+            entries[index].epoch = Self.epoch(of: planned, in: shards)
+            entries[index].lastGroup = snapshot.groups.last?.id ?? .none
+            started.append(step)
+        }
+        entries.removeAll { $0.started == nil }
+        return started
+    }
+
+    /// Removes the steps that have ended.
+    mutating func collect(_ snapshot: LoadSnapshot, _ shards: any ShardSource, now: Instant)
+        -> [Outcome]
+    {
+        var outcomes: [Outcome] = []
+        for (index, entry) in entries.enumerated() {
+            guard let step = entry.started else { continue }
+            let group = snapshot.groups.first { $0.id == step.group }
+            if group?.isBusy == true {
+                entries[index].lastSeen = now
+                continue
+            }
+            let succeeded = group.map { Self.isDone(entry, in: $0, shards) } ?? false
+            guard succeeded || now - entry.lastSeen >= Self.patience else { continue }
+            outcomes.append(
+                Outcome(
+                    step: step, bytes: entry.steps[0].bytes, succeeded: succeeded,
+                    receiver: succeeded ? Self.receiver(of: entry, in: snapshot)?.id : nil))
+            entries[index].started = nil
+            // A moved replica may have been elected without our help.
+            entries[index].steps = entry.steps.dropFirst().filter {
+                succeeded && $0.action != .transferLeader(step.group, to: group?.leader ?? .none)
+            }
+        }
+        entries.removeAll { $0.steps.isEmpty }
+        return outcomes
+    }
+
+    private static func isDone(
+        _ entry: Entry, in group: LoadSnapshot.Group, _ shards: any ShardSource
+    ) -> Bool {
+        switch entry.steps[0].action {
+        case .transferLeader(_, let to): group.leader == to
+        case .moveReplica(_, _, let to): group.members.contains(to) && group.leader != nil
+        case .moveShard: epoch(of: entry.steps[0], in: shards) == nil
+        case .split, .splitAndMove:
+            epoch(of: entry.steps[0], in: shards).map { $0 != entry.epoch } ?? true
+        }
+    }
+
+    private static func epoch(of step: PlannedStep, in shards: any ShardSource) -> Epoch? {
+        step.action.shard.flatMap { id in shards.shards(in: step.group).first { $0.id == id }?.epoch
+        }
+    }
+
+    private static func receiver(of entry: Entry, in snapshot: LoadSnapshot) -> LoadSnapshot.Group?
+    {
+        switch entry.steps[0].destination {
+        case nil: return nil
+        case .group(let id): return snapshot.groups.first { $0.id == id }
+        case .newGroup(let members, let leader):
+            let formed = snapshot.groups.filter {
+                $0.id > entry.lastGroup && $0.members.sorted() == members.sorted()
+            }
+            return formed.first { $0.leader == leader } ?? formed.first
+        }
+    }
+}

@@ -1,0 +1,30 @@
+// Repeats a fruitless search less and less often, so that an overload without remedy costs little.
+
+import KVBase
+
+struct SearchPacer: Sendable {
+    private static let pauseMax = Nanoseconds.seconds(15)
+
+    private struct Subject: Equatable, Sendable {
+        var cases: Int
+        var nodes: Int
+        var modes: [BalancePolicy.Mode]
+        var budget: Int
+    }
+
+    private var subject: Subject?
+    private var since = Instant.origin
+    private var next = Instant.origin
+
+    /// Starts over when there is more to search for, or when nodes or settings have changed.
+    mutating func isDue(cases: Int, _ layout: Layout, _ policy: BalancePolicy, now: Instant) -> Bool
+    {
+        let present = Subject(
+            cases: cases, nodes: layout.eligible.count, modes: [policy.relief, policy.rebalance],
+            budget: policy.budget)
+        if present != subject { (subject, since, next) = (present, now, now) }
+        guard cases > 0, now >= next else { return false }
+        next = now + min(Self.pauseMax, Nanoseconds((now - since).count / 4) + .milliseconds(500))
+        return true
+    }
+}

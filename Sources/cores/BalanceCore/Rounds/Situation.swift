@@ -1,0 +1,65 @@
+// Everything that one evaluation plans from.
+
+import KVBase
+
+struct Situation {
+    /// As it will be when the running moves have ended.
+    var layout: Layout
+    var catalog: ShardCatalog
+    let policy: BalancePolicy
+    let bytesLeft: Int
+
+    func forecast(_ urgency: Urgency, modes: [BalancePolicy.Mode] = [.auto], bytes: Int? = nil)
+        -> Forecast
+    {
+        Forecast(
+            layout, catalog,
+            urgency.permits(.forecast, policy, modes: modes, bytes: bytes ?? bytesLeft))
+    }
+
+    /// The moves that can start now, and whether others may follow once reports, groups or slots allow.
+    func nextMoves(_ urgency: Urgency, modes: [BalancePolicy.Mode] = [.auto]) -> (
+        moves: [Move], isWaiting: Bool
+    ) {
+        var planner = Planner(
+            layout, catalog, urgency.permits(.next, policy, modes: modes, bytes: bytesLeft))
+        let planned = planner.plan()
+        var (shardSlots, replicaSlots) = (policy.shardSlots, policy.replicaSlots)
+        let moves = planned.filter { move in
+            if move.piece != nil {
+                shardSlots -= 1
+                return shardSlots >= 0
+            }
+            guard case .moveReplica = move.steps[0].action else { return true }
+            replicaSlots -= 1
+            return replicaSlots >= 0
+        }
+        return (
+            moves, planner.isBlocked || planner.catalog.awaitsReports || moves.count < planned.count
+        )
+    }
+
+    /// What prevents relief of each node: the first limit whose removal would allow it, or else what
+    /// is in its shards. Nil for a node that only has to wait.
+    func obstacles(on nodes: [Int], backoff: Instant?) -> [Obstacle?] {
+        guard !nodes.isEmpty else { return [] }
+        let unlimited = forecast(.busy, modes: [.auto, .propose, .off], bytes: .max)
+        var limits: [(without: Forecast, obstacle: Obstacle?)] = []
+        if nodes.contains(where: unlimited.relieves) {
+            limits = [
+                (forecast(.busy), backoff.map { .backoff(until: $0) }),
+                (forecast(.busy, bytes: .max), .budget),
+                (forecast(.busy, modes: [.auto, .propose], bytes: .max), .awaitingApproval),
+                (unlimited, .modeOff),
+            ]
+        }
+        var planner = Planner(layout, catalog, Permits(horizon: .forecast))
+        return nodes.map { node in
+            if let limit = limits.first(where: { $0.without.relieves(node) }) {
+                return limit.obstacle
+            }
+            return layout.level(node) > layout.target.scaled(Thresholds.start)
+                ? planner.obstacle(on: node) : .allNodesBusy
+        }
+    }
+}

@@ -1,0 +1,94 @@
+// Since when each node has been above the others, and what that justifies.
+
+import KVBase
+
+enum Urgency: Comparable, Sendable {
+    /// Worth leader transfers only.
+    case light
+    /// Worth copies, under the mode `rebalance`.
+    case moderate
+    /// Worth copies, under the mode `relief`.
+    case busy
+
+    /// The kinds of step whose mode is among `modes`.
+    func permits(
+        _ horizon: Permits.Horizon, _ policy: BalancePolicy, modes: [BalancePolicy.Mode] = [.auto],
+        bytes: Int
+    ) -> Permits {
+        let rebalances = modes.contains(policy.rebalance)
+        return Permits(
+            horizon: horizon, leaders: rebalances, replicas: rebalances && self != .light,
+            shards: self == .busy ? modes.contains(policy.relief) : rebalances && self != .light,
+            splits: modes.contains(policy.relief) || policy.relief == .auto,
+            bytes: bytes, groupRateMax: policy.groupRateMax ?? .max)
+    }
+}
+
+struct Triggers: Sendable {
+    private static let transferSustain = Nanoseconds.seconds(4)
+    private static let reliefSustain = Nanoseconds.seconds(6)
+    /// The mean of bursts ripples, so a small excess must outlast a burst and its pause.
+    private static let burstSustain = Nanoseconds.seconds(45)
+    /// An overload is reported once balancing has had its chance.
+    private static let overloadSustain = Nanoseconds.seconds(10)
+
+    private struct Since: Sendable {
+        var uneven: Instant?
+        var moderate: Instant?
+        var busy: Instant?
+        var overloaded: Instant?
+    }
+
+    private var nodes: [NodeID: Since] = [:]
+
+    mutating func observe(_ layout: Layout, _ policy: BalancePolicy, now: Instant) {
+        let uneven = Set(layout.nodes(above: Thresholds.start, errors: 2))
+        var present: [NodeID: Since] = [:]
+        for node in layout.eligible {
+            let (level, cpu) = (layout.level(node), layout.nodes[node].facts.cpu ?? 0)
+            let (isUneven, isSaturated) = (uneven.contains(node), cpu >= Thresholds.saturatedCPU)
+            guard isUneven || isSaturated else { continue }
+            let isBusy = isUneven && (level >= policy.busyCost || cpu >= Thresholds.busyCPU)
+            let isModerate = isUneven && level >= policy.busyCost.scaled(Thresholds.moderate)
+            let old = nodes[layout.id(node)] ?? Since()
+            present[layout.id(node)] = Since(
+                uneven: isUneven ? old.uneven ?? now : nil,
+                moderate: isModerate ? old.moderate ?? now : nil,
+                busy: isBusy ? old.busy ?? now : nil,
+                overloaded: isSaturated || isBusy && level > layout.target.scaled(1_200)
+                    ? old.overloaded ?? now : nil)
+        }
+        nodes = present
+    }
+
+    /// The nodes that have waited long enough for steps of this urgency. The more `bytes` the relief
+    /// would copy, the surer it must be that the load stays.
+    func due(
+        _ urgency: Urgency, bytes: Int = 0, _ layout: Layout, _ policy: BalancePolicy, now: Instant
+    ) -> [Int] {
+        guard !nodes.isEmpty else { return [] }
+        let relief =
+            policy.reliefSustain ?? Self.reliefSustain + .seconds(UInt64(min(15, bytes >> 30)))
+        return layout.eligible.filter { node in
+            guard let since = nodes[layout.id(node)] else { return false }
+            let (start, sustain) =
+                switch urgency {
+                case .light: (since.uneven, Self.transferSustain)
+                case .moderate: (since.moderate, policy.rebalanceSustain)
+                case .busy: (since.busy, relief)
+                }
+            let ripples = layout.nodes[node].isBursty && layout.level(node) < 2 * layout.target
+            return start.map { now - $0 >= max(sustain, ripples ? Self.burstSustain : .zero) }
+                ?? false
+        }
+    }
+
+    /// Whether copies for the node are due or approaching.
+    func mayCopy(for node: NodeID) -> Bool {
+        nodes[node].map { $0.moderate != nil || $0.busy != nil } ?? false
+    }
+
+    func overloadedSince(_ node: NodeID, now: Instant) -> Instant? {
+        nodes[node]?.overloaded.flatMap { now - $0 >= Self.overloadSustain ? $0 : nil }
+    }
+}
