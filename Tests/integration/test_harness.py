@@ -106,11 +106,12 @@ def test_a_fixture_is_tuned_by_the_markers_of_its_scope(run_pytest):
         def own(): return current()
         @pytest.mark.timing
         @pytest.mark.rules("repair")
+        @pytest.mark.gray_detection
         def test_marked(shared, own):
-            assert shared == Tuning(("rebalance",), real_timers=False, real_syncs=False)
+            assert shared == Tuning(("rebalance",), real_timers=False, real_syncs=False, gray_detection=False)
             assert own == current() == Tuning(("repair", "rebalance"), real_timers=True)
         @pytest.mark.long
-        def test_long(own): assert own == Tuning()
+        def test_long(own): assert own == Tuning(gray_detection=False)
     """, "-m", "")
     assert outcomes(result) == {"marked": "PASSED", "long": "PASSED"}, result.stdout
 

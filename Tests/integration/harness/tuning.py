@@ -3,7 +3,8 @@
 Several clusters share a few cores, so a healthy daemon can miss a sub-second timer, and a slow test can run into a
 repair or an automatic split. By default a playground therefore gets relaxed timers, no disk syncs and no rules; the
 markers in pytest.ini restore them. A fixture follows the markers of its own scope: a module's shared cluster follows
-`pytestmark`. Clusters in network namespaces exist to test failure detection, and are never tuned.
+`pytestmark`. Clusters in network namespaces exist to test failure detection, and keep all but
+gray failure detection.
 """
 
 import os
@@ -15,6 +16,8 @@ import pytest
 
 #: The other rules start nothing unless a test lowers their thresholds.
 RULES = ("repair", "split.hot", "rebalance")
+#: A test that fails a node again and again would have to wait out its probation.
+NO_GRAY_DETECTION = {"KVCONTROLLERD_GRAY_DETECTION": "off"}
 NO_SYNC = next(Path("/usr/lib").glob(f"{platform.machine()}-*/libeatmydata.so"), None)
 
 
@@ -25,6 +28,7 @@ class Tuning:
     rules: tuple[str, ...] = RULES
     real_timers: bool = True
     real_syncs: bool = True
+    gray_detection: bool = True
 
     @property
     def environment(self) -> dict[str, str]:
@@ -37,6 +41,8 @@ class Tuning:
         # Data is not lost without it: the page cache survives kill -9. `make sanitize` has a preload of its own.
         if not self.real_syncs and NO_SYNC and "LD_PRELOAD" not in os.environ:
             settings["LD_PRELOAD"] = str(NO_SYNC)
+        if not self.gray_detection:
+            settings |= NO_GRAY_DETECTION
         if "repair" not in self.rules:
             # Postponed rather than off, which `kvctl doctor` would report.
             settings |= {"KVCONTROLLERD_REPAIR_AFTER": "10m", "KVCONTROLLERD_ILL_AFTER": "10m"}
@@ -61,14 +67,17 @@ def pytest_addoption(parser):
 
 
 def _of(node) -> Tuning:
-    if node.get_closest_marker("long") or node.config.getoption("untuned"):
+    if node.config.getoption("untuned"):
         return Tuning()
+    gray_detection = node.get_closest_marker("gray_detection") is not None
+    if node.get_closest_marker("long"):
+        return Tuning(gray_detection=gray_detection)
     rules = tuple(rule for marker in node.iter_markers("rules") for rule in marker.args or RULES)
     if unknown := set(rules) - set(RULES):
         raise ValueError(f"unknown rules {sorted(unknown)}; there are {', '.join(RULES)}")
     markers = {marker.name for marker in node.iter_markers()}
     real_timers = bool(markers & {"real_timers", "timing"})
-    return Tuning(rules, real_timers, real_syncs=real_timers or "real_syncs" in markers)
+    return Tuning(rules, real_timers, real_syncs=real_timers or "real_syncs" in markers, gray_detection=gray_detection)
 
 
 def _apply(node):

@@ -236,6 +236,26 @@ private final class GrayCluster {
         #expect(cluster.leaders == [1, 3, 1], cluster.log)
     }
 
+    @Test func leadersReturnOnlyAfterTheProbation() {
+        var options = ClusterSimulation.Options()
+        options.settings.groupsInitial = 6
+        let simulation = ClusterSimulation(seed: 1, options)
+        for _ in 0..<2 {
+            simulation.run(for: .seconds(4))
+            simulation.crash(node: 0)
+            simulation.run(for: .seconds(1))
+            simulation.start(node: 0)
+        }
+        simulation.run(for: .seconds(5))
+        let changes = simulation.controller?.leaderChangeCount
+        simulation.run(for: .seconds(50))
+        #expect(simulation.nodes[0].leads.isEmpty)
+        // The two other nodes may even out their leaders.
+        #expect((simulation.controller?.leaderChangeCount ?? 0) <= (changes ?? 0) + 1)
+        simulation.run(for: .seconds(30))
+        #expect(simulation.nodes[0].leads.count == 2)
+    }
+
     @Test func plannedRestartsDoNotCount() throws {
         let cluster = try GrayCluster()
         for _ in 0..<3 { cluster.restart([3], isClean: true) }

@@ -39,6 +39,8 @@ public struct Probation: Sendable {
     private var term = Nanoseconds.zero
 
     public var isActive: Bool { end != nil }
+    /// Whether the node failed again during or after its first term.
+    public var isRepeated: Bool { term > Self.firstTerm }
     var score: UInt64 { 3 * crashes + 2 * interruptions }
     /// Whether `advance` has nothing to do.
     var isIdle: Bool { pending == nil && score == 0 }

@@ -10,7 +10,7 @@ extension FindingView {
         let name = node.record.name
         let isToBeReplaced = node.probation.isReplacementDue && node.replicas > 0
         return FindingView(
-            code: "RK035", severity: "warning",
+            code: "RK035", severity: node.probation.isRepeated ? "warning" : "notice",
             text: "\(name) is on probation after \(node.probation.summary): it gets no leaders"
                 + (isToBeReplaced ? ", and its replicas are due for replacement" : ""),
             advice: "look for the cause in its log; once that is fixed: "
