@@ -38,17 +38,19 @@ extension SimulatedFleet {
     mutating func heartbeat(of place: Int, shards: [ShardReport]) -> NodeHeartbeat {
         nodes[place].sequence += 1
         let node = nodes[place]
-        let led = node.replicas.elements.compactMap { held in
-            groups[held.group]?.leader == held.replica ? held.group : nil
-        }
         let disks = disks(of: place)
-        let silent = led.flatMap { id in
-            (groups[id]?.voters ?? []).filter { !isLive($0.node) }.map(\.replica)
+        let replicas = reports(of: place)
+        let led = replicas.filter { $0.role == .leader }.map(\.group)
+        var silent: [ReplicaID] = []
+        for id in led {
+            for voter in groups[id]?.voters ?? [] where !isLive(voter.node) {
+                silent.append(voter.replica)
+            }
         }
         return NodeHeartbeat(
             node: node.id, incarnation: node.connection.number, sequence: node.sequence,
             mapRevision: .none, loopDelay: .zero, disks: disks,
-            replicas: reports(of: place), shards: shards + (traffic?.takeSizes(of: led) ?? []),
+            replicas: replicas, shards: shards + (traffic?.takeSizes(of: led) ?? []),
             load: traffic?.load(of: node.id, leading: led), copies: copies(into: led),
             digests: digests(of: place),
             silentFollowers: silent)
@@ -60,7 +62,8 @@ extension SimulatedFleet {
 
     /// What a node says of its replicas.
     public func reports(of place: Int) -> [ReplicaReport] {
-        nodes[place].replicas.elements.map { held in
+        // Capturing `self` would copy the whole fleet for each heartbeat.
+        nodes[place].replicas.elements.map { [groups, now] held in
             let group = groups[held.group]
             let learner = group?.learners.first { $0.place.replica == held.replica }
             let isVoter = group?.voters.contains { $0.replica == held.replica } ?? false
@@ -75,12 +78,12 @@ extension SimulatedFleet {
                 state: learner == nil || isWhole ? .active : .restoring, term: term,
                 lastTerm: isWhole ? term : .none, lastIndex: last, commit: last, applied: last,
                 leader: group?.leader ?? .none, isServing: leads,
-                members: leads ? members(of: held.group) : [])
+                members: leads ? Self.members(of: group, now: now) : [])
         }
     }
 
-    private func members(of id: GroupID) -> [MemberReport] {
-        guard let group = groups[id] else { return [] }
+    private static func members(of group: SimulatedGroup?, now: Instant) -> [MemberReport] {
+        guard let group else { return [] }
         return group.voters.map {
             MemberReport(
                 replica: $0.replica, role: .voter, match: group.index, snapshotBytes: nil)
@@ -95,7 +98,7 @@ extension SimulatedFleet {
     }
 
     private func digests(of place: Int) -> [ShardDigest] {
-        nodes[place].replicas.elements.flatMap { held in
+        nodes[place].replicas.elements.flatMap { [groups] held in
             (groups[held.group]?.digests ?? []).map { digest in
                 var own = digest
                 own.replica = held.replica

@@ -30,6 +30,7 @@ import Testing
         copy.members[0].heartbeat.load = LoadReport(
             groups: [], shards: [],
             heat: [ShardHeat(shard: ShardID(1), heat: Heat(reads: 1))])
+        copy.members[0].heartbeat.load?.vitals = NodeVitals()
         copy.members[0].heartbeat.backup = BackupReport()
         copy.members[0].heartbeat.replicas[0].shortage = SpaceShortage(
             neededBytes: 2, availableBytes: 1)

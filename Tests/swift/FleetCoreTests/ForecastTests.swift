@@ -6,6 +6,8 @@ import Testing
 @testable import FleetCore
 
 @Suite struct ForecastTests {
+    private static let rated = [Question.Setting(name: "split.rate", value: "2000")]
+
     private func ask(
         _ copy: ClusterCopy, _ body: (inout Question) -> Void
     ) throws -> Forecast {
@@ -145,10 +147,16 @@ import Testing
         var copy = SampleCluster.copy(of: fleet)
         let count = fleet.controller.shards.count(in: GroupID(1))
         SampleCluster.burden(&copy, fleet, GroupID(1), requests: UInt32(1_600 / count))
-        let calm = try ask(copy) { $0.load = [.init(percent: 110)] }
+        let calm = try ask(copy) {
+            $0.settings = Self.rated
+            $0.load = [.init(percent: 110)]
+        }
         #expect(!calm.advice.contains { $0.verb == "move" })
 
-        let doubled = try ask(copy) { $0.load = [.init(table: "table-0", percent: 200)] }
+        let doubled = try ask(copy) {
+            $0.settings = Self.rated
+            $0.load = [.init(table: "table-0", percent: 200)]
+        }
         let move = try #require(doubled.advice.first)
         #expect(move.verb == "move" && move.table == "table-0")
         #expect(move.reason.contains("rated 2,000"))
@@ -164,6 +172,7 @@ import Testing
         SampleCluster.burden(&copy, fleet, GroupID(1), requests: UInt32(1_600 / count))
         let day: UInt64 = 86_400
         let forecast = try ask(copy) { question in
+            question.settings = Self.rated
             question.load = [.init(percent: 300)]
             question.seconds = 80 * day
         }
@@ -171,6 +180,18 @@ import Testing
         let days = (first.at - SampleCluster.madeAt) / 1_000 / day
         #expect((9...12).contains(days), "\(first)")
         #expect(forecast.until == SampleCluster.madeAt + 80 * day * 1_000)
+        #expect(forecast.limit == nil)
+    }
+
+    /// The same few requests are left alone while they are cheap.
+    @Test(arguments: [0, 200_000] as [UInt64])
+    func costlyRequestsAreSpreadWithDefaultSettings(listed: UInt64) throws {
+        let fleet = SampleCluster.fleet()
+        var copy = SampleCluster.copy(of: fleet)
+        SampleCluster.burden(&copy, fleet, GroupID(1), requests: 10, listed: listed)
+        let forecast = try ask(copy) { $0.load = [.init(percent: 110)] }
+        let busiest = forecast.nodes.compactMap { $0.after?.operations }.max()
+        #expect(busiest == (listed == 0 ? 44 : 22), "\(forecast.events)")
         #expect(forecast.limit == nil)
     }
 

@@ -37,8 +37,9 @@ enum SampleCluster {
     /// Requests per second and bytes of each shard of a group.
     static func burden(
         _ copy: inout ClusterCopy, _ fleet: SimulatedFleet, _ group: GroupID, requests: UInt32,
-        bytes: UInt64 = 0
+        bytes: UInt64 = 0, listed: UInt64 = 0
     ) {
+        let cost = LoadCost(reads: UInt64(requests), writes: 0, listed: listed)
         let shards = fleet.controller.shards.elements.filter { $0.group == group }
         for place in copy.members.indices {
             let leads = copy.members[place].heartbeat.replicas.contains {
@@ -48,9 +49,11 @@ enum SampleCluster {
             var load = copy.members[place].heartbeat.load ?? LoadReport(groups: [], shards: [])
             load.groups.removeAll { $0.group == group }
             load.groups.append(
-                GroupLoad(group: group, reads: requests * UInt32(shards.count), writes: 0))
+                GroupLoad(
+                    group: group, reads: requests * UInt32(shards.count), writes: 0,
+                    cost: shards.reduce(LoadCost.zero) { sum, _ in sum + cost }))
             load.shards += shards.map {
-                ShardLoad(shard: $0.id, epoch: $0.epoch, reads: requests, writes: 0)
+                ShardLoad(shard: $0.id, epoch: $0.epoch, reads: requests, writes: 0, cost: cost)
             }
             copy.members[place].heartbeat.load = load
             copy.members[place].heartbeat.shards += shards.map {
