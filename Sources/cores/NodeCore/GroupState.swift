@@ -71,6 +71,7 @@ public struct GroupState: Sendable {
         case .dropShard(let shard): effect.garbage = try drop(shard)
         case .shard(let command): effect = try apply(command, sequencer: sequencer)
         case .ingested(let range): effect = try apply(range.advance, sequencer: sequencer)
+        case .resync: break
         }
         return effect
     }

@@ -11,6 +11,8 @@ public enum LogCommand: Hashable, Sendable {
     case dropShard(Shard)
     case shard(ShardCommand)
     case ingested(IngestedRange)
+    /// All other replicas replace their records by those of this one.
+    case resync(reference: ReplicaID)
 
     /// Codes in `OperationForm`, behind those of clients.
     enum Code: UInt8 {
@@ -18,6 +20,7 @@ public enum LogCommand: Hashable, Sendable {
         case dropShard = 17
         case shard = 18
         case ingested = 21
+        case resync = 22
     }
 
     /// `count`: without the header.
@@ -62,6 +65,10 @@ public enum LogCommand: Hashable, Sendable {
             try Self.require(.sixth, at: level)
             (code, id, epoch) = (.ingested, range.shard, range.epoch)
             range.encode(into: &value)
+        case .resync(let reference):
+            try Self.require(.sixth, at: level)
+            (code, id, epoch) = (.resync, .none, .none)
+            value.write(reference)
         }
         try Self.check(value.count, at: level)
         var writer = ByteWriter(reserving: OperationForm.headerByteCount + value.count)
@@ -82,6 +89,7 @@ public enum LogCommand: Hashable, Sendable {
         case .createShard: self = .createShard(try OwnedShard(from: &reader))
         case .dropShard: self = .dropShard(try OwnedShard(from: &reader).shard)
         case .ingested: self = .ingested(try IngestedRange(from: &reader))
+        case .resync: self = .resync(reference: try reader.read())
         case .shard: self = .shard(try ShardCommand(from: &reader))
         }
     }

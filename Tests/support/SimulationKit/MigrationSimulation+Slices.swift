@@ -111,6 +111,8 @@ extension MigrationSimulation {
             if let summary {
                 one.core.didPull(blocks, summary)
             } else {
+                // Some leaders give up on slices, as they do when the source was revived.
+                if one.id % 8 == 0 { one.core.didExhaustSources() }
                 one.core.didFailToPull(retryAt: instant)
             }
         case .checkpointed(let id):

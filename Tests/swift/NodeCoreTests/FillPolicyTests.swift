@@ -111,6 +111,54 @@ struct FillPolicyTests {
         #expect(sources(trusted: [1, 2, 3, 5]) == [3, 2, 1])
     }
 
+    @Test func aLeaderThatIsBeingReplacedIsTheLastResort() {
+        var sources = FillSources()
+        let chosen = (UInt64(0)...3).map { second in
+            let now = Instant.origin + .seconds(second)
+            sources.didFail(NodeID(2), after: .zero, now: now)
+            return sources.choose(
+                from: [NodeID(2), NodeID(1)], staysWithLast: false, avoidsLeader: true, now: now)
+        }
+        #expect(chosen == [nil, nil, nil, NodeID(1)])
+    }
+
+    @Test func suspectVotersTakeTurns() {
+        var turns = ResyncTurns()
+        func admits(
+            _ id: UInt32, of count: UInt32 = 3, majority: Bool = true, at second: UInt64 = 0
+        ) -> Bool {
+            let voters = (1...count).map { Member(replica: ReplicaID($0), node: NodeID($0)) }
+            return turns.admit(
+                ReplicaID(id), in: Membership(voters: voters), hasMajority: majority,
+                now: .origin + .seconds(second))
+        }
+        #expect(!admits(2, majority: false))
+        #expect(admits(2, of: 2, majority: false))
+        #expect(admits(4, majority: false), "a learner")
+        #expect(admits(2, at: 10))
+        #expect(!admits(3, at: 20))
+        #expect(admits(3, at: 30))
+        turns.didFinish(ReplicaID(3))
+        #expect(admits(2, at: 30))
+    }
+
+    @Test func onlyUsableRecordsFulfilALease() {
+        var (order, lease) = (FillOrder(), FillLease())
+        lease.floor = LogIndex(5)
+        let applied = LogPosition(index: LogIndex(5), term: Term(1))
+        func answer(_ usable: LogPosition?) -> LogPosition? {
+            order.receive(lease, from: NodeID(1), usable: usable, now: .origin)
+        }
+        #expect(answer(nil) == nil)
+        order.expire(usable: nil, isLeader: false, now: .origin + .seconds(10))
+        #expect(order.needsCopy(at: applied, applied: applied))
+        order.expire(usable: nil, isLeader: false, now: .origin + .seconds(11))
+        #expect(!order.needsCopy(at: applied, applied: applied))
+        #expect(answer(applied) == applied)
+        #expect(answer(nil) == applied, "a late repetition")
+        #expect(order.current == nil)
+    }
+
     @Test func aFailedSourceIsAvoidedWhileThereAreOthers() {
         let nodes = [NodeID(1), NodeID(2)]
         var sources = FillSources()

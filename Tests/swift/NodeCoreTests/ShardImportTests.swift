@@ -28,10 +28,14 @@ private struct Importer {
     var core = ShardImport<UInt8>(
         OwnedShard(
             shard: shard, partitioning: .range,
-            phase: .importing(from: .group(GroupID(1)), floor: .zero, cursor: [0])),
+            phase: .importing(
+                from: .group(GroupID(1)), floor: Sequencer(time: 1, counter: 0, node: NodeID(1)),
+                cursor: [0])),
         since: .zero, loggedBytesMax: 10)
     var records: UInt8 = 100
     var sliceBytes = 20
+    var refusesSlicesFrom = UInt8.max
+    var cursor = at(0)
     var now = Instant.origin
     var checkpoints = 0
     var ingested: [UInt8] = []
@@ -51,7 +55,7 @@ private struct Importer {
 
     mutating func run(_ role: ImportContext.Role = .follower(awaits: nil, term: Term(1))) {
         let context = ImportContext(
-            role: role, cursor: at(0), applied: LogIndex(3), hasRoom: true, sliceBytes: sliceBytes,
+            role: role, cursor: cursor, applied: LogIndex(3), hasRoom: true, sliceBytes: sliceBytes,
             now: now)
         for _ in 0..<200 {
             for action in core.poll(context) { perform(action) }
@@ -60,6 +64,9 @@ private struct Importer {
 
     private mutating func perform(_ action: ShardImport<UInt8>.Action) {
         switch action {
+        case .pull(let query) where query.from[0] >= refusesSlicesFrom && !query.isForLog:
+            core.didExhaustSources()
+            core.didFailToPull(retryAt: now)
         case .pull(let query):
             let next = query.from[0] + 1
             var summary = SliceSummary(end: next < records ? at(next) : .end)
@@ -88,6 +95,59 @@ struct ShardImportTests {
         #expect(leader.logged == [0])
         #expect(leader.checkpoints == 0)
         #expect(leader.lease == nil)
+    }
+
+    @Test func aLeaderLogsWhatItsSourceRefusesAsSlices() {
+        var leader = Importer(sliceBytes: 1, refusesSlicesFrom: 1)
+        leader.lead()
+        #expect(leader.logged.isEmpty, "the cursor has yet to pass the slice")
+        for key: UInt8 in 1...3 {
+            leader.cursor = at(key)
+            leader.core.didSettleProposal()
+            leader.lead()
+        }
+        #expect(leader.logged == [1, 2, 3])
+        leader.run(.follower(awaits: advance(3, 5), term: Term(2)))
+        #expect(leader.ingested == [0], "a follower takes only slices")
+    }
+
+    @Test func sourcesAreTriedFromNearToFar() {
+        func nodes(replica: UInt32, isLocalFenced: Bool?) -> [UInt32] {
+            SliceSources.formerOwners(
+                [NodeID(1), NodeID(2), NodeID(3), NodeID(4)],
+                for: Member(replica: ReplicaID(replica), node: NodeID(1)),
+                isLocalFenced: isLocalFenced, isNear: { $0 == NodeID(4) }
+            ).map(\.rawValue)
+        }
+        #expect(nodes(replica: 3, isLocalFenced: true) == [1, 4, 2, 3])
+        #expect(nodes(replica: 3, isLocalFenced: false) == [4, 2, 3, 1])
+        #expect(nodes(replica: 4, isLocalFenced: nil) == [4, 3, 2])
+    }
+
+    @Test(arguments: [ErrorCode.staleEpoch, .refused, .fenced, .unavailable])
+    func aRevivedSourceIsRemembered(code: ErrorCode) {
+        var sources = SliceSources()
+        let source = SliceSource(group: GroupID(1), node: NodeID(1))
+        sources.didFail(source, with: code)
+        #expect(sources.choose(from: [source], now: .origin) == nil)
+        #expect(!sources.refuseSlices(at: .origin))
+        let isRefusal = code == .staleEpoch || code == .refused
+        #expect(sources.refuseSlices(at: .origin + .seconds(1)) == isRefusal)
+        sources.didSucceed()
+        #expect(sources.sawRevivedSource == (code == .staleEpoch))
+    }
+
+    @Test func aPartialAdoptionMakesAllButTheReferenceSuspect() throws {
+        var (state, later) = (try importing(), shard)
+        func verdict(_ command: LogCommand) throws -> Bool? {
+            command.makesSuspect(ReplicaID(1), effect: try state.apply(command, sequencer: .zero))
+        }
+        later.epoch = Epoch(5)
+        #expect(try verdict(.shard(.adopt(later, .range, next: .none))) == true)
+        later.epoch = Epoch(6)
+        #expect(try verdict(.shard(.adopt(later, .range, next: .none))) == nil)
+        #expect(try verdict(.resync(reference: ReplicaID(1))) == false)
+        #expect(try verdict(.resync(reference: ReplicaID(2))) == true)
     }
 
     @Test func aLeaderWithoutAMajorityStopsAfterTwoSlices() {
@@ -165,15 +225,20 @@ struct ShardImportTests {
             _ = try state.apply(command, sequencer: second)
             hints.didChange(shard.id, from: before, to: state.shards[shard.id])
         }
-        func allows(_ known: ImportHints, since: Sequencer) -> Bool {
+        func allows(
+            _ known: ImportHints, since: Sequencer, floor: Sequencer? = nil, term: Term = .none
+        ) -> Bool {
             let query = SliceQuery(
-                shard: shard.id, epoch: Epoch(3), from: [0], to: .end, since: since)
+                shard: shard.id, epoch: Epoch(3), from: [0], to: .end, since: since, loggedIn: term,
+                floor: floor ?? second)
             return (try? known.checkSince(of: query, in: state)) != nil
         }
         #expect(allows(hints, since: first))
         #expect(!allows(hints, since: second))
         #expect(!allows(ImportHints(), since: first))
-        #expect(allows(ImportHints(), since: .zero))
+        #expect(!allows(hints, since: .zero), "the asker may have been revived")
+        #expect(allows(ImportHints(), since: .zero, floor: .zero))
+        #expect(allows(ImportHints(), since: .zero, term: Term(1)))
     }
 
     @Test func aSourceThatWasFencedAgainRefusesSlices() throws {
@@ -198,7 +263,7 @@ struct ShardImportTests {
         )
         _ = try state.apply(
             ShardCommand.fence(shard.id, shard.epoch, to: GroupID(3)), sequencer: second)
-        #expect(refusal(floor: first) == .refused)
+        #expect(refusal(floor: first) == .staleEpoch)
         #expect(refusal(floor: second) == nil)
         #expect(refusal(floor: .zero) == nil)
     }

@@ -103,6 +103,8 @@ public struct FillLease: Hashable, Sendable {
 public enum FillNotice: Hashable, Sendable {
     /// Follower to leader: the log is of no use to it.
     case request
+    /// Follower to leader: it is suspect. Repeated until its fill is installed.
+    case resync
     case lease(FillLease)
     /// The target's answer to a lease. `view`: the snapshot will not be older.
     case progress(lease: UInt64, view: LogIndex, bytes: UInt64)
@@ -112,13 +114,16 @@ public enum FillNotice: Hashable, Sendable {
     case keepJournal(after: LogIndex)
     case releaseJournal
 
-    private enum Tag: UInt8 { case request, lease, progress, done, keepJournal, releaseJournal }
+    private enum Tag: UInt8 {
+        case request, lease, progress, done, keepJournal, releaseJournal, resync
+    }
 
     public func encoded(target: ReplicaID) -> Bytes {
         var writer = ByteWriter()
         writer.write(target)
         switch self {
         case .request: writer.write(Tag.request.rawValue)
+        case .resync: writer.write(Tag.resync.rawValue)
         case .lease(let lease):
             writer.write(Tag.lease.rawValue)
             writer.write(lease.id)
@@ -159,6 +164,7 @@ public enum FillNotice: Hashable, Sendable {
         let bytesMax: UInt64 = 1 << 48
         switch try reader.readEnum(Tag.self) {
         case .request: self = .request
+        case .resync: self = .resync
         case .lease:
             var lease = FillLease()
             lease.id = try reader.readUInt64()

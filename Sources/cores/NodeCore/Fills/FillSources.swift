@@ -3,9 +3,13 @@
 import KVBase
 
 public struct FillSources: Sendable {
+    /// A follower that is only a little behind fails for less than this.
+    private static let patience = Nanoseconds.seconds(3)
+
     /// For look-up only.
     private var failures: [NodeID: (until: Instant, delay: Nanoseconds)] = [:]
     private var last = NodeID.none
+    private var failingSince: Instant?
     /// When the leader first said that it cannot continue, unless a pull has succeeded since.
     private var stuckSince: Instant?
 
@@ -21,8 +25,17 @@ public struct FillSources: Sendable {
     }
 
     /// `candidates`: the best first. `staysWithLast`: that one keeps a view for this fill. Nil: try again later.
-    public func choose(from candidates: [NodeID], staysWithLast: Bool, now: Instant) -> NodeID? {
+    /// `avoidsLeader`: it serves only once the others have failed for a while.
+    public func choose(
+        from candidates: [NodeID], staysWithLast: Bool, avoidsLeader: Bool = false, now: Instant
+    ) -> NodeID? {
         if staysWithLast, last != .none, failures[last] == nil { return last }
+        var candidates = candidates
+        if avoidsLeader, candidates.count > 1, last != candidates.last,
+            now - (failingSince ?? now) < Self.patience
+        {
+            candidates.removeLast()
+        }
         if let ready = candidates.first(where: { failures[$0]?.until ?? .origin <= now }) {
             return ready
         }
@@ -35,7 +48,7 @@ public struct FillSources: Sendable {
 
     public mutating func didSucceed(_ source: NodeID) {
         failures[source] = nil
-        (last, stuckSince) = (source, nil)
+        (last, failingSince, stuckSince) = (source, nil, nil)
     }
 
     /// A source that took long to fail is avoided for longer.
@@ -43,6 +56,7 @@ public struct FillSources: Sendable {
         let doubled = (failures[source]?.delay ?? .milliseconds(50)) * 2
         let delay = min(max(doubled, waited * 8), .seconds(60))
         failures[source] = (now + delay, delay)
+        failingSince = failingSince ?? now
     }
 
     /// Returns whether to start again. The more is at stake, the longer it waits for a replica that can continue.

@@ -1,6 +1,7 @@
 // Facts about imports that save work, and that the replicated state does not keep.
 
 import KVBase
+import ReplicationCore
 import ShardCore
 
 /// Gathered while applying the log, in memory only. After a restart or a snapshot the work is done in full.
@@ -52,12 +53,14 @@ public struct ImportHints: Sendable {
         if case .wholeThrough(let floor) = hints[id] { floor } else { .zero }
     }
 
-    /// Throws `.refused` unless a fenced source can rely on `query.since`. An asker that was revived and fenced again
-    /// names a later floor, and lacks what this group wrote before it.
+    /// Throws `.refused` unless the source of a reversed move can rely on `query.since`. Its replicas differ in the records
+    /// that they imported, so slices are equal only if the asker has all of those. One that was revived may not.
     public func checkSince(of query: SliceQuery, in state: GroupState) throws(DatabaseError) {
-        guard query.since != .zero, case .fenced = state.shards[query.shard]?.phase,
+        guard case .fenced(_, _, let isWhole) = state.shards[query.shard]?.phase,
             hints[query.shard] != Hint.importedThrough(query.since)
         else { return }
+        // The leader has passed this check for a range that it has logged.
+        if query.since == .zero, isWhole || query.isForLog || query.loggedIn != Term.none { return }
         throw DatabaseError(
             .refused, "cannot tell which records of shard \(query.shard) the other group lacks")
     }

@@ -18,6 +18,9 @@ public struct SliceQuery: Hashable, Sendable {
     /// again may have other records, and all slices of a range must be equal.
     public var floor: Sequencer
 
+    /// The leader logs the answer, so it need not equal any other.
+    public var isForLog: Bool { floor == .zero }
+
     public init(
         shard: ShardID, epoch: Epoch, from: Bytes, to: CopyPosition, since: Sequencer = .zero,
         loggedIn: Term = .none, floor: Sequencer = .zero

@@ -40,6 +40,18 @@ extension SliceSize {
     }
 }
 
+extension GroupState {
+    /// Bounds the slices in memory: a restore activates all shards of a table at once.
+    private static let restoresMax = 4
+
+    /// The shards that a leader copies now: all moves with records left, and the first few restores.
+    public func importsToRun(among ids: [ShardID]) -> [Shard] {
+        let open = ids.compactMap { shards[$0] }.filter { $0.cursor != .end }
+        let restores = open.filter(\.isRestoring).prefix(Self.restoresMax)
+        return (open.filter { !$0.isRestoring } + restores).map(\.shard)
+    }
+}
+
 /// Decides what to pull, ingest and log. It lives in memory only: the replicated cursor is the durable progress.
 /// Call `poll` after every event, and regularly. `Block` is opaque here.
 public struct ShardImport<Block: Sendable>: Sendable {
@@ -77,6 +89,10 @@ public struct ShardImport<Block: Sendable>: Sendable {
     private var checkpoint = Checkpoint.needed
     /// Set once the shard has proved too large for the log.
     private var usesSlices = false
+    /// No source has more slices.
+    private var isExhausted = false
+    /// The leader alone pulls the remainder, and logs it whatever its size.
+    private var logsRemainder = false
     private var isPulling = false
     private var isIngesting = false
     private var isProposing = false
@@ -102,9 +118,6 @@ public struct ShardImport<Block: Sendable>: Sendable {
 
     public var ingested: Range<CopyPosition> { pipeline.ingested }
 
-    /// As of the last poll, the cursor has passed all that was pulled.
-    public var isDrained: Bool { pipeline.open == nil && pipeline.ends.isEmpty }
-
     /// Whether the entry may be appended. `cursor`: as applied here.
     public func covers(_ range: IngestedRange, cursor: CopyPosition) -> Bool {
         let from = max(CopyPosition(range.from), cursor)
@@ -115,7 +128,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
 
     public mutating func didPull(_ blocks: [Block], _ summary: SliceSummary) {
         precondition(isPulling && summary.end > pipeline.pulled)
-        isPulling = false
+        (isPulling, isExhausted) = (false, false)
         pipeline.append(blocks, summary)
     }
 
@@ -125,8 +138,12 @@ public struct ShardImport<Block: Sendable>: Sendable {
         if usesSlices { pipeline.close() }
     }
 
-    /// No more records will come. Those pulled so far are kept, because a peer may have ingested them.
-    public mutating func didExhaustSources() { pipeline.close() }
+    /// No more slices will come. The records pulled so far are kept, because the source may have lost them.
+    public mutating func didExhaustSources() {
+        guard wasLeader, !logsRemainder else { return }
+        isExhausted = true
+        pipeline.close()
+    }
 
     public mutating func didCheckpoint() { checkpoint = .done }
 
@@ -162,6 +179,10 @@ public struct ShardImport<Block: Sendable>: Sendable {
         case .leader(let node, let membership, let isPaused, let mayPropose):
             assume(isLeader: true, &actions)
             continueFrom(context.cursor, &actions)
+            if isExhausted, pipeline.ends.isEmpty, !isProposing {
+                cancel(&actions)
+                (isExhausted, logsRemainder, usesSlices) = (false, true, false)
+            }
             closeOrLogSlice(context, isPaused: isPaused, mayPropose: mayPropose, &actions)
             guard !isPaused else {
                 // Followers fall silent without leases, which must not count against them afterwards.
@@ -192,8 +213,9 @@ public struct ShardImport<Block: Sendable>: Sendable {
     private mutating func assume(isLeader: Bool, _ actions: inout [Action]) {
         guard isLeader != wasLeader else { return }
         (wasLeader, lease, quorum) = (isLeader, nil, nil)
-        // Only the leader reads the archive.
-        if isRestore { cancel(&actions) }
+        // Only the leader reads the archive, or records for the log.
+        if isRestore || logsRemainder { cancel(&actions) }
+        (isExhausted, logsRemainder) = (false, false)
     }
 
     /// Starts again at `position`, unless the pipeline reaches it.
@@ -211,7 +233,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
 
     private func isFull(_ context: ImportContext) -> Bool {
         guard let open = pipeline.open?.summary else { return false }
-        return open.end == .end || open.cost >= context.sliceBytes
+        return logsRemainder || open.end == .end || open.cost >= context.sliceBytes
     }
 
     private mutating func pull(
@@ -226,8 +248,9 @@ public struct ShardImport<Block: Sendable>: Sendable {
         actions.append(
             .pull(
                 SliceQuery(
-                    shard: shard, epoch: epoch, from: from, to: end, since: since, loggedIn: term,
-                    floor: floor)))
+                    shard: shard, epoch: epoch, from: from, to: end,
+                    since: logsRemainder ? .zero : since, loggedIn: term,
+                    floor: logsRemainder ? .zero : floor)))
     }
 
     private mutating func write(_ context: ImportContext, _ actions: inout [Action]) {
@@ -257,7 +280,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
         // The source of a reversed move reads much and sends little.
         let isSparse = 2 * summary.bytes < summary.cost
         if summary.bytes > loggedBytesMax || isFull(context) && summary.end != .end && !isSparse {
-            usesSlices = true
+            usesSlices = !logsRemainder
         }
         if usesSlices {
             if isFull(context) || isPaused { pipeline.close() }

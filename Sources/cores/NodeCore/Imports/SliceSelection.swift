@@ -17,8 +17,8 @@ public struct SliceSelection: Sendable {
     private var includesTombstones = true
 
     /// `ingested`: what this replica has ingested of the shard. `leadsIn`: its term, if it is the leader.
-    /// Throws `.fenced` if the records are no longer here, `.unavailable` if they may still come, and `.refused` if
-    /// they must be copied through the log.
+    /// Throws `.fenced` if the records are no longer here, `.unavailable` if they may still come, and `.staleEpoch` if
+    /// a revival may have changed them.
     public init(
         _ query: SliceQuery, in state: GroupState, ingested: Range<CopyPosition>?, leadsIn: Term?
     ) throws(DatabaseError) {
@@ -31,8 +31,8 @@ public struct SliceSelection: Sendable {
         let from = CopyPosition(query.from)
         switch held.phase {
         case .fenced(_, let floor, let isWhole) where held.shard.epoch.next() == query.epoch:
-            guard query.floor == .zero || query.floor == floor else {
-                throw DatabaseError(.refused, "shard \(query.shard) was fenced again")
+            guard query.isForLog || query.floor == floor else {
+                throw DatabaseError(.staleEpoch, "shard \(query.shard) was fenced again")
             }
             // The importer of a whole shard starts empty, so there is nothing to delete.
             includesTombstones = !isWhole

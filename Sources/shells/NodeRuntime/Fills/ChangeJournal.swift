@@ -53,6 +53,10 @@ final class ChangeJournal {
         ).encode(into: &record)
         for range in changes.ingested { record.write(changedRange: range) }
         for applied in changes.commands {
+            // What was copied so far may have come from another replica than the reference.
+            if case .resync = applied.command {
+                record.write(changedRange: StorageLayout.records(store))
+            }
             var affected = applied.effect.garbage
             // Records that were ingested ahead of a cursor take effect then.
             if case .shard(.adopt) = applied.command { affected = applied.effect.restored }

@@ -21,6 +21,8 @@ final class FillCopy {
         var floor: LogIndex
         /// The best first, the leader last.
         var sources: [NodeID]
+        /// It is slow, or is being replaced.
+        var avoidsLeader: Bool
         /// Fills on this disk share the memory for slices.
         var fillCount: Int
     }
@@ -98,7 +100,8 @@ final class FillCopy {
         if exchange(&term, with: allowed.term) != allowed.term { sources = FillSources() }
         guard
             let source = sources.choose(
-                from: allowed.sources, staysWithLast: pipeline.pulled.isSettling, now: began)
+                from: allowed.sources, staysWithLast: pipeline.pulled.isSettling,
+                avoidsLeader: allowed.avoidsLeader, now: began)
         else { return pipeline.closeSlice() }
         let share = max(RecordBlock.bytesTarget, SliceSize.bytesMax / allowed.fillCount)
         let query = pipeline.query(for: replica.id, floor: allowed.floor, now: began)

@@ -20,6 +20,7 @@ final class FillLeader {
     private unowned let replica: GroupReplica
     private var orders: [ReplicaID: Order] = [:]
     private var heldUntil: [ReplicaID: Instant] = [:]
+    private var turns = ResyncTurns()
 
     init(_ replica: GroupReplica) { self.replica = replica }
 
@@ -50,6 +51,17 @@ final class FillLeader {
         renew(target)
     }
 
+    func didRequestResync(_ target: ReplicaID) {
+        guard replica.mayCopy, !replica.store.isSuspect else { return }
+        var lease = FillLease()
+        lease.leader = replica.id
+        update(&lease, for: target)
+        let isAdmitted = turns.admit(
+            target, in: replica.core.membership, hasMajority: lease.hasMajority,
+            now: replica.node.now)
+        if isAdmitted { replica.step(.snapshotRequested(by: target)) }
+    }
+
     func didProgress(_ target: ReplicaID, lease: UInt64, view: LogIndex, bytes: UInt64) {
         guard var order = orders[target], order.lease.id == lease else { return }
         (order.heard, order.bytes) = (replica.node.now, bytes)
@@ -59,6 +71,7 @@ final class FillLeader {
     }
 
     func didFinish(_ target: ReplicaID, lease: UInt64, at position: LogPosition) {
+        turns.didFinish(target)
         if orders[target]?.lease.id == lease { end(target, at: position, failure: nil) }
     }
 
@@ -93,15 +106,7 @@ final class FillLeader {
     private func renew(_ target: ReplicaID) {
         guard var order = orders[target], replica.isLeader else { return }
         let now = replica.node.now
-        let replicating = replica.core.progress.compactMap { follower -> FillLease.Follower? in
-            guard follower.state == .replicate, let heard = follower.acknowledgedAt else {
-                return nil
-            }
-            return .init(member: follower.member, match: follower.match, silence: now - heard)
-        }
-        order.lease.renew(
-            replicating, in: replica.core.membership, logStart: replica.core.logStart,
-            memoryStart: replica.core.compacted.index)
+        update(&order.lease, for: target)
         order.lease.isPaused = isHeld(target)
         if order.sizeDue <= now {
             (order.lease.groupBytes, order.lease.isSizeComplete) = groupSize
@@ -109,6 +114,21 @@ final class FillLeader {
         }
         orders[target] = order
         replica.fills.send(.lease(order.lease), about: target, to: replica.nodeOf(target))
+    }
+
+    private func update(_ lease: inout FillLease, for target: ReplicaID) {
+        let now = replica.node.now
+        let replicating = replica.core.progress.compactMap { follower -> FillLease.Follower? in
+            guard follower.state == .replicate, follower.member.replica != target,
+                let heard = follower.acknowledgedAt
+            else {
+                return nil
+            }
+            return .init(member: follower.member, match: follower.match, silence: now - heard)
+        }
+        lease.renew(
+            replicating, in: replica.core.membership, logStart: replica.core.logStart,
+            memoryStart: replica.core.compacted.index)
     }
 
     /// The lower of two estimates: the survey ignores compression, and the engine counts overwritten records.

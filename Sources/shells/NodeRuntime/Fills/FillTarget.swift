@@ -22,18 +22,21 @@ final class FillTarget {
     /// Of `copy`.
     private var phase = Phase.copying
     private var hasLoggedStart = false
-    /// Without one the copy is dormant, and the replica goes on with its old records.
-    private var order: (lease: FillLease, leader: NodeID, heard: Instant)?
-    /// Repetitions of that lease may still be on their way.
-    private var finished: (lease: UInt64, position: LogPosition)?
+    private var order = FillOrder() {
+        didSet {
+            guard (order.current == nil) != (oldValue.current == nil) else { return }
+            if order.current == nil { space.release() }
+            replica.node.controllers.reportSoon()
+        }
+    }
 
     init(_ replica: GroupReplica) {
         self.replica = replica
         space = FillSpace(replica)
     }
 
-    var isIdle: Bool { copy == nil && order == nil }
-    var isOrdered: Bool { order != nil }
+    var isIdle: Bool { copy == nil && order.current == nil }
+    var orderedIn: Term? { order.current?.lease.term }
     var store: StoreID? { copy?.store }
 
     /// Also for a copy that an earlier process left.
@@ -53,7 +56,7 @@ final class FillTarget {
     /// The replica has ended. The progress stays for the next process.
     func stop() {
         copy?.stop()
-        dropOrder()
+        order.drop()
     }
 
     /// The replica was removed, with the copy's store.
@@ -68,18 +71,16 @@ final class FillTarget {
 
     // MARK: The lease
 
+    /// See `FillOrder.receive`.
+    private var usable: LogPosition? {
+        replica.isInstallingSnapshot || replica.store.isSuspect ? nil : replica.store.state.applied
+    }
+
     func receive(_ lease: FillLease, from leader: NodeID) {
-        let applied = replica.store.state.applied
-        if finished?.lease != lease.id, applied.index >= lease.floor, !replica.isInstallingSnapshot
+        if let position = order.receive(lease, from: leader, usable: usable, now: replica.node.now)
         {
-            finished = (lease.id, applied)
-            dropOrder()
+            return send(.done(lease: lease.id, position: position), to: leader)
         }
-        if let finished, finished.lease == lease.id {
-            return send(.done(lease: lease.id, position: finished.position), to: leader)
-        }
-        if order == nil { replica.node.controllers.reportSoon() }
-        order = (lease, leader, replica.node.now)
         if !replica.isInstallingSnapshot { proceed(under: lease) }
         report()
     }
@@ -102,7 +103,7 @@ final class FillTarget {
     }
 
     private func report() {
-        guard let (lease, leader, _) = order else { return }
+        guard let (lease, leader, _) = order.current else { return }
         let pulled = copy?.pipeline.pulled ?? FillProgress()
         send(
             .progress(lease: lease.id, view: pulled.newestView.index, bytes: pulled.bytes),
@@ -117,23 +118,23 @@ final class FillTarget {
         replica.fills.send(notice, about: replica.id, to: node)
     }
 
-    private func dropOrder() {
-        guard order.take() != nil else { return }
-        space.release()
-        replica.node.controllers.reportSoon()
-    }
-
     private var allowance: FillCopy.Allowance? {
-        guard let (lease, leader, _) = order, lease.term >= replica.core.term, !lease.isPaused,
+        guard let (lease, leader, _) = order.current, lease.term >= replica.core.term,
+            !lease.isPaused,
             space.allowsPull, !replica.isInstallingSnapshot
         else { return nil }
         let (nodes, own) = (replica.node.cluster.map.nodes, replica.node.cluster.node)
+        let isVoter = replica.core.membership.isVoter(replica.id)
         let sources = FillSources.candidates(
             leader: leader, followers: lease.followers,
-            trusted: replica.core.membership.isVoter(replica.id) ? nil : trusted,
+            trusted: isVoter ? nil : trusted,
             isNear: { nodes[$0]?.zone == nodes[own]?.zone })
+        // The log of a suspect replica is up to date, and a snapshot must reach its end to be installed.
+        let last = replica.core.lastPosition
+        let logged = replica.store.isSuspect && last.term == lease.term ? last.index : .none
         return FillCopy.Allowance(
-            term: lease.term, floor: lease.floor, sources: sources,
+            term: lease.term, floor: max(lease.floor, logged), sources: sources,
+            avoidsLeader: !isVoter && !trusted.contains(leader),
             fillCount: space.fillCount)
     }
 
@@ -142,18 +143,13 @@ final class FillTarget {
             removeFile(isInstalled: isInstalled)
         }
         guard !replica.isInstallingSnapshot else { return }
-        let applied = replica.store.state.applied
-        if let (lease, _, heard) = order,
-            now - heard > FillLease.duration || applied.index >= lease.floor || replica.isLeader
-        {
-            dropOrder()
-        }
+        order.expire(usable: usable, isLeader: replica.isLeader, now: now)
         guard case .copying = phase, let copy else { return }
         let view = copy.pipeline.pulled.newestView
-        if order == nil, applied.index >= view.index || applied.term > view.term {
-            discard(because: "it is no longer needed")
-        } else {
+        if order.needsCopy(at: view, applied: replica.store.state.applied) {
             copy.proceed()
+        } else {
+            discard(because: "it is no longer needed")
         }
     }
 
@@ -161,7 +157,8 @@ final class FillTarget {
 
     private func install(_ contents: StoreContents) {
         let position = contents.state.applied
-        guard let leader = order?.lease.leader, replica.canInstallSnapshot(at: position) else {
+        guard let leader = order.current?.lease.leader, replica.canInstallSnapshot(at: position)
+        else {
             finish(at: position)
             return discard(because: "it is no longer needed")
         }
@@ -178,10 +175,9 @@ final class FillTarget {
     }
 
     private func finish(at position: LogPosition) {
-        guard let (lease, leader, _) = order else { return }
+        guard let (lease, leader, _) = order.current else { return }
         report()
-        finished = (lease.id, position)
-        dropOrder()
+        order.finish(at: position)
         send(.done(lease: lease.id, position: position), to: leader)
     }
 

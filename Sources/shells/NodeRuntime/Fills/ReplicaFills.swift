@@ -12,6 +12,7 @@ final class ReplicaFills: TransferParty {
     private let leader: FillLeader
     private let source: FillSource
     private let target: FillTarget
+    private let resync: ResyncProposer
     private var timer: LoopTimer?
     private var requestDue = Instant.origin
 
@@ -20,6 +21,7 @@ final class ReplicaFills: TransferParty {
         leader = FillLeader(replica)
         source = FillSource(replica)
         target = FillTarget(replica)
+        resync = ResyncProposer(replica)
     }
 
     deinit { timer?.cancel() }
@@ -27,7 +29,7 @@ final class ReplicaFills: TransferParty {
     /// Takes up the journal and the copy that an earlier process left.
     func recover(_ copy: (store: StoreID, progress: FillProgress)?) {
         if let copy { target.begin(into: copy.store, from: copy.progress) }
-        if !source.isIdle || !target.isIdle { startTimer() }
+        if !isIdle { startTimer() }
     }
 
     /// The replica has ended.
@@ -38,6 +40,7 @@ final class ReplicaFills: TransferParty {
         target.stop()
     }
 
+    func willBecomeSuspect() { startTimer() }
     func willSwitchStore() { source.revokeViews() }
     func didRemoveReplica() { target.didRemoveReplica() }
 
@@ -62,7 +65,9 @@ final class ReplicaFills: TransferParty {
     // MARK: Target
 
     /// A fill or a pushed snapshot.
-    var isReceiving: Bool { target.isOrdered || replica.snapshotReceiver != nil }
+    var isReceiving: Bool { orderedIn != nil || replica.snapshotReceiver != nil }
+    /// The term of the leader that has ordered a fill.
+    var orderedIn: Term? { target.orderedIn }
     /// The store that is being filled.
     var store: StoreID? { target.store }
     var space: FillSpace { target.space }
@@ -86,7 +91,8 @@ final class ReplicaFills: TransferParty {
 
     func open(_ query: Bytes, for asker: NodeID) throws(DatabaseError) -> any BlockSource {
         let query = try FillQuery.decode(query)
-        guard takesPart, !replica.isInstallingSnapshot, replica.core.node(of: query.target) == asker
+        guard takesPart, !replica.isInstallingSnapshot, !replica.store.isSuspect,
+            replica.core.node(of: query.target) == asker
         else {
             throw DatabaseError(
                 .unavailable, "replica \(replica.id) cannot serve replica \(query.target) yet")
@@ -109,6 +115,8 @@ final class ReplicaFills: TransferParty {
             target.receive(lease, from: sender)
         case .request:
             if isFromTarget { replica.step(.snapshotRequested(by: member)) }
+        case .resync:
+            if isFromTarget { leader.didRequestResync(member) }
         case .progress(let lease, let view, let bytes):
             if isFromTarget { leader.didProgress(member, lease: lease, view: view, bytes: bytes) }
         case .done(let lease, let position):
@@ -152,6 +160,14 @@ final class ReplicaFills: TransferParty {
         leader.tick(now)
         target.tick(now)
         source.tick(now)
-        if leader.count == 0, source.isIdle, target.isIdle { timer.take()?.cancel() }
+        resync.tick()
+        if replica.store.isSuspect, !replica.isLeader {
+            send(.resync, about: replica.id, to: replica.nodeOf(replica.core.leader))
+        }
+        if isIdle { timer.take()?.cancel() }
+    }
+
+    private var isIdle: Bool {
+        leader.count == 0 && source.isIdle && target.isIdle && !replica.store.isSuspect
     }
 }

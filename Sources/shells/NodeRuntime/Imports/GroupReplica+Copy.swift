@@ -25,10 +25,8 @@ extension GroupReplica {
 
     /// Called every tick on the leader, and on every replica when a shard or a cursor has changed.
     func continueCopies() {
-        let transfers = shardTransfers
-        copies.chunks.removeAll { !transfers.usesLog($0.shard) }
-        continueChunks()
-        transfers.poll()
+        if node.level < .sixth { continueChunks() } else { copies.chunks.removeAll() }
+        shardTransfers.poll()
     }
 
     /// The cursor has passed these records.
@@ -67,8 +65,9 @@ extension GroupReplica {
                 case .importing(let source, _, let cursor) = owned.phase
             else { return nil }
             let account = account(of: owned)
+            // A verification must follow the `resync` that a suspect leader is about to log.
             var report = CopyReport(
-                shard: id, epoch: owned.shard.epoch, isWhole: cursor == nil,
+                shard: id, epoch: owned.shard.epoch, isWhole: cursor == nil && !store.isSuspect,
                 bytes: account.bytes, records: account.records,
                 isThrottled: disk.scheduler.isThrottled(.move)
             )

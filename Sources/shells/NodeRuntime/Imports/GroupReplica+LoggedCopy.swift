@@ -1,5 +1,5 @@
 // The copy of a shard in clusters below level 6: the new owner's leader logs the records, one chunk at a time.
-// From level 6 on, `ShardTransfers` continues at the same cursor, and falls back to this if the source refuses slices.
+// From level 6 on, `ShardTransfers` continues at the same cursor.
 
 import KVBase
 import NodeCore
@@ -13,7 +13,7 @@ extension GroupReplica {
         guard !store.imports.isEmpty || !copies.chunks.isEmpty, mayCopy, disk.lackOfRoom == nil
         else { return }
         let now = node.now
-        for id in store.imports where shardTransfers.usesLog(id) {
+        for id in store.imports where node.level < .sixth {
             guard let owned = store.state.shards[id],
                 case .importing(let source, _, let cursor) = owned.phase
             else { continue }

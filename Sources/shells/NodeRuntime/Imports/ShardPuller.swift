@@ -4,6 +4,7 @@ import KVBase
 import NodeCore
 import ReplicationCore
 import ShardCore
+import StorageAPI
 import SystemdSupport
 
 /// One pull at a time. Owned by the loop.
@@ -14,15 +15,11 @@ final class ShardPuller {
     private unowned let replica: GroupReplica
     /// Its cursor is not kept up to date.
     private let owned: OwnedShard
-    private var sources = SliceSources()
+    private(set) var sources = SliceSources()
     private var request: IORequest?
     private var task: TransferTask?
     private var problem = "no replica of the source is known"
     private var hasWarned = false
-    /// Since the last successful pull.
-    private var wasRefused = false
-    /// As the leader, it found that the former owner refuses slices and that no peer has any more.
-    private(set) var needsLog = false
 
     init(_ owned: OwnedShard, for replica: GroupReplica) {
         self.owned = owned
@@ -36,7 +33,8 @@ final class ShardPuller {
             if replica.isLeader, case .importing(.archive(let records), _, _) = owned.phase {
                 read(records, query, bytesMax: grant.bytes, completion)
             } else {
-                ask(query, bytesMax: grant.bytes, completion)
+                let limit = query.isForLog ? RecordBlock.bytesTarget : grant.bytes
+                ask(query, bytesMax: min(limit, grant.bytes), completion)
             }
         }
     }
@@ -86,13 +84,12 @@ final class ShardPuller {
                     kind, bytes: checked.summary.cost, records: checked.summary.records,
                     peer: pulled.load)
                 sources.didSucceed()
-                (hasWarned, wasRefused, needsLog) = (false, false, false)
+                hasWarned = false
                 completion(checked)
             } catch {
                 let isOrigin = owned.isRestoring || source.group != replica.group
                 if isOrigin { problem = error.message }
-                if source.group != replica.group, error.code == .refused { wasRefused = true }
-                sources.didFail(source, isGone: wasRefused || isOrigin && error.code == .fenced)
+                sources.didFail(source, with: isOrigin ? error.code : nil)
                 ask(query, bytesMax: bytesMax, completion)
             }
         }
@@ -104,34 +101,26 @@ final class ShardPuller {
             LogField("shard", query.shard), LogField("group", replica.group),
             LogField("reason", problem),
         ]
-        if wasRefused, replica.isLeader {
-            if !exchange(&needsLog, with: true) {
-                replica.node.log.notice("the rest of a shard is copied through the log", fields)
-            }
-        } else if !exchange(&hasWarned, with: true) {
-            replica.node.log.notice("no replica can send the records of a shard", fields)
+        if !exchange(&hasWarned, with: true) {
+            replica.node.log.notice(
+                replica.isLeader && sources.refuseSlices(at: replica.node.now)
+                    ? "the rest of a shard is copied through the log"
+                    : "no replica can send the records of a shard", fields)
         }
         if query.loggedIn != Term.none { replica.fills.requestFill() }
     }
 
-    /// The former owner on this node, in this zone, anywhere; then this group's leader and its other members.
     private func candidates() -> [SliceSource] {
-        let (node, own, leader) = (replica.node, replica.node.cluster.node, replica.leaderNode)
-        let members = replica.core.membership.all.map(\.node).filter { $0 != leader }
-        let peers = ([leader] + members).filter { $0 != own && $0 != NodeID.none }
-            .map { SliceSource(group: replica.group, node: $0) }
+        let (node, map) = (replica.node, replica.node.cluster.map)
+        let own = Member(replica: replica.id, node: node.cluster.node)
+        let peers = SliceSources.peers(
+            of: own, in: replica.core.membership, leader: replica.leaderNode
+        ).map { SliceSource(group: replica.group, node: $0) }
         guard case .importing(.group(let former), _, _) = owned.phase else { return peers }
-        let map = node.cluster.map
-        var others = (map.groups[former]?.placements ?? []).map(\.node).filter { $0 != own }
-        // Each replica starts with a different one, which spreads the reads.
-        let first = Int(replica.id.rawValue) % max(1, others.count)
-        others = Array(others[first...]) + Array(others[..<first])
-        let near = others.filter { map.nodes[$0]?.zone == map.nodes[own]?.zone }
-        var nodes = near + others.filter { !near.contains($0) }
-        if let local = node.replica(former) {
-            nodes.insert(
-                own, at: local.isFenced(owned.shard.id, for: owned.shard.epoch) ? 0 : nodes.count)
-        }
+        let nodes = SliceSources.formerOwners(
+            (map.groups[former]?.placements ?? []).map(\.node), for: own,
+            isLocalFenced: node.replica(former)?.isFenced(owned.shard.id, for: owned.shard.epoch),
+            isNear: { map.nodes[$0]?.zone == map.nodes[own.node]?.zone })
         return nodes.map { SliceSource(group: former, node: $0) } + peers
     }
 }

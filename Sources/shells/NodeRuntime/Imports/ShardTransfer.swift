@@ -32,8 +32,7 @@ final class ShardTransfer {
             loggedBytesMax: RecordBlock.bytesTarget)
     }
 
-    /// The leader logs the remaining records.
-    var usesLog: Bool { puller.needsLog && core.isDrained && proposal == nil }
+    var sawRevivedSource: Bool { puller.sources.sawRevivedSource }
 
     func cancel() {
         puller.cancel()
@@ -99,7 +98,7 @@ final class ShardTransfer {
 
     private func didPull(_ pulled: ShardBlocks?) {
         guard let pulled else {
-            if puller.needsLog { core.didExhaustSources() }
+            if puller.sources.refuseSlices(at: replica.node.now) { core.didExhaustSources() }
             return core.didFailToPull(retryAt: replica.node.now + Self.pullRetry)
         }
         pulledBytes += UInt64(pulled.summary.cost)

@@ -6,13 +6,10 @@ import NodeCore
 import ReplicationCore
 import ShardCore
 import StorageAPI
-import SystemdSupport
 
 /// Starts and ends a `ShardTransfer` for each import, gates the log on them, and serves pulls. Owned by the loop.
 final class ShardTransfers: TransferParty {
     private static let pollInterval = Nanoseconds.milliseconds(50)
-    /// Bounds the slices in memory: a restore activates all shards of a table at once.
-    private static let restoresMax = 4
 
     private unowned let replica: GroupReplica
     private var transfers: [ShardID: ShardTransfer] = [:]
@@ -27,11 +24,6 @@ final class ShardTransfers: TransferParty {
     }
 
     var count: Int { transfers.count }
-
-    /// Whether the leader copies the shard through the log instead.
-    func usesLog(_ shard: ShardID) -> Bool {
-        replica.node.level < .sixth || transfers[shard]?.usesLog == true
-    }
 
     // MARK: Other replicas
 
@@ -59,7 +51,9 @@ final class ShardTransfers: TransferParty {
 
     /// Returns the part of a replication message that the core may see now. The rest is delivered later.
     func admit(_ message: Message, from leader: ReplicaID) -> Message? {
-        guard case .append = message else { return message }
+        guard case .append(let term, _, _, _) = message else { return message }
+        // An accepted append would make the leader end the fill.
+        if replica.store.isSuspect, replica.fills.orderedIn == term { return nil }
         let wasOpen = gate.blocked == nil
         let admitted = gate.admit(
             message, from: leader, term: replica.core.term, last: replica.core.lastPosition,
@@ -84,27 +78,27 @@ final class ShardTransfers: TransferParty {
     // MARK: The replica
 
     /// Ends the transfers that `state` does not continue. Must precede the batch that stores it: a slice that is
-    /// written after that batch could bring deleted records back.
+    /// written after that batch could bring deleted records back. Also notes in the batch whether the replica is suspect.
     func willCommit(_ state: GroupState) {
+        let changes = replica.store.changes
+        var isSuspect = changes.contents.isSuspect
+        for applied in changes.commands {
+            // Nothing is ingested below level 6.
+            if case .shard = applied.command, replica.node.level < .sixth { continue }
+            isSuspect =
+                applied.command.makesSuspect(replica.id, effect: applied.effect) ?? isSuspect
+        }
         for (shard, transfer) in transfers {
             let cursor = state.shards.importing(shard, transfer.core.epoch)?.cursor
             guard cursor ?? .end == .end else { continue }
             if let cursor { transfer.settleProposal(cursor: cursor) }
             transfer.cancel()
             transfers[shard] = nil
+            // Nobody serves a fenced copy unless it is adopted, and a dropped one is gone.
+            if cursor != nil, transfer.sawRevivedSource { isSuspect = true }
         }
-        if replica.node.level >= .sixth, state.membership.all.count > 1 { reportAdoptions() }
-    }
-
-    /// Adopting a partial copy exposes whatever each replica has ingested above the cursor.
-    private func reportAdoptions() {
-        for applied in replica.store.changes.commands {
-            guard case .shard(.adopt) = applied.command, let partial = applied.effect.finished
-            else { continue }
-            replica.node.log.warning(
-                "a partly copied shard was adopted: its replicas may differ",
-                [LogField("shard", partial.shard.id), LogField("group", replica.group)])
-        }
+        changes.contents.isSuspect = isSuspect
+        if isSuspect { replica.fills.willBecomeSuspect() }
     }
 
     /// Forgets all progress. Must precede the replacement or deletion of the replica's store.
@@ -127,7 +121,7 @@ final class ShardTransfers: TransferParty {
             guard let cursor = replica.store.state.shards[shard]?.cursor else { continue }
             if leads {
                 // A new leader's cursor is outdated until it has applied its predecessor's entries.
-                guard replica.mayCopy, !transfer.usesLog else { continue }
+                guard replica.mayCopy else { continue }
                 let role = ImportContext.Role.leader(
                     replica.node.cluster.node, replica.core.membership,
                     isPaused: replica.isCopyHeld(of: shard),
@@ -168,15 +162,9 @@ final class ShardTransfers: TransferParty {
     }
 
     private func startTransfers() {
-        var restores = 0
-        for shard in replica.store.imports {
-            guard let owned = replica.store.state.shards[shard], owned.cursor != .end,
-                !replica.isCopyHeld(of: shard)
-            else { continue }
-            if owned.isRestoring { restores += 1 }
-            if !owned.isRestoring || restores <= Self.restoresMax {
-                _ = transfer(shard, owned.shard.epoch)
-            }
+        let unpaused = replica.store.imports.filter { !replica.isCopyHeld(of: $0) }
+        for shard in replica.store.state.importsToRun(among: unpaused) {
+            _ = transfer(shard.id, shard.epoch)
         }
     }
 

@@ -125,7 +125,7 @@ extension GroupReplica {
         if changedState || movedCursor { continueCopies() }
         if changedState { node.controllers.reportSoon() }
         // The engine is still as the batch has left it. Without a digest the controller asks again.
-        for owned in commands.compactMap(\.effect.verified) {
+        for owned in commands.compactMap(\.effect.verified) where !store.isSuspect {
             do throws(DatabaseError) {
                 try node.digest(owned, of: self)
             } catch {

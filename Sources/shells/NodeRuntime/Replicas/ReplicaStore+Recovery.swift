@@ -35,6 +35,7 @@ extension ReplicaStore {
                 try reader.readRanges()
             }
         }
+        contents.isSuspect = try engine.value(of: StorageLayout.suspectKey(id)) != nil
         self.init(
             group, replica, contents, in: engine, engineKind, changes: changes,
             ranges: try RangeStore.recover(id, in: engine))

@@ -15,6 +15,8 @@ struct StoreContents {
     var garbage: [KeyRange] = []
     /// Ranges whose tombstones are still to be forgotten, where shards are owned.
     var sweeps: [KeyRange] = []
+    /// Its records may differ from those of the other replicas (Resync.swift).
+    var isSuspect = false
     /// Not stored.
     var importHints = ImportHints()
 }
@@ -67,6 +69,7 @@ final class ReplicaStore {
     var state: GroupState { contents.state }
     var garbage: [KeyRange] { contents.garbage }
     var sweeps: [KeyRange] { contents.sweeps }
+    var isSuspect: Bool { contents.isSuspect }
 
     /// Of its records in the engine's files, obsolete ones included; nil if the engine cannot tell.
     var estimatedDiskBytes: UInt64? {
@@ -123,6 +126,11 @@ final class ReplicaStore {
         if changes.changedState {
             put(StorageLayout.stateKey(next.id)) { next.state.encode(into: &$0) }
             put(StorageLayout.garbageKey(next.id)) { $0.write(ranges: next.garbage) }
+            if next.isSuspect {
+                changes.batch.put(StorageLayout.suspectKey(next.id), [])
+            } else if contents.isSuspect {
+                changes.batch.delete(StorageLayout.suspectKey(next.id))
+            }
         } else if changes.movedCursor {
             put(StorageLayout.cursorsKey(next.id)) { next.state.encodeCursors(into: &$0) }
         }

@@ -42,6 +42,7 @@ extension GroupReplica {
     /// Not if the log reaches beyond the snapshot: those entries would stay, and may rely on slices in the old store.
     func canInstallSnapshot(at position: LogPosition) -> Bool {
         let last = core.lastPosition
+        if store.isSuspect, position == last { return true }
         let keepsEntries = last.index > position.index && last.term >= position.term
         return core.needsSnapshot(at: position) && !(keepsEntries && node.level >= .sixth)
     }

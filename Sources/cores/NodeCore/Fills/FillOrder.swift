@@ -1,0 +1,43 @@
+// Whether the target of a fill is to copy, as follows from the leader's leases.
+
+import KVBase
+import ReplicationCore
+
+public struct FillOrder: Sendable {
+    /// Without one the copy is dormant, and the replica goes on with its old records.
+    public private(set) var current: (lease: FillLease, leader: NodeID, heard: Instant)?
+    /// Repetitions of that lease may still be on their way.
+    private var finished: (lease: UInt64, position: LogPosition)?
+
+    public init() {}
+
+    /// Returns the position to report if the lease is fulfilled. `usable`: how far the replica has applied its log; nil
+    /// if that does not count, because its records are suspect or are being replaced.
+    public mutating func receive(
+        _ lease: FillLease, from leader: NodeID, usable: LogPosition?, now: Instant
+    ) -> LogPosition? {
+        if let finished, finished.lease == lease.id { return finished.position }
+        current = (lease, leader, now)
+        guard let usable, usable.index >= lease.floor else { return nil }
+        finish(at: usable)
+        return usable
+    }
+
+    public mutating func finish(at position: LogPosition) {
+        if let order = current.take() { finished = (order.lease.id, position) }
+    }
+
+    public mutating func drop() { current = nil }
+
+    /// Drops a lease that has run out, or that the log has made unnecessary.
+    public mutating func expire(usable: LogPosition?, isLeader: Bool, now: Instant) {
+        guard let (lease, _, heard) = current else { return }
+        let isReached = usable.map { $0.index >= lease.floor } ?? false
+        if isReached || isLeader || now - heard > FillLease.duration { drop() }
+    }
+
+    /// Whether a partial copy with this newest view is still worth keeping.
+    public func needsCopy(at view: LogPosition, applied: LogPosition) -> Bool {
+        current != nil || applied.index < view.index && applied.term <= view.term
+    }
+}

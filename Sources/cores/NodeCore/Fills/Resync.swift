@@ -1,0 +1,46 @@
+// Making a group's replicas equal again after a revival has disturbed an import (docs/internals/migration.md).
+//
+// A replica is *suspect* while its records may differ from those of its peers. A suspect leader logs `resync`, which
+// makes it the reference and all others suspect. A suspect follower replaces its records by a fill.
+
+import KVBase
+import ReplicationCore
+import ShardCore
+
+extension LogCommand {
+    /// Whether `replica` is suspect once the command has been applied with `effect`. Nil: as before.
+    public func makesSuspect(_ replica: ReplicaID, effect: CommandEffect) -> Bool? {
+        switch self {
+        case .resync(let reference): replica != reference
+        // Adopting a partial copy exposes whatever each replica has ingested above the cursor.
+        case .shard(.adopt) where effect.finished != nil: true
+        default: nil
+        }
+    }
+}
+
+/// A follower accepts no entries during its fill, so the leader lets suspect voters take turns.
+public struct ResyncTurns: Sendable {
+    /// Longer than a follower can hold a lease that the leader has given up.
+    private static let duration = FillLease.duration + .seconds(2)
+
+    private var holder = ReplicaID.none
+    private var until = Instant.origin
+
+    public init() {}
+
+    /// Each request renews the turn. `hasMajority`: without the follower, which two voters never have.
+    public mutating func admit(
+        _ follower: ReplicaID, in membership: Membership, hasMajority: Bool, now: Instant
+    ) -> Bool {
+        guard membership.isVoter(follower) else { return true }
+        guard holder == follower || now >= until, hasMajority || membership.voters.count <= 2
+        else { return false }
+        (holder, until) = (follower, now + Self.duration)
+        return true
+    }
+
+    public mutating func didFinish(_ follower: ReplicaID) {
+        if holder == follower { self = ResyncTurns() }
+    }
+}

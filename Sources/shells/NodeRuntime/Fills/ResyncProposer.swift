@@ -1,0 +1,43 @@
+// Logs `resync` for a leader that is suspect.
+
+import KVBase
+import NodeCore
+import ReplicationCore
+import SystemdSupport
+
+final class ResyncProposer {
+    /// A proposal may be lost. A second one only repeats work.
+    private static let retryInterval = Nanoseconds.seconds(5)
+
+    private unowned let replica: GroupReplica
+    private var notBefore = Instant.origin
+
+    init(_ replica: GroupReplica) { self.replica = replica }
+
+    private var isDue: Bool { replica.store.isSuspect && replica.mayCopy }
+
+    func tick() {
+        guard isDue, replica.node.now >= notBefore else { return }
+        notBefore = .distantFuture
+        // A cancelled ingestion may still be writing. It must end before anybody copies these records.
+        replica.disk.checkpoint(replica.store.engine) { [weak self] in
+            guard let self else { return }
+            notBefore = replica.node.now + Self.retryInterval
+            if isDue { propose() }
+        }
+    }
+
+    private func propose() {
+        let (log, group) = (replica.node.log, LogField("group", replica.group))
+        do throws(DatabaseError) {
+            let bytes = try LogCommand.resync(reference: replica.id)
+                .encoded(for: replica.group, at: replica.node.level)
+            try bytes.withRawBytes { (bytes) throws(DatabaseError) in
+                try replica.enqueue(bytes, keyHash: nil, waiter: .noOne)
+            }
+            log.notice("replicas may differ after a revival: followers copy the leader", [group])
+        } catch {
+            log.info("the resync waits", [group, LogField("reason", error.message)])
+        }
+    }
+}
