@@ -119,6 +119,43 @@ private final class Surveyed {
 struct StoreSizesTests {
     private let first = ShardID(1)
 
+    @Test func thePartThatASplitMovesIsCountedOnce() throws {
+        let world = try Surveyed()
+        try world.write(0..<300, bytes: 71)
+        world.survey()
+        let (epoch, upper) = (world.shards[0].shard.epoch, ShardID(9))
+        try world.run(.split(first, epoch, at: world.routed(283), into: upper))
+        try world.run(.fence(upper, epoch.next(), to: GroupID(7)))
+        #expect(world.survey() < 5_000)
+        #expect(world.reports[upper]?.bytes == 1_700)
+        world.store.sizes.invalidate(KeyRange(start: world.key(283), end: nil))
+        #expect(world.survey() == 0)
+    }
+
+    @Test func aFormerLeaderStopsTracking() throws {
+        let world = try Surveyed()
+        try world.write(0..<10, bytes: 71)
+        world.survey()
+        for _ in 1..<600 { world.store.sizes.tickAsFollower() }
+        #expect(world.survey() == 0)
+        for _ in 1...600 { world.store.sizes.tickAsFollower() }
+        #expect(world.store.sizes.isEmpty)
+        try world.write(10..<20, bytes: 71)
+        #expect(try world.count() == 20)
+    }
+
+    @Test(arguments: [10, 10_000]) func onlyASmallCountSkipsTheQueue(bytes: Int) throws {
+        let world = try Surveyed()
+        try world.write(0..<100, bytes: bytes)
+        let page = CountPage(
+            world.shards, from: [], in: world.store, time: ReadTime(floor: .zero, clock: 0))
+        var count: UInt32?
+        if case .page(let found) = try page.runIfSmall(world.fixture.engine)?.0 {
+            count = found.count
+        }
+        #expect(count == (bytes == 10 ? 100 : nil))
+    }
+
     /// Scans come back late, behind writes, counts, splits and merges.
     @Test(arguments: 1...40 as ClosedRange<UInt64>)
     func figuresEqualAFullScan(seed: UInt64) throws {

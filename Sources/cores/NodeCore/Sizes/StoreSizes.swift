@@ -36,12 +36,19 @@ public struct StoreSizes: Sendable {
         var pass: Pass?
         /// As of the last pass.
         var deadline = Moment.never
+        /// Cut from a tracked shard, and not reported since. It gets a pass even if it is fenced by then, because the
+        /// controller has only an estimate of what it moves.
+        var isNewPart = false
+
+        var isSurveyed: Bool { owned.phase == .owned || isNewPart }
     }
 
     /// Bounds the work of one step on the event loop.
     private static let shardsPerStep = 256
     /// A longer pass reports estimates at this interval.
     private static let estimateTicks = 3
+    /// Leadership often returns soon, and the whole group would have to be read again.
+    private static let followerTicksMax = 600
 
     private let segmentBytesMin: Int
     private let bytesPerKeyByte: Int
@@ -51,6 +58,7 @@ public struct StoreSizes: Sendable {
     /// Rises with every change.
     private var version: UInt64 = 0
     private var time = Moment(milliseconds: 0)
+    private var followerTicks = 0
     private var knownBytes = 0
     /// The entry that was served last.
     private var turn = 0
@@ -108,12 +116,12 @@ public struct StoreSizes: Sendable {
             let former = entries[indices(overlapping: range)]
             if var same = former.first, same.segments.range == range {
                 (same.owned, same.needsPass) = (owned, true)
-                if owned.phase != .owned { same.pass = nil }
+                if !same.isSurveyed { same.pass = nil }
                 tracked.append(same)
             } else {
                 let segments = ShardSegments(
                     range, owned.partitioning, former: former.map(\.segments), version: version)
-                tracked.append(Entry(owned: owned, segments: segments))
+                tracked.append(Entry(owned: owned, segments: segments, isNewPart: !former.isEmpty))
             }
         }
         entries = tracked.sorted {
@@ -147,8 +155,8 @@ public struct StoreSizes: Sendable {
 
     /// Called once a second. Begins a pass over each owned shard that has changed or holds something expired.
     public mutating func tick(at time: Moment) {
-        self.time = time
-        for index in entries.indices where entries[index].owned.phase == .owned {
+        (self.time, followerTicks) = (time, 0)
+        for index in entries.indices where entries[index].isSurveyed {
             if let ticks = entries[index].pass?.ticks {
                 entries[index].pass?.ticks = ticks + 1
                 guard (ticks + 1) % Self.estimateTicks == 0 else { continue }
@@ -164,6 +172,14 @@ public struct StoreSizes: Sendable {
         }
         guard isSurveying else { return }
         knownBytes = entries.reduce(0) { $1.segments.all.reduce($0) { $0 + max(0, $1.bytes) } }
+    }
+
+    /// Called once a second instead of `tick` while the replica does not lead. It stops tracking after ten minutes.
+    public mutating func tickAsFollower() {
+        guard !isEmpty else { return }
+        followerTicks += 1
+        guard followerTicks >= Self.followerTicksMax else { return }
+        (entries, findings, tracksCurrentShards, followerTicks) = ([], [], false, 0)
     }
 
     /// The scans of one step, a segment of each shard in turn, so that no shard waits for a larger one. Ends the passes
@@ -226,6 +242,7 @@ public struct StoreSizes: Sendable {
         report(index, needsSweep: entries[index].deadline < time)
         entries[index].needsPass = segments.all.contains(where: \.isStale)
         entries[index].pass = nil
+        entries[index].isNewPart = false
     }
 
     private mutating func report(_ index: Int, needsSweep: Bool) {
@@ -235,7 +252,8 @@ public struct StoreSizes: Sendable {
         guard let report = entry.segments.report(of: entry.owned.shard, growth: rate) else {
             return
         }
-        findings.append(Finding(report: report, needsSweep: needsSweep))
+        findings.append(
+            Finding(report: report, needsSweep: needsSweep && entry.owned.phase == .owned))
     }
 
     // MARK: Counts and expiry

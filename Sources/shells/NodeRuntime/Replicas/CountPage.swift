@@ -10,6 +10,9 @@ import StorageAPI
 struct CountPage: Sendable {
     /// Leaves room in the 32 bits of `ListPage.count` for the records that are read.
     private static let knownRecordsMax: UInt64 = 1 << 31
+    /// No more than a page of a list reads on the event loop.
+    private static let smallBytes = 128 << 10
+    private static let smallSteps = 32
 
     private struct Step: Sendable {
         var owned: OwnedShard
@@ -19,7 +22,8 @@ struct CountPage: Sendable {
     }
 
     private let time: ReadTime
-    private let bytesMax: Int
+    private var bytesMax: Int
+    private var expected = 0
     private var steps: [Step] = []
     private var known: UInt64 = 0
     /// The routed key at which the plan ends; nil behind the last shard.
@@ -39,7 +43,6 @@ struct CountPage: Sendable {
         self.time = time
         self.bytesMax = bytesMax
         store.sizes.track(store.state, in: store.id)
-        var expected = 0
         for owned in parts where end == nil {
             let shard = owned.shard
             let start = compareBytes(from, shard.range.start) < 0 ? shard.range.start : from
@@ -63,6 +66,18 @@ struct CountPage: Sendable {
     }
 
     var readsRecords: Bool { !steps.isEmpty }
+
+    /// As `run`, for a count that is too small to wait behind others. Nil if it is not.
+    func runIfSmall(_ view: any EngineReader) throws(DatabaseError) -> (
+        ListMerge.Outcome, [SegmentScan]
+    )? {
+        guard expected <= Self.smallBytes, steps.count <= Self.smallSteps else { return nil }
+        var bounded = self
+        bounded.bytesMax = Self.smallBytes
+        let (outcome, scans) = try bounded.run(view)
+        // The segments may have grown since they were counted.
+        return scans.count == steps.count && scans.last?.stop == nil ? (outcome, scans) : nil
+    }
 
     /// Also returns the scans, for `StoreSizes.record`.
     func run(_ view: any EngineReader) throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan]) {

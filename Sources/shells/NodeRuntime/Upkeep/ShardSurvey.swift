@@ -40,8 +40,12 @@ extension NodeServer {
     /// Called every second.
     func surveyShards() {
         let time = Moment(milliseconds: versionTime / 1_000_000)
-        for replica in replicas.elements where isSurveyed(replica) {
+        for replica in replicas.elements {
             let store = replica.store
+            guard isSurveyed(replica) else {
+                store.sizes.tickAsFollower()
+                continue
+            }
             store.sizes.track(store.state, in: store.id)
             store.sizes.tick(at: time)
             publishSizes(of: replica)
@@ -97,6 +101,10 @@ extension NodeServer {
     /// A shard on the move keeps the figure that it left with until its new group has all of it.
     private func publishSizes(of replica: GroupReplica) {
         for finding in replica.store.sizes.takeFindings() {
+            let (id, epoch) = (finding.report.shard, finding.report.epoch)
+            // The new owner may be led here too, and have reported already.
+            let isFenced = replica.store.state.shards[id]?.phase != .owned
+            if isFenced, survey.reports[id]?.epoch ?? .none > epoch { continue }
             survey.note(finding.report)
             if finding.needsSweep { expiries.add(finding.report.shard, of: replica.group) }
         }

@@ -21,6 +21,7 @@ final class SweepSlice: Sendable {
         var found: [Found] = []
         /// Where the next piece begins; nil at the end of the range.
         var next: Bytes?
+        var bytesRead = 0
         var failure: DatabaseError?
     }
 
@@ -58,6 +59,7 @@ final class SweepSlice: Sendable {
             found.failure = error
         }
         view.release()
+        found.bytesRead = bytes
         result.withLock { $0 = found }
     }
 

@@ -19,18 +19,26 @@ extension NodeServer {
             }),
             !replica.isInstallingSnapshot
         else { return tombstones.findNothing(at: began) }
-        let store = replica.store
+        tombstones.begin()
+        replica.disk.scheduler.request(.scan) { [unowned self] _ in sweepPiece(of: replica) }
+    }
+
+    private func sweepPiece(of replica: GroupReplica) {
+        let (store, began) = (replica.store, now)
+        guard replicas[replica.group] === replica, !replica.isFailed, !replica.isInstallingSnapshot,
+            !store.sweeps.isEmpty
+        else { return tombstones.findNothing(at: began) }
         let id = store.id
         let disk = replica.disk
         do throws(DatabaseError) {
             let slice = SweepSlice(store.sweeps[0], try store.engine.snapshot()) { $0.isTombstone }
-            tombstones.begin()
             surveys.run(on: disk.surveyor, slice.find) { [unowned self] in
                 tombstones.end(since: began, at: now, isStrained: times.isStrained)
                 guard replicas[replica.group] === replica, !replica.isFailed,
                     !replica.isInstallingSnapshot, store.id == id
                 else { return }
                 let result = slice.take()
+                disk.scheduler.charge(.scan, bytes: result.bytesRead)
                 do throws(DatabaseError) {
                     if let failure = result.failure { throw failure }
                     try store.forgetTombstones(result.found.map(\.key), next: result.next)
@@ -39,6 +47,7 @@ extension NodeServer {
                 }
             }
         } catch {
+            tombstones.findNothing(at: began)
             disk.report(error)
         }
     }
