@@ -86,6 +86,20 @@ private final class CopyBench {
         #expect(cluster.step == .catchingUp)
     }
 
+    @Test(arguments: [Level.fifth, .sixth])
+    func aNewReplicaIsToldItsHealthySources(level: Level) throws {
+        let cluster = try CopyBench(level: level)
+        func sources(after seconds: Int) -> [UInt32]? {
+            cluster.pass(seconds).compactMap { action -> [UInt32]? in
+                guard case .fillFrom(_, _, let nodes) = action else { return nil }
+                return nodes.map(\.rawValue).sorted()
+            }.last
+        }
+        #expect(sources(after: 2) == (level == .sixth ? [1, 2] : nil))
+        cluster.silent = [2]
+        #expect(sources(after: 10) == (level == .sixth ? [1] : nil))
+    }
+
     @Test func theOnlySpareMayReboot() throws {
         let cluster = try CopyBench()
         cluster.copy(for: 2)
@@ -192,6 +206,20 @@ private final class CopyBench {
             now = now + .seconds(4)
             #expect(progress.bytesPerSecond(now: now) == (slice == 1 ? nil : 1_000))
         }
+    }
+
+    @Test func aShortCopyIsEstimatedFromItsFirstReport() {
+        func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(milliseconds) }
+        var progress = CopyProgress(began: at(0))
+        #expect(progress.pace(now: at(400)) == nil && progress.bytes(ofRecords: 200) == nil)
+        progress.reach(50_000_000, records: 50, now: at(500))
+        #expect(progress.bytes(ofRecords: 200) == 200_000_000)
+        #expect(progress.pace(now: at(500))?.bytesPerSecond == 100_000_000)
+        #expect(progress.pace(now: at(800))?.unreported == 30_000_000)
+        #expect(progress.pace(now: at(5_000))?.unreported == 50_000_000, "it may have stalled")
+        progress.interrupt()
+        progress.reach(60_000_000, now: at(9_000))
+        #expect(progress.pace(now: at(9_000)) == nil)
     }
 
     @Test func aBriefSlowdownHardlyChangesTheRateOfALongCopy() throws {

@@ -68,6 +68,7 @@ extension Controller {
             if awaitsReturn(status, now: now) { return }
             return retarget(record, reason, now: now, into: &effects)
         }
+        nameSources(for: status, in: group, now: now)
         switch record.step {
         case .creating: pumpCreation(status, group, now: now, into: &effects)
         case .adding:
@@ -102,6 +103,27 @@ extension Controller {
             }
         default: break
         }
+    }
+
+    /// Tells the new replica which members to copy from. The one that it replaces may have wrong records.
+    private mutating func nameSources(
+        for status: OperationStatus, in group: GroupStatus, now: Instant
+    ) {
+        let record = status.record
+        guard level >= .sixth, [.adding, .catchingUp].contains(record.step),
+            now >= status.nameSourcesAt, nodes[record.new.node]?.isLive == true
+        else { return }
+        let healthy = group.record.placements.filter { place in
+            guard place.replica != record.old.replica, let node = nodes[place.node] else {
+                return false
+            }
+            return node.isLive && !node.isIll && !isLagging(place.replica)
+        }
+        _ = outbox.command(
+            record.new.node,
+            .fillFrom(record.group, record.new.replica, sources: healthy.map(\.node)), .hold)
+        let again = now + settings.commandTimeout
+        operations.update(record.id) { $0.nameSourcesAt = again }
     }
 
     /// Stops the copy of a paused replacement, and the clocks that would give its node up.

@@ -74,6 +74,7 @@ extension Controller {
         begin(
             change, request: request,
             "restores table \(wanted.source.name) as \(wanted.name)", now: now, into: &effects)
+        operations.update(record.id) { $0.expectedRecords = wanted.recordCount }
     }
 
     /// Numbers rise. One that a restore gave up again, or that a drill had, was never seen by anybody.
@@ -373,11 +374,13 @@ extension Controller {
     /// For whoever wants to know how long it takes still.
     private mutating func notePace(of id: OperationID, now: Instant) {
         guard let progress = operations[id]?.restore else { return }
-        let copied = progress.underWay.elements.filter { $0.phase != .finishing }
-            .reduce(progress.bytes) { $0 + (shards.copies[$1.shard]?.bytes ?? 0) }
+        let reports = progress.underWay.elements.filter { $0.phase != .finishing }
+            .compactMap { shards.copies[$0.shard] }
+        let copied = reports.reduce(progress.bytes) { $0 + $1.bytes }
+        let records = reports.reduce(progress.records ?? 0) { $0 + $1.records }
         let isPaused = operations[id]?.record.isPaused == true
         operations.copy(id, now: now) { progress in
-            progress.reach(copied, now: now)
+            progress.reach(copied, records: records, now: now)
             if isPaused { progress.interrupt() }
         }
     }

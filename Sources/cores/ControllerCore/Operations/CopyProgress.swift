@@ -28,11 +28,18 @@ public struct CopyProgress: Sendable {
     /// The rate is that of both. They grow with the copy: seconds say little about the next hours.
     private var older = Span()
     private var newer = Span()
+    /// Nil if unknown, and after an interruption.
+    private var began: Instant?
+    /// Between the last two arrivals.
+    private var interval = Nanoseconds.zero
+
+    init(began: Instant? = nil) { self.began = began }
 
     /// So much is there.
     mutating func reach(_ reached: UInt64, now: Instant) {
         guard reached > bytes else { return }
         defer { (bytes, advancedAt) = (reached, now) }
+        interval = now - (advancedAt ?? began ?? now)
         guard let advancedAt else { return }
         if newer.time >= Self.spanMin, newer.time * 4 >= runningTime {
             (older, newer) = (newer, Span())
@@ -51,7 +58,30 @@ public struct CopyProgress: Sendable {
     }
 
     /// The time until the next arrival says nothing about the rate.
-    mutating func interrupt() { advancedAt = nil }
+    mutating func interrupt() { (advancedAt, began) = (nil, nil) }
+
+    /// As `reach`, for a copy that counts records too.
+    mutating func reach(_ reached: UInt64, records: UInt64, now: Instant) {
+        if reached > bytes { self.records = records }
+        reach(reached, now: now)
+    }
+
+    /// The bytes of `count` records like those copied so far; nil if either number is zero.
+    func bytes(ofRecords count: UInt64) -> UInt64? {
+        guard records > 0, count > 0 else { return nil }
+        let (total, overflows) = (bytes / records).multipliedReportingOverflow(by: count)
+        return overflows ? nil : total
+    }
+
+    /// What a time estimate rests on. A short copy has few arrivals, so until they give a rate it is timed from its
+    /// beginning. `unreported`: the bytes that have probably been copied since the last arrival.
+    public func pace(now: Instant) -> (bytesPerSecond: UInt64, unreported: UInt64)? {
+        guard let advancedAt, now - advancedAt <= Self.silenceMax,
+            let rate = bytesPerSecond(now: now)
+                ?? began.flatMap({ CopyRates.rate(of: bytes, in: advancedAt - $0) })
+        else { return nil }
+        return (rate, rate / 1_000 * (min(now - advancedAt, interval).count / 1_000_000))
+    }
 
     /// Nil while the copy stands still, or was not watched long enough.
     public func bytesPerSecond(now: Instant) -> UInt64? {

@@ -20,6 +20,8 @@ public struct RestoreRequest: Hashable, Sendable {
     public var keepsID: Bool
     /// Else it is sloppy or weak, and so many replicas were away that they alone may have had some write.
     public var hasEveryWrite = true
+    /// `RestorePlan.recordCount`; 0 if unknown.
+    public var recordCount: UInt64 = 0
 
     public init(
         records: ArchivedRecords, source: Table, name: String, cuts: [Bytes] = [],

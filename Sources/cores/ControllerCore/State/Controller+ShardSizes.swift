@@ -75,6 +75,19 @@ extension Controller {
 
     public var copyRates: CopyRates { operations.rates }
 
+    /// The bytes that a move or a restore will have copied in the end, as far as is known now.
+    public func expectedBytes(of status: OperationStatus) -> UInt64 {
+        var expected: UInt64 = 0
+        if let restore = status.record.restore {
+            // The size of the backup says little: it is compressed.
+            expected = status.copied.bytes(ofRecords: status.expectedRecords) ?? restore.bytes
+        } else if let work = status.record.work {
+            // The plan of a split only estimates the part. The source counts it after the cut.
+            expected = shards.size(of: work.moving)?.bytes ?? work.bytes
+        }
+        return max(expected, status.copied.bytes)
+    }
+
     /// About how many seconds it takes to copy and verify a shard's records; nil when no copy was timed.
     public func secondsToCopy(shardBytes: UInt64) -> UInt64? {
         copyRates.seconds(toMove: shardBytes)

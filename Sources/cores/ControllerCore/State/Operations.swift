@@ -30,6 +30,10 @@ public struct OperationStatus: Sendable {
     /// Of the step's copy, if it makes one.
     public fileprivate(set) var copied = CopyProgress()
     var newReplica = NewReplicaWatch()
+    /// When the new replica is next told its sources.
+    var nameSourcesAt = Instant.origin
+    /// `RestoreRequest.recordCount`, if this controller began the restore.
+    var expectedRecords: UInt64 = 0
     /// Who waits until the record is stored.
     var requests: [RequestID] = []
     /// Cancellations that wait until nothing is on its way to the store.
@@ -213,7 +217,7 @@ struct Operations: RecordKeeper, Sendable {
             status.note = ""
             status.reached = 0
             status.reachedAt = now
-            status.copied = CopyProgress()
+            status.copied = CopyProgress(began: now)
             status.newReplica = NewReplicaWatch()
             status.progress = ShardProgress()
             status.restore = nil

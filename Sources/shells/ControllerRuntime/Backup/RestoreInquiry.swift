@@ -70,11 +70,13 @@ struct RestoreInquiry: Sendable {
                 throw refusal(error, (nil, nil), source)
             }
         }
-        return RestoreRequest(
+        var request = RestoreRequest(
             records: ArchivedRecords(
                 cluster: cluster, table: source.id,
                 moment: moment ?? plan.moments.upperBound, keys: keys), source: source, name: name,
             cuts: cuts, moments: moments, bytes: plan.bytes)
+        request.recordCount = plan.recordCount
+        return request
     }
 
     /// Between pages, so that a shard reads few that others read too, and where the newest moment is another one. A table
