@@ -73,13 +73,14 @@ extension GroupReplica {
         }
         node.metrics.lists.increment()
         let page = CountPage(parts, from: request.from, in: store, time: listTime(for: waiter))
+        let small = disk.widePages > 0 ? try page.runIfSmall(store.engine) : nil
         // Views may be used up.
-        if page.readsRecords, let view = try? store.engine.snapshot() {
+        if small == nil, page.readsRecords, let view = try? store.engine.snapshot() {
             runOffLoop(view, all, Bytes(operation.bytes), waiter) { () throws(DatabaseError) in
                 try page.run(view)
             }
         } else {
-            let (outcome, scans) = try page.run(store.engine)
+            let (outcome, scans) = if let small { small } else { try page.run(store.engine) }
             for scan in scans { store.sizes.record(scan) }
             try answer(outcome, of: all, Bytes(operation.bytes), waiter)
         }
