@@ -20,7 +20,8 @@ struct OperationMetrics: Sendable {
     private struct Told {
         var isFirst = true
         var ended: Set<OperationID> = []
-        var copied: [ShardID: CopyReport] = [:]
+        var copiedBytes = TermTotal()
+        var copiedRecords = TermTotal()
     }
 
     /// In order of `kinds`.
@@ -113,7 +114,9 @@ struct OperationMetrics: Sendable {
         copiesThrottled.set(Int64(reports.count { $0.isThrottled && !$0.isWhole }))
         told.value.withLock { told in
             count(operations.filter(\.isFinished), &told)
-            count(reports, &told)
+            let copied = controller.shards.copied
+            copiedBytes.increment(by: told.copiedBytes.advance(to: copied.bytes, in: controller))
+            copiedRecords.increment(by: told.copiedRecords.advance(to: copied.records, in: controller))
         }
         rank(controller.loads.groups.elements.map(\.operations), groupLoads)
         rank(controller.loads.shards.elements.map(\.operations), shardLoads)
@@ -133,21 +136,6 @@ struct OperationMetrics: Sendable {
         }
         told.ended = Set(finished.map(\.id))
         told.isFirst = false
-    }
-
-    private func count(_ reports: [CopyReport], _ told: inout Told) {
-        var next: [ShardID: CopyReport] = [:]
-        for report in reports {
-            // A new leader of a copy counts from zero.
-            let before = told.copied[report.shard].flatMap { before in
-                before.epoch == report.epoch && before.bytes <= report.bytes
-                    && before.records <= report.records ? before : nil
-            }
-            copiedBytes.increment(by: report.bytes - (before?.bytes ?? 0))
-            copiedRecords.increment(by: report.records - (before?.records ?? 0))
-            next[report.shard] = report
-        }
-        told.copied = next
     }
 
     private func rank(_ loads: [UInt64], _ gauges: [Gauge]) {

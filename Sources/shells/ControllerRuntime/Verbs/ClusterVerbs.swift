@@ -10,6 +10,7 @@ extension ControllerServer {
     func showStatus(_ call: AdminCall) throws(DatabaseError) {
         let views = try views()
         let (doctor, routers) = (examination(for: call, views), routers)
+        let findings = doctor.findings.filter(\.affectsStatus)
         call.succeed(
             StatusView(
                 cluster: hex(views.controller.cluster),
@@ -22,9 +23,9 @@ extension ControllerServer {
                         name: router.name, resp: router.addresses.first ?? "",
                         admin: router.addresses.count > 1 ? router.addresses[1] : "")
                 }.sorted { ($0.name, $0.resp) < ($1.name, $1.resp) },
-                verdict: doctor.verdict, isWhole: doctor.isWhole,
-                findings: doctor.findings.filter { !$0.isNotice }.map(\.text),
-                notices: doctor.findings.filter(\.isNotice).map(\.text),
+                verdict: findings.isEmpty ? "healthy" : doctor.verdict, isWhole: doctor.isWhole,
+                findings: findings.map(\.text),
+                notices: doctor.findings.filter { !$0.affectsStatus }.map(\.text),
                 upgrade: Nullable(views.upgradeNews)))
     }
 

@@ -133,7 +133,8 @@ extension ClusterViews {
         return PlanDocument(
             request: PlanRequest(
                 plan: PlanDocument.version, verb: verb, arguments: arguments, basis: basis),
-            madeAt: wallClock, summary: summary, steps: steps,
+            madeAt: wallClock, summary: summary,
+            warning: domains.risks(after: plans, in: controller.groups).warning, steps: steps,
             pause: isLeader
                 ? "some 10 ms, while the leader hands over to another of the group's nodes"
                 : "none",

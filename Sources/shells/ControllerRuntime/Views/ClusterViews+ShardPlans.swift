@@ -25,7 +25,7 @@ extension ClusterViews {
                 basis: basis),
             madeAt: wallClock, summary: summary(plan),
             grounds: plan.grounds.isEmpty ? nil : plan.grounds,
-            warning: controller.keyspace.warning(for: plan), steps: steps(plan),
+            warning: warning(plan), steps: steps(plan),
             pause: plan.moves
                 ? "under 50 ms at the hand-over, for requests to the keys that move" : "none",
             bytes: plan.bytes, records: plan.records,
@@ -35,6 +35,13 @@ extension ClusterViews {
             skipped: plan.skipped.map {
                 SkippedView(group: $0.group.rawValue, reason: $0.reason)
             })
+    }
+
+    private func warning(_ plan: ShardPlan) -> String? {
+        let target = controller.groups[plan.work.target]?.record.placements ?? plan.formsOn
+        let risks = plan.moves ? domains.risks(of: [(plan.work.target, target.map(\.node))]) : []
+        let warnings = [controller.keyspace.warning(for: plan), risks.warning].compactMap(\.self)
+        return warnings.isEmpty ? nil : warnings.joined(separator: "; ")
     }
 
     /// The request with everything chosen.

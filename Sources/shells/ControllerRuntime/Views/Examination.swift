@@ -239,6 +239,7 @@ extension ClusterViews {
         }
         findings += operationFindings() + dataBackupFindings() + leaderlessFindings()
         findings += spaceFindings()
+        findings += domainFindings()
         findings += controller.patterns.compactMap(finding)
         if looksAhead, let split = FindingView.splitKeyspace(controller.keyspace.shards) {
             findings.append(split)

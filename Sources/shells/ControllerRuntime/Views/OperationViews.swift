@@ -142,6 +142,7 @@ struct DecisionView: Encodable {
     var group: UInt32?
     var shard: UInt32?
     var operation: UInt32?
+    var check: CheckView?
 }
 
 struct DecisionsView: Encodable {
@@ -374,7 +375,7 @@ extension ClusterViews {
     func decisions(
         about subject: StorySubject?, limit: Int, where isAsked: (UInt64) -> Bool
     ) -> DecisionsView {
-        let chosen = annals().decisions.filter { decision in
+        let chosen = annals().decisions.withVerdicts().filter { decision in
             switch decision.kind {
             case .decision, .leaders, .daemon: break
             case .finding, .relief, .alert: return false
@@ -390,12 +391,13 @@ extension ClusterViews {
             text: text(of: decision), nodes: decision.nodes.map { nodeName($0) },
             group: decision.group == .none ? nil : decision.group.rawValue,
             shard: decision.shard == .none ? nil : decision.shard.rawValue,
-            operation: decision.operation == .none ? nil : decision.operation.rawValue)
+            operation: decision.operation == .none ? nil : decision.operation.rawValue,
+            check: decision.check.map(CheckView.init))
     }
 
     /// With how often a refusal was the same since.
     func text(of decision: Decision) -> String {
         let repeats = controller.repeats(of: decision.number)
-        return decision.text + (repeats == 0 ? "" : " (\(repeats) times more since)")
+        return decision.fullText + (repeats == 0 ? "" : " (\(repeats) times more since)")
     }
 }

@@ -1,0 +1,41 @@
+// The prediction of a decision and its result, as `kvctl why --json` has them.
+
+import BalanceCore
+import ControllerCore
+
+struct CheckView: Encodable {
+    var id: UInt64
+    /// Imbalances, in thousandths.
+    var beforePermille: UInt32
+    var expectedPermille: UInt32
+    var measuredPermille: UInt32?
+    /// `pending`, `met`, `missed` or `inconclusive`.
+    var verdict: String
+
+    init(_ check: DecisionCheck) {
+        id = check.id
+        beforePermille = check.before
+        expectedPermille = check.expected
+        measuredPermille = check.measured
+        verdict = "\(check.verdict)"
+    }
+}
+
+extension [Decision] {
+    /// Gives each step the result of its round, which a later entry has. So it also shows in the history of one
+    /// shard or operation.
+    func withVerdicts() -> [Decision] {
+        var results: [UInt64: DecisionCheck] = [:]
+        var decisions = self
+        for index in indices.reversed() {
+            guard let check = self[index].check else { continue }
+            if check.verdict != .pending {
+                results[check.id] = check
+            } else if let result = results[check.id] {
+                decisions[index].check?.measured = result.measured
+                decisions[index].check?.verdict = result.verdict
+            }
+        }
+        return decisions
+    }
+}

@@ -1,0 +1,33 @@
+// The finding about groups that depend on a single zone or host.
+
+import ControllerCore
+
+extension FindingView {
+    private static let domainRiskCode = "RK036"
+
+    init(_ risk: DomainRisk) {
+        let kind = risk.domain.kind.rawValue
+        self.init(
+            code: Self.domainRiskCode, severity: risk.isAvoidable ? "warning" : "notice",
+            text: "\(risk.domain.description) holds a majority of the replicas of "
+                + "\(risk.groupList): there is no quorum without it",
+            advice: risk.isAvoidable
+                ? "start, undrain or add a node \(risk.domain.kind == .zone ? "in" : "on") another \(kind) if none is free, then: "
+                    + "kvctl rebalance; to use a spare or a node that has its share: "
+                    + "kvctl replace --group GROUP --replica NODE --with OTHER"
+                : "no layout of these nodes avoids that: add nodes, so that at least three \(kind)s share the replicas"
+        )
+    }
+
+    /// Whether it counts for the verdict of `kvctl status`. Scripts wait for that verdict after a replacement and
+    /// between the restarts of an upgrade, so a layout that may need new hardware must not hold it back.
+    var affectsStatus: Bool { !isNotice && code != Self.domainRiskCode }
+}
+
+extension ClusterViews {
+    var domains: FailureDomains { FailureDomains(controller.nodes) }
+
+    func domainFindings() -> [FindingView] {
+        domains.risks(in: controller.groups).map(FindingView.init)
+    }
+}
