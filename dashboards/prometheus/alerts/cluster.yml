@@ -81,6 +81,17 @@ groups:
             The acting controller has found {{ $value }} nodes {{ $labels.state }} for five minutes,
             and Prometheus does not miss as many: they are cut off, slow, or were never forgotten.
           runbook_url: "{{ $externalLabels.runbooks }}/KVNodeUnwell.md"
+      - alert: KVNodeFlapping
+        expr: max without (instance) (kvcontroller_node_probation) == 1
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.node }} keeps failing"
+          description: >-
+            {{ $labels.node }} has been on probation for three minutes, after repeated crashes, freezes or
+            stalls. It gets no leaders, and is replaced if the failures continue.
+          runbook_url: "{{ $externalLabels.runbooks }}/KVNodeFlapping.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVLeaderChurn
         # Not by group: one that keeps electing would be nothing on the average of many. A restart

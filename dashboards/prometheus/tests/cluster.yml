@@ -66,6 +66,26 @@ tests:
       - expr: 'ALERTS{alertname="KVShardsUnderReplicated", alertstate="firing"}'
         eval_time: 90m
         exp_samples: []
+  - name: KVNodeFlapping fires
+    interval: 1m
+    input_series:
+      - series: 'kvcontroller_node_probation{job="kvcontrollerd", instance="controller-1", node="node-1"}'
+        values: '0 1x6'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVNodeFlapping", alertstate="firing"}'
+        eval_time: 6m
+        exp_samples:
+          - labels: 'ALERTS{alertname="KVNodeFlapping", alertstate="firing", severity="warning", job="kvcontrollerd", node="node-1"}'
+            value: 1
+  - name: KVNodeFlapping is quiet
+    interval: 1m
+    input_series:
+      - series: 'kvcontroller_node_probation{job="kvcontrollerd", instance="controller-1", node="node-1"}'
+        values: '0x4 1 1'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVNodeFlapping", alertstate="firing"}'
+        eval_time: 6m
+        exp_samples: []
   - name: KVNodeUnwell fires
     interval: 1m
     input_series:

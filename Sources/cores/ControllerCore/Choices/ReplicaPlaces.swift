@@ -58,6 +58,8 @@ struct ReplicaPlaces: Sendable {
         var isSpare = false
         /// Why it takes no replica, whatever the group.
         var objection: String?
+        /// The objection is waived for a replica that would otherwise be missing.
+        var isLastResort = false
         /// Groups of which an earlier replica is not deleted yet.
         var former: [GroupID] = []
         var disks: [Disk]
@@ -89,6 +91,7 @@ struct ReplicaPlaces: Sendable {
 
     /// The lower, the better; in the order of the properties.
     private struct Rank: Comparable {
+        var isLastResort: Bool
         /// Its disk has no room beyond the reserve.
         var isTight: Bool
         /// Its overlap with the group's other replicas.
@@ -102,6 +105,7 @@ struct ReplicaPlaces: Sendable {
         var node: NodeID
 
         static func < (left: Rank, right: Rank) -> Bool {
+            if left.isLastResort != right.isLastResort { return right.isLastResort }
             if left.isTight != right.isTight { return right.isTight }
             let one = (left.neighbours, left.preference, left.fullness, left.fill)
             let other = (right.neighbours, right.preference, right.fullness, right.fill)
@@ -180,6 +184,7 @@ struct ReplicaPlaces: Sendable {
             case .success(let index):
                 let disk = site.disks[index]
                 let rank = Rank(
+                    isLastResort: site.isLastResort,
                     isTight: !hasRoom(disk, for: wish.bytes, .beyondReserve),
                     neighbours: site.location.overlap(with: others),
                     preference: preference(for: site, wish), fullness: disk.fullness,
@@ -246,7 +251,8 @@ struct ReplicaPlaces: Sendable {
     // MARK: Filters
 
     private func objection(to site: Site, _ wish: Wish) -> String? {
-        if let objection = site.objection { return objection }
+        let isNeeded = if case .standIn = wish.preference { true } else { wish.room == .any }
+        if let objection = site.objection, !(site.isLastResort && isNeeded) { return objection }
         if wish.avoided.contains(site.node) { return "was tried before and failed" }
         if site.former.contains(wish.group) {
             return "still has an earlier replica of group \(wish.group)"

@@ -36,6 +36,7 @@ struct ControllerMetrics: Sendable {
     private let owners: OwnerMetrics
     private let nodes: [Gauge]
     private let maintenances = Samples()
+    private let probations = Samples()
     private let shards: [Gauge]
     private let groups: [Gauge]
     let connections: Gauge
@@ -107,6 +108,10 @@ struct ControllerMetrics: Sendable {
             registry.gauge(
                 "kvcontroller_nodes", "Nodes by state.", MetricLabel("state", $0), shownBy: acting)
         }
+        let probations = probations
+        registry.collector(
+            "kvcontroller_node_probation", .gauge, "1 for a node on probation, else 0."
+        ) { acting.isOn ? probations.list.withLock { $0 } : [] }
         let maintenances = maintenances
         registry.collector(
             "kvcontroller_node_maintenance", .gauge, "1 for a node in maintenance, else 0."
@@ -153,6 +158,12 @@ struct ControllerMetrics: Sendable {
             )
         }
         maintenances.list.withLock { $0 = maintained }
+        let onProbation = controller.nodes.elements.map { node in
+            MetricSample(
+                labels: [MetricLabel("node", node.record.name)],
+                value: node.probation.isActive ? 1 : 0)
+        }
+        probations.list.withLock { $0 = onProbation }
         var shardCounts = [Int64](repeating: 0, count: Self.shardHealths.count)
         var groupCounts = [Int64](repeating: 0, count: Self.groupHealths.count)
         let zones = Set(controller.nodes.elements.filter(\.isLive).map(\.record.zone))

@@ -161,6 +161,7 @@ extension ClusterViews {
                 "see what keeps it busy; it leads nothing meanwhile, and is replaced when it stays so"
             )
         }
+        findings += nodes.compactMap(FindingView.probation)
         findings += controller.nodes.refused(now: now).map {
             .refused(shortened($0.name), $0.reason)
         }
