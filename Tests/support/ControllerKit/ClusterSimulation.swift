@@ -15,6 +15,8 @@ final class ClusterSimulation {
     struct Options {
         var nodes = 3
         var zones: [String] = []
+        /// By node; a node beyond these has a host of its own.
+        var hosts: [String] = []
         var spares = 0
         var settings = {
             var settings = ControllerSettings(name: "controller-1")

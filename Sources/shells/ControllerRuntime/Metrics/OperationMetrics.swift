@@ -116,7 +116,8 @@ struct OperationMetrics: Sendable {
             count(operations.filter(\.isFinished), &told)
             let copied = controller.shards.copied
             copiedBytes.increment(by: told.copiedBytes.advance(to: copied.bytes, in: controller))
-            copiedRecords.increment(by: told.copiedRecords.advance(to: copied.records, in: controller))
+            copiedRecords.increment(
+                by: told.copiedRecords.advance(to: copied.records, in: controller))
         }
         rank(controller.loads.groups.elements.map(\.operations), groupLoads)
         rank(controller.loads.shards.elements.map(\.operations), shardLoads)

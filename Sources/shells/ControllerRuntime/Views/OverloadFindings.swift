@@ -1,0 +1,78 @@
+// Findings about load that the rules have not relieved, with what prevents it.
+
+import BalanceCore
+import ControllerCore
+import KVBase
+
+extension FindingView {
+    /// A notice: requests are served, and a benchmark or an import must not make a cluster unhealthy.
+    init(_ overload: Overload, on node: String, now: Instant) {
+        let (cause, advice) = overload.obstacle.explanation(on: node, now: now)
+        self.init(
+            code: "RK055", severity: "notice",
+            text:
+                "\(node) has been overloaded for \((now - overload.since).count / 1_000_000_000) s, at "
+                + "\(DecisionCheck.ratio(overload.node.imbalance)) times its share of the load and "
+                + "\((overload.utilization + 5) / 10) % of a core: \(cause)",
+            advice: advice)
+    }
+}
+
+extension Obstacle {
+    fileprivate func explanation(on node: String, now: Instant) -> (cause: String, advice: String) {
+        let limit = "limit its clients with kvctl quota set"
+        return switch self {
+        case .hotKey(let shard, let share):
+            (
+                "one key has \((share + 5) / 10) % of the load of shard \(shard)",
+                "find it with kvctl top; cache it, spread it over several keys, or \(limit)"
+            )
+        case .sequentialKeys(let shard):
+            (
+                "the keys of shard \(shard) are accessed in order, so no split divides the load",
+                "begin the keys with something that varies, or use a table made with --partition hash"
+            )
+        case .keyspace(let shard):
+            (
+                "shard \(shard) belongs to _keys, which is kept together",
+                "see what splitting it would cost: kvctl runbook RK054"
+            )
+        case .held(let shard):
+            (
+                "shard \(shard) changed recently, or an operator stopped work on it",
+                "wait for split.quiet or hold.cancel, or: kvctl move \(shard)"
+            )
+        case .indivisible(let shard):
+            (
+                "no cut is known that divides the load of shard \(shard)",
+                "see kvctl who; split the shard at a key of your choice, or \(limit)"
+            )
+        case .budget:
+            (
+                "the hourly budget for moving data does not cover the next step",
+                "raise balance.budget, or: kvctl rebalance"
+            )
+        case .backoff(let until):
+            (
+                "earlier steps missed their prediction, so balancing pauses for another "
+                    + "\((max(until, now) - now).count / 1_000_000_000) s",
+                "see the measurements in kvctl why; to try again now: kvctl rebalance"
+            )
+        case .modeOff:
+            (
+                "the rule that would relieve it is off",
+                "set split.hot and rebalance to auto, or: kvctl rebalance"
+            )
+        case .awaitingApproval:
+            ("a proposal waits for an operator", "kvctl ops list, then: kvctl apply OPERATION")
+        case .refused(let message):
+            ("the next step was refused: \(message)", "see: " + Shell.kvctl("why node", node))
+        case .noEligibleNode:
+            (
+                "no other node can take its load",
+                "check states, weights, zones and free space with kvctl nodes, or add a node"
+            )
+        case .allNodesBusy: ("all nodes are busy", "add nodes, or \(limit)")
+        }
+    }
+}
