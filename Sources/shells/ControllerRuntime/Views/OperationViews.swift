@@ -218,11 +218,10 @@ extension ClusterViews {
         switch status.record.step {
         case .copying:
             view.bytesDone = status.copied.bytes
-            view.bytesTotal = max(restore.bytes, status.copied.bytes)
+            let total = controller.expectedBytes(of: status)
+            view.bytesTotal = total
             view.percent = percent(status.copied.bytes, of: view.bytesTotal ?? 0, below: 98)
-            addPace(
-                of: [status], verifying: restore.bytes - min(restore.bytes, status.verifiedBytes),
-                to: &view)
+            addPace(of: [status], verifying: total - min(total, status.verifiedBytes), to: &view)
         case .naming, .writing: view.percent = 99
         default: break
         }
@@ -265,12 +264,14 @@ extension ClusterViews {
     private func addPace(
         of copies: [OperationStatus], verifying: UInt64 = 0, to view: inout OperationView
     ) {
-        let pace = copies.reduce(0) { $0 + ($1.copied.bytesPerSecond(now: now) ?? 0) }
+        let paces = copies.compactMap { $0.copied.pace(now: now) }
+        let pace = paces.reduce(0) { $0 + $1.bytesPerSecond }
         guard !view.paused, pace > 0 else { return }
         view.bytesPerSecond.value = pace
         guard let done = view.bytesDone, let total = view.bytesTotal, done < total else { return }
+        let reached = min(total, paces.reduce(done) { $0 + $1.unreported })
         view.secondsLeft.value = controller.copyRates.seconds(
-            toCopy: total - done, at: pace, verify: verifying)
+            toCopy: total - reached, at: pace, verify: verifying)
     }
 
     private func view(_ work: ShardWork) -> WorkView {
@@ -298,9 +299,8 @@ extension ClusterViews {
             view.throttled = report?.isThrottled
             if report?.isWhole == true {
                 view.bytesTotal = copied.bytes
-            } else if isKnown {
-                // What is written meanwhile is copied too.
-                view.bytesTotal = max(work.bytes, copied.bytes)
+            } else if isKnown || controller.expectedBytes(of: status) > copied.bytes {
+                view.bytesTotal = controller.expectedBytes(of: status)
             }
             view.percent = percent(copied.bytes, of: view.bytesTotal ?? 0, below: 98)
             addPace(of: [status], verifying: view.bytesTotal ?? 0, to: &view)
