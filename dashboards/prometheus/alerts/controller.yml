@@ -144,6 +144,19 @@ groups:
             An operation of kind {{ $labels.kind }} failed within the last hour.
           runbook_url: "{{ $externalLabels.runbooks }}/KVOperationFailed.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
+      - alert: KVDomainMajority
+        # The window bridges a change of the acting controller.
+        expr: max without (instance) (max_over_time(kvcontroller_groups_domain_majority[2m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} groups depend on a single {{ $labels.domain }}"
+          description: >-
+            {{ $value }} groups have a majority of their replicas in one {{ $labels.domain }}, and stop
+            if it fails. kvctl doctor names it.
+          runbook_url: "{{ $externalLabels.runbooks }}/KVDomainMajority.md"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVSparePoolEmpty
         # A new acting controller has to count first.
         expr: max without (instance) (max_over_time(kvcontroller_replicas_irreplaceable[5m])) > 0

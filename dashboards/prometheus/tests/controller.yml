@@ -362,6 +362,28 @@ tests:
       - expr: 'ALERTS{alertname="KVOperationFailed", alertstate="firing"}'
         eval_time: 10m
         exp_samples: []
+  - name: KVDomainMajority fires
+    interval: 1m
+    input_series:
+      - series: 'kvcontroller_groups_domain_majority{job="kvcontrollerd", instance="controller-1", domain="zone", avoidable="true"}'
+        values: '0 2x7 stale'
+      - series: 'kvcontroller_groups_domain_majority{job="kvcontrollerd", instance="controller-2", domain="zone", avoidable="true"}'
+        values: '_x10 2x10'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVDomainMajority", alertstate="firing"}'
+        eval_time: 18m
+        exp_samples:
+          - labels: 'ALERTS{alertname="KVDomainMajority", alertstate="firing", severity="warning", job="kvcontrollerd", domain="zone", avoidable="true"}'
+            value: 1
+  - name: KVDomainMajority is quiet
+    interval: 1m
+    input_series:
+      - series: 'kvcontroller_groups_domain_majority{job="kvcontrollerd", instance="controller-1", domain="zone", avoidable="true"}'
+        values: '0x8 2x10'
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="KVDomainMajority", alertstate="firing"}'
+        eval_time: 18m
+        exp_samples: []
   - name: KVSparePoolEmpty fires
     interval: 1m
     input_series:
