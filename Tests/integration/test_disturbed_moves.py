@@ -1,12 +1,14 @@
 """Moves together with an upgrade, replacements, an absent follower and a revival."""
 
 import random
+import time
 
 import pytest
 from conftest import BINARIES, _running, wait_for
 from harness.releases import COMMITS
 from mixed_cluster import MixedCluster
 from test_catch_up import MIB, SMALL_LOGS, Absence
+from test_resumed_snapshots import logged
 from test_revival import reconciliation, succeed
 from test_slices import reach, total
 from test_split import Traffic, shards, shown, wait_for_end
@@ -172,3 +174,52 @@ def test_a_source_is_revived_without_its_fence(cluster, command, step):
     copied = sum(stored.get(key) == new[key] for key in new)
     assert copied >= MIB // VALUE_BYTES
     assert not differences(stored, old | dict(list(new.items())[:copied]))
+
+
+@with_cluster("--nodes", "6", "--spares", "0", "--groups", "1",
+              environment=SLOW | {"KVCONTROLLERD_NODE_DOWN_AFTER": "2s"})
+@pytest.mark.real_timers
+@pytest.mark.parametrize("absent", [False, True], ids=["restarted", "absent"])
+def test_replicas_end_equal_if_one_had_copied_what_the_source_lost(cluster, absent):
+    succeed(cluster, "config", "set", "repair", "off")
+    succeed(cluster, "table", "create", "table")
+    old = write(cluster, 8 * MIB)
+    cluster.wait_until_equal()
+    survivor, *lost = members(cluster, shards(cluster)[0]["group"])
+    cluster.keep_away(survivor)
+    new = write(cluster, 8 * MIB, seed=2)
+    operation, source, target = start_move(cluster, "new")
+    *behind, ahead = members(cluster, target)
+    assert not set(lost) & {*behind, ahead}
+    # The leader ingests slices that it cannot commit, and then forgets that it has them.
+    cluster.kill(*behind)
+    time.sleep(2)
+    succeed(cluster, "ops", "pause", operation)
+    cluster.kill(ahead, *lost)
+    for node in [survivor, *behind] + ([] if absent else [ahead]):
+        cluster.kvctl("playground", "start", node, "--timeout", "1s")
+    wait_for(lambda: succeed(cluster, "group", "revive", source, "--yes", "--wait"), 60)
+    wait_for(lambda: reconciliation(cluster)["finished"], 60, "the end of the reconciliation")
+    succeed(cluster, "ops", "resume", operation, "--no-wait")
+    if absent:
+        wait_for(lambda: shown(cluster, operation)["step"] != "copying", 60, "the end of the copy")
+        cluster.kvctl("playground", "start", ahead, "--timeout", "1s")
+    client, counts = cluster.redis(timeout=60), []
+
+    def has_stopped():
+        # One case has writes during the resync, the other an idle log.
+        if not absent:
+            counts.extend(client.hincrby("table", "count") for _ in range(50))
+        entry = shown(cluster, operation)
+        return entry if entry["finished"] or entry["paused"] else None
+    entry = wait_for(has_stopped, 120, "the end of the move")
+    assert entry["step"] == "done", entry
+    if absent:
+        # The move may have been verified without it.
+        wait_for(lambda: logged(cluster, ahead, "snapshot installed"), 60, "the resync of the absent replica")
+    stored = read(cluster)
+    assert all(stored[key] in (old[key], new[key]) for key in new)
+    assert int(stored.get(b"count", 0)) == max(counts, default=0)
+    for node in [ahead, *behind]:
+        lead(cluster, target, node)
+        assert not differences(read(cluster), stored), node

@@ -89,6 +89,7 @@ def test_a_replace_resumes_after_a_pause_and_kills_of_every_party(slow_cluster, 
     cluster = slow_cluster
     table = Table(cluster, engine)
     table.put(48)
+    replaced, source = table.followers()
     operation = start_replace(cluster, table)
     assert cluster.kvctl("ops", "pause", operation).returncode == 0
 
@@ -100,8 +101,9 @@ def test_a_replace_resumes_after_a_pause_and_kills_of_every_party(slow_cluster, 
     assert not logged(cluster, "node-4", "snapshot installed"), "the pause did not stop the copy"
 
     first = copied(cluster, "node-4")
-    # The leader is also the source.
-    for victim in ("node-4", cluster.group_of("t")["leader"]):
+    wait_for(lambda: copied(cluster, source, "sent"), what="the other follower as a source")
+    assert not copied(cluster, replaced, "sent")
+    for victim in ("node-4", source, cluster.group_of("t")["leader"]):
         cluster.kill(victim)
         if victim == "node-4":
             assert cluster.kvctl("ops", "resume", operation).returncode == 0
