@@ -26,9 +26,10 @@ extension ClusterSimulation {
         nodes[index].connection = connection
         let node = nodes[index]
         tellLevels(index, isGreeting: true)
+        let host = options.hosts.dropFirst(index).first ?? node.name
         var registration = NodeRegistration(
             node: node.id, cluster: node.cluster, incarnation: node.incarnation, name: node.name,
-            rpcAddress: "\(node.name):7000", adminAddress: "\(node.name):7001", zone: node.zone,
+            rpcAddress: "\(host):7000", adminAddress: "\(node.name):7001", zone: node.zone,
             isSpare: node.isSpare, diskPaths: ["/a", "/b"])
         registration.levels = LevelRange(
             lowest: node.levels.onDisk.inForce.rawValue, highest: node.highest.rawValue)
