@@ -244,10 +244,6 @@ struct ReplicaPlaces: Sendable {
         sites[node]?.location.overlap(with: others.compactMap { sites[$0]?.location }) ?? 0
     }
 
-    static func neighbours(of zone: String, in zones: [String]) -> Int {
-        zone.isEmpty ? 0 : zones.count { $0 == zone }
-    }
-
     // MARK: Filters
 
     private func objection(to site: Site, _ wish: Wish) -> String? {

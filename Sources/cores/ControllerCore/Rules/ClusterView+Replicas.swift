@@ -60,15 +60,14 @@ extension ClusterView {
             ? "the leader of group \(record.group) reaches \(name(record.old.node))" : nil
     }
 
-    /// Whether the group's replicas share zones less with the one of `old` on another node.
+    /// Whether the group's replicas share zones and hosts less with the one of `old` on another node.
     func isSpreadBetter(_ group: GroupStatus, without old: Placement, on node: NodeID) -> Bool {
-        let zones = group.record.placements.filter { $0.replica != old.replica }.compactMap {
-            nodes[$0.node]?.record.zone
+        func location(_ id: NodeID) -> Location {
+            nodes[id].map { Location(of: $0.record) } ?? Location()
         }
-        func neighbours(_ node: NodeID) -> Int {
-            ReplicaPlaces.neighbours(of: nodes[node]?.record.zone ?? "", in: zones)
-        }
-        return neighbours(node) < neighbours(old.node)
+        let others = group.record.placements.filter { $0.replica != old.replica }
+            .map { location($0.node) }
+        return location(node).overlap(with: others) < location(old.node).overlap(with: others)
     }
 
     /// Whether an operation that changes a group's members is taken back for a replica that is lost there: when

@@ -8,6 +8,7 @@ struct RuleSet: Sendable {
     var evacuation = EvacuationRule()
     var lag = LagRule()
     var repair = RepairRule()
+    var domainSpread = DomainSpreadRule()
     var substitutes = SubstituteRule()
 
     // Load.
@@ -32,6 +33,7 @@ struct RuleSet: Sendable {
         RuleSlot(\.evacuation),
         RuleSlot(\.lag),
         RuleSlot(\.repair),
+        RuleSlot(\.domainSpread),
         RuleSlot(\.substitutes),
 
         // Load.

@@ -1,0 +1,155 @@
+// The part of the rule `repair` that separates replicas which share a zone or host although they need not.
+
+import KVBase
+import ShardCore
+
+struct DomainSpreadRule: Rule {
+    /// Groups for which one pass searches a node.
+    private static let searchesMax = 8
+
+    /// The next pass begins after this group, so those that cannot move keep no other waiting.
+    private var cursor = GroupID.none
+
+    func interval(_ settings: ControllerSettings) -> Nanoseconds { .seconds(10) }
+
+    mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
+        let (now, mode) = (cluster.now, cluster.mode(of: .repair))
+        // Lost replicas come first, and the brakes of repair apply here too.
+        guard mode != .off, now - cluster.actingSince >= cluster.settings.takeOverGrace,
+            cluster.rules.repair.claims.isEmpty, cluster.rules.repair.wait == nil,
+            var search = SpreadSearch(cluster)
+        else { return [] }
+        let running = cluster.operations.open.filter {
+            $0.record.kind.bringsReplica && !$0.isProposed && !cluster.isHeldUp($0)
+        }.map(\.record)
+        var slots = Int(cluster.runtime[.replacementsMax]) - Repair.turnsTaken(by: running)
+        var receiving = running.map(\.new)
+        var searches = Self.searchesMax
+        var proposals: [Proposal] = []
+        let stops = cluster.stops(of: .repair, now: now)
+        for id in search.groups.filter({ $0 > cursor }) + search.groups.filter({ $0 <= cursor }) {
+            guard slots > 0, searches > 0 else { break }
+            guard let old = search.misplacedReplica(of: id),
+                cluster.operations.working(on: id) == nil,
+                !stops.contains(where: { $0.group == id }),
+                !cluster.hasFailedRepair(id, now: now), !cluster.hasPlacedReplica(of: id, now: now),
+                mode == .auto || !cluster.isProposed(.repair, where: { $0.group == id })
+            else { continue }
+            (cursor, searches) = (id, searches - 1)
+            switch search.move(old, of: id) {
+            case .failure(let error):
+                proposals.append(
+                    Proposal(
+                        action: .noteOnce(.group(id), nodes: [old.node]), origin: .repair,
+                        reason: "repair of group \(id): \(error.message)"))
+            case .success(let plan):
+                guard mode == .propose || !receiving.contains(where: plan.new.sharesDisk) else {
+                    continue
+                }
+                slots -= 1
+                receiving.append(plan.new)
+                search.take(plan)
+                proposals.append(
+                    Proposal(action: .replica(plan), origin: .repair, reason: search.reason(plan)))
+            }
+        }
+        return proposals
+    }
+}
+
+extension ClusterView {
+    /// The next step of `DomainSpreadRule` among the allowed groups, without its holds.
+    func replicaToSpread(isAllowed: (GroupID) -> Bool) -> (plan: Replacement, reason: String)? {
+        guard let search = SpreadSearch(self) else { return nil }
+        for id in search.groups {
+            guard let old = search.misplacedReplica(of: id), isAllowed(id),
+                case .success(let plan) = search.move(old, of: id)
+            else { continue }
+            return (plan, search.reason(plan))
+        }
+        return nil
+    }
+}
+
+/// Finds moves that lower the overlap within a group. They take no spare, and fill no node beyond its share.
+private struct SpreadSearch {
+    /// Those with replicas that share a domain, in order.
+    let groups: [GroupID]
+
+    private let cluster: any ClusterView
+    /// For look-up only.
+    private let locations: [NodeID: Location]
+    private var places: ReplicaPlaces
+    private let candidates: [ReplicaPlaces.Site]
+    /// The zones of the candidates, without hosts.
+    private let zones: [Location]
+
+    /// Nil if no group has any overlap.
+    init?(_ cluster: any ClusterView) {
+        var locations: [NodeID: Location] = [:]
+        for node in cluster.nodes.elements { locations[node.record.id] = Location(of: node.record) }
+        groups = cluster.groups.elements.compactMap { group in
+            var rest = group.record.placements.compactMap { locations[$0.node] }
+            while let last = rest.popLast() {
+                if last.overlap(with: rest) > 0 { return group.record.id }
+            }
+            return nil
+        }
+        guard !groups.isEmpty else { return nil }
+        (self.cluster, self.locations) = (cluster, locations)
+        places = cluster.places(now: cluster.now)
+        candidates = places.withinShares().sites.elements.filter { $0.objection == nil }
+        zones = Set(candidates.map(\.zone)).sorted().map { Location(zone: $0) }
+    }
+
+    /// Of the replicas that have a better place, the one that shares most; of equals a follower.
+    func misplacedReplica(of id: GroupID) -> Placement? {
+        guard let group = cluster.groups[id], group.lacking == 0 else { return nil }
+        let members = group.record.placements.map(\.node)
+        var worst: (rank: (Int, Int), place: Placement)?
+        for place in group.record.placements {
+            let others = members.filter { $0 != place.node }.compactMap { locations[$0] }
+            let overlap = locations[place.node]?.overlap(with: others) ?? 0
+            let rank = (overlap, place.node == group.leader.node ? 0 : 1)
+            // The zones give a lower bound, which spares a cluster of one or two zones the walk over its nodes.
+            guard worst.map({ rank > $0.rank }) ?? true,
+                zones.contains(where: { $0.overlap(with: others) < overlap }),
+                candidates.contains(where: {
+                    !members.contains($0.node) && $0.location.overlap(with: others) < overlap
+                })
+            else { continue }
+            worst = (rank, place)
+        }
+        return worst.flatMap { cluster.obstacle(in: group) == nil ? $0.place : nil }
+    }
+
+    func move(_ old: Placement, of id: GroupID) -> Result<Replacement, DatabaseError> {
+        cluster.replacement(of: old, in: id, .share, among: places.withinShares()).flatMap { plan in
+            if let group = cluster.groups[id],
+                cluster.isSpreadBetter(group, without: old, on: plan.node)
+            {
+                return .success(plan)
+            }
+            let skipped = plan.skipped.prefix(8).map { "\(cluster.name($0.node)): \($0.reason)" }
+            return .failure(
+                DatabaseError(
+                    .refused,
+                    "\(reason(plan)), but no node elsewhere can take one"
+                        + (skipped.isEmpty ? "" : "; skipped " + skipped.joined(separator: ", "))))
+        }
+    }
+
+    mutating func take(_ plan: Replacement) { places.take(plan.new, bytes: plan.bytes) }
+
+    /// Names the host if the replica shares one, otherwise the zone.
+    func reason(_ plan: Replacement) -> String {
+        let own = locations[plan.old.node] ?? Location()
+        let all = (cluster.groups[plan.group]?.record.placements ?? []).compactMap {
+            locations[$0.node]
+        }
+        let onHost = own.host.isEmpty ? 1 : all.count { $0.host == own.host }
+        return onHost > 1 && locations[plan.node]?.host != own.host
+            ? "\(onHost) replicas of group \(plan.group) are on host \(own.host)"
+            : "\(all.count { $0.zone == own.zone }) replicas of group \(plan.group) are in zone \(own.zone)"
+    }
+}

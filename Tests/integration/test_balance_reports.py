@@ -1,0 +1,88 @@
+"""What operators see of balancing: checked predictions, remaining overloads and metrics."""
+
+import re
+import urllib.request
+
+import pytest
+from conftest import wait_for
+
+
+def findings(cluster, code):
+    return [one for one in cluster.json("doctor")["findings"] if one["code"] == code]
+
+
+def metric(cluster, sample):
+    """Of the first controller; None if it has no such sample."""
+    with urllib.request.urlopen(f"http://{cluster.info['controllers'][0]['admin']}/metrics", timeout=30) as page:
+        found = re.search(rf"^{re.escape(sample)} (\S+)$", page.read().decode(), re.MULTILINE)
+    return float(found[1]) if found else None
+
+
+def succeed(cluster, *words):
+    done = cluster.kvctl(*words)
+    assert done.returncode == 0, done.stderr
+
+
+def read_until(cluster, keys, condition, what):
+    client = cluster.redis()
+
+    def attempt():
+        pipeline = client.pipeline(transaction=False)
+        for number in range(4_000):
+            pipeline.hget(*keys[number % len(keys)])
+        pipeline.execute()
+        return condition()
+    return wait_for(attempt, 90, what)
+
+
+def test_short_copies_are_counted_in_full(fresh_cluster):
+    cluster = fresh_cluster
+    cluster.redis().hset("t", mapping={f"{number:04}": "v" * 996 for number in range(100)})
+    [shard] = cluster.json("shards", "t")["shards"]
+    for _ in range(2):
+        succeed(cluster, "move", str(shard["id"]), "--to", "new", "--wait")
+    wait_for(lambda: metric(cluster, 'kvcontroller_operations_total{kind="move",result="done"}') == 2, what="both moves")
+    wait_for(lambda: metric(cluster, "kvcontroller_copied_records_total") == 200, what="all records")
+    assert metric(cluster, "kvcontroller_copied_bytes_total") == 200_000
+
+
+@pytest.mark.extended
+@pytest.mark.rules
+def test_why_shows_the_prediction_and_the_result(fresh_cluster):
+    cluster = fresh_cluster
+    cluster.wait_until_risen()
+    keys = [("t", f"{number:04}") for number in range(1_000)]
+    cluster.redis().hset("t", mapping={key: "v" for _, key in keys})
+
+    def measured():
+        decisions = cluster.json("why", "--limit", "1000")["decisions"]
+        return [one for one in decisions if "measuredPermille" in one.get("check", {})]
+    # Not in the order of the keys, which no split would divide.
+    first = read_until(cluster, [keys[n * 617 % 1_000] for n in range(1_000)], measured, "a verdict")[0]
+    check = first["check"]
+    shown = re.search(r"expected imbalance ([\d.]+) -> ([\d.]+), measured ([\d.]+)", first["text"])
+    assert [float(figure) * 1_000 for figure in shown.groups()] == pytest.approx(
+        [check[name + "Permille"] for name in ("before", "expected", "measured")], abs=6)
+    assert check["expectedPermille"] < check["beforePermille"]
+    wait_for(lambda: metric(cluster, f'kvcontroller_decision_checks_total{{verdict="{check["verdict"]}"}}'), what="the metric")
+
+    cluster.kill("controller-1")
+    cluster.start("controller-1")
+    cluster.wait_until_healthy()
+    assert measured()[0]["check"] == check
+
+
+@pytest.mark.extended
+@pytest.mark.rules
+def test_doctor_names_an_overload_and_its_obstacle(fresh_cluster):
+    cluster = fresh_cluster
+    succeed(cluster, "config", "set", "split.rate", "200")
+    succeed(cluster, "config", "set", "split.sustain", "3s")
+    cluster.redis().hset("t", "hot", "v")
+
+    def named():
+        return any("one key has" in one["text"] for one in findings(cluster, "RK055")) and findings(cluster, "RK056") \
+            and metric(cluster, "kvcontroller_nodes_overloaded") == 1
+    read_until(cluster, [("t", "hot")], named, "the findings")
+    assert metric(cluster, "kvcontroller_imbalance_ratio") > 2
+    wait_for(lambda: not findings(cluster, "RK055") + findings(cluster, "RK056"), 120, "their end")
