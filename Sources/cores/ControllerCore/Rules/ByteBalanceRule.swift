@@ -112,5 +112,4 @@ extension ClusterView {
             "\(gap.description); \(title(of: best.shard)) has \(quantity(best.bytes))"
         )
     }
-
 }

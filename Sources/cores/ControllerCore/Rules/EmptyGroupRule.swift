@@ -79,5 +79,4 @@ struct EmptyGroupRule: Rule {
     private func hasFormerCopy(_ id: GroupID, in cluster: any ClusterView) -> Bool {
         cluster.leftovers.former.elements.contains { $0.record.group == id }
     }
-
 }

@@ -50,8 +50,6 @@ struct Repair: Sendable {
     private(set) var wait: Wait?
     /// Groups that are mended soon, and where they are damaged: other operations leave them alone.
     private(set) var claims: [(group: GroupID, node: NodeID)] = []
-    /// No replica is lost or missing.
-    private(set) var isIdle = true
     /// Why the brakes stop all replacements; nil if they do not.
     private(set) var brake: String?
 
@@ -73,7 +71,6 @@ struct Repair: Sendable {
         for index in damages.indices {
             damages[index].triedAt = triedAt[damages[index].group] ?? .origin
         }
-        isIdle = damages.isEmpty && heard.isEmpty
         guard !damages.isEmpty else { return }
         // Nothing is to be waited for from those that are gone and hold nothing that could be saved.
         let nodes = cluster.nodes.elements.filter { node in

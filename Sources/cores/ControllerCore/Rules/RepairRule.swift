@@ -16,8 +16,6 @@ struct RepairRule: Rule {
 
     var wait: Repair.Wait? { last?.wait }
     var claims: [(group: GroupID, node: NodeID)] { last?.claims ?? [] }
-    /// Whether the last pass found no damage.
-    var isIdle: Bool { last?.isIdle ?? false }
 
     func foundNoNode(for group: GroupID) -> Bool { triedAt[group] != nil }
 

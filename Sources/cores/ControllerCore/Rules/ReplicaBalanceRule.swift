@@ -39,12 +39,12 @@ struct ReplicaBalanceRule: Rule {
 }
 
 extension ClusterView {
-    /// The next step of `ReplicaBalanceRule` among the allowed groups, without its waiting times.
+    /// The next step of `DomainSpreadRule` or else `ReplicaBalanceRule` among the allowed groups, without their waiting times.
     func replicaToMove(now: Instant, isAllowed: (GroupID) -> Bool) -> (
         plan: Replacement, reason: String
     )? {
         var search = ReplicaSearch(self, quiet: .zero)
-        return search.run(isAllowed)
+        return replicaToSpread(isAllowed: isAllowed) ?? search.run(isAllowed)
     }
 }
 

@@ -83,5 +83,4 @@ extension Controller {
         }
         return operations.open.contains { names($0.record) } || outbox.isStoring(names)
     }
-
 }

@@ -74,5 +74,4 @@ extension Controller {
         let parts = operations.open.filter { $0.record.parent == record.id }
         return parts.isEmpty ? !status.note.isEmpty : parts.allSatisfy { isHeldUp($0) }
     }
-
 }

@@ -65,5 +65,4 @@ extension Controller {
             $0.placement.isSettled && $0.placement.substitutes != wanted
         }.map { $0.record.with($0.placement.substituting(wanted)) }
     }
-
 }
