@@ -312,7 +312,7 @@ package.targets += tests([
         "ObjectStore",
         "MetadataBackup", "WireProtocol", "RPC", "ReplicationCore", "MetadataCore",
         "MetadataStore", "ShardCore", "ControllerCore", "AdminHTTP", "BackupCore", "DataBackup",
-        "SecurityCore", "ControllerRuntime", "TestKit",
+        "SecurityCore", "ControllerRuntime", "TestKit", "BalanceCore",
     ],
     "ShellTests": [
         "KVBase", "Threads", "SecurityCore", "Cryptography", "EventLoop", "Metrics", "AdminHTTP",

@@ -96,7 +96,6 @@ extension Controller {
         let isRestart = before.incarnation != admission.incarnation
         if isRestart { forget(reportsOf: id, now: now, into: &effects) }
         nodes.connect(admission, now: now)
-        lastUnrest = now
         effects.append(
             .admit(
                 admission.connection,
