@@ -229,7 +229,8 @@ public struct Balancer: Sendable {
         if round.deservesAnotherPass(layout) {
             let situation = situation(layout, snapshot.policy, shards, now: now)
             let next = situation.nextMoves(round.urgency)
-            if !next.moves.isEmpty || next.isWaiting {
+            if next.moves.isEmpty, next.isWaiting, round.mayAwaitReports(now: now) { return }
+            if !next.moves.isEmpty {
                 self.round?.beginPass(situation.forecast(round.urgency), estimates, now: now)
                 return
             }

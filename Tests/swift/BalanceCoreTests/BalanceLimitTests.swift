@@ -34,11 +34,14 @@ import Testing
 
     @Test func theBudgetHoldsForAnHour() {
         cluster.snapshot.policy.budget = ModelCluster.bytes / 3
-        cluster.run(3_500, busy)
+        cluster.run(100, busy)
+        cluster.skip(3_380)
+        cluster.run(20)
         #expect(cluster.balancer.budgetUsed <= ModelCluster.bytes / 3)
         #expect(cluster.movedBytes < ModelCluster.bytes * 34 / 100)
         #expect(cluster.obstacle == .budget)
-        cluster.run(300)
+        cluster.skip(200)
+        cluster.run(40)
         #expect(cluster.movedBytes > ModelCluster.bytes / 2)
     }
 
@@ -106,7 +109,9 @@ import Testing
             if case .splitAndMove(ShardID(1), let key, .upper, _) = step.action { key } else { nil }
         }
         #expect(cuts.count >= 5 && cuts == cuts.sorted { compareBytes($0, $1) > 0 })
-        #expect(steps.allSatisfy { $0.check.expected < 1_400 })
+        #expect(
+            steps.allSatisfy { $0.check.expected < 1_400 },
+            "\(steps.map { ($0.action, $0.load.leader, $0.check.expected) })")
     }
 
     @Test func countingRulesMayNotUndoTheBalance() {

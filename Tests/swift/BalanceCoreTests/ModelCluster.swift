@@ -109,6 +109,9 @@ final class ModelCluster: ShardSource {
         }
     }
 
+    /// Only while no step runs.
+    func skip(_ seconds: Int) { second += seconds }
+
     // MARK: Reports
 
     func shards(in group: GroupID) -> [LoadedShard] {

@@ -134,6 +134,9 @@ struct Round: Sendable {
         return now - phaseStart >= .seconds(seconds)
     }
 
+    /// Whether the verdict can wait for reports that allow another pass, such as those of the next burst.
+    func mayAwaitReports(now: Instant) -> Bool { now - phaseStart < .seconds(isBursty ? 110 : 20) }
+
     /// Whether the last pass brought enough to justify another.
     func deservesAnotherPass(_ layout: Layout) -> Bool {
         let due = promised.relief.scaled(min(shifted, promised.cost), of: promised.cost)
