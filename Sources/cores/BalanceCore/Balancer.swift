@@ -43,10 +43,7 @@ public struct Balancer: Sendable {
         collectOutcomes(snapshot, shards, now: now)
         observe(snapshot, shards, now: now)
         measure(snapshot, shards, now: now, into: &output)
-        // Leader transfers that are still being measured must not delay relief.
-        if round == nil || round?.urgency == .light && running.isEmpty {
-            startRound(snapshot, shards, now: now, into: &output)
-        }
+        startRound(snapshot, shards, now: now, into: &output)
         act(snapshot, shards, now: now, into: &output)
         diagnose(snapshot, shards, now: now)
         return output
@@ -120,7 +117,8 @@ public struct Balancer: Sendable {
     {
         let isSampleDue = now >= nextSample
         if isSampleDue {
-            estimates.observe(snapshot.groups, except: running.exchanging(in: snapshot), now: now)
+            estimates.observe(
+                snapshot.groups, except: running.exchanging(in: snapshot, now: now), now: now)
         }
         layout = Layout(snapshot, estimates)
         triggers.observe(layout, snapshot.policy, now: now)
@@ -155,7 +153,8 @@ public struct Balancer: Sendable {
     ) {
         let policy = snapshot.policy
         let urgencies = [Urgency.busy, .moderate, .light].filter {
-            (round == nil || $0 != .light) && !triggers.due($0, layout, policy, now: now).isEmpty
+            round?.yields(to: $0, layout, now: now) != false
+                && !triggers.due($0, layout, policy, now: now).isEmpty
         }
         guard now >= backoff.until, searches.isDue(cases: urgencies.count, layout, policy, now: now)
         else { return }
@@ -195,7 +194,7 @@ public struct Balancer: Sendable {
     ) {
         guard var round, round.phase == .acting else { return }
         var isWaiting = false
-        if round.mayAct, !round.prediction.hasLoadFallen(in: layout) {
+        if round.mayAct(in: layout) {
             let planned = round.ledger(now: now).map { Layout(snapshot, $0) } ?? layout
             let next = situation(planned, snapshot.policy, shards, now: now).nextMoves(
                 round.urgency)

@@ -101,6 +101,16 @@ import Testing
         #expect(cluster.imbalance < 1.07)
     }
 
+    @Test func aStepThatHangsBlocksOnlyItsOwnGroups() {
+        let cluster = ModelCluster(
+            nodes: 12, groups: [[1, 2, 3], [4, 5, 6]], shards: 2, loaded: 2)
+        cluster.hangs = { $0.group == GroupID(1) }
+        cluster.run(20, Traffic(keys: 0..<500_000, rate: 60_000))
+        cluster.run(100, Traffic(keys: 500_000..<1_000_000, rate: 20_000))
+        #expect(cluster.steps.count { $0.step.group == GroupID(1) } == 1)
+        #expect(cluster.imbalance < 2)
+    }
+
     @Test func aPreviewCutsOneShardFromTheTop() {
         cluster.snapshot.policy.relief = .off
         cluster.run(15, busy)

@@ -46,6 +46,7 @@ final class ModelCluster: ShardSource {
     var refuses: (BalanceStep) -> Bool = { _ in false }
     /// Accepted, but without effect.
     var loses: (BalanceStep) -> Bool = { _ in false }
+    var hangs: (BalanceStep) -> Bool = { _ in false }
     private(set) var second = 0
     private(set) var steps: [(at: Int, step: BalanceStep)] = []
     private(set) var checks: [(at: Int, check: DecisionCheck)] = []
@@ -216,7 +217,7 @@ final class ModelCluster: ShardSource {
             if snapshot.groups[group].isBusy { conflicts += 1 }
             snapshot.groups[group].isBusy = true
         }
-        running.append((second + groups.count, step, groups))
+        running.append((hangs(step) ? .max : second + groups.count, step, groups))
     }
 
     private func finish(_ step: BalanceStep, _ groups: [Int]) {

@@ -155,13 +155,16 @@ struct Layout: Sendable {
             }
         case .moveShard(_, let destination), .splitAndMove(_, _, _, let destination):
             guard let target = resolve(destination, kind: groups[source].facts.kind) else { return }
+            // The load may have fallen since a running step was planned.
+            let load =
+                step.load.leader > groups[source].load.leader ? groups[source].load : step.load
             for node in groups[target].members { nodes[node].facts.room -= step.bytes }
             change(source) {
-                $0.load = $0.load - step.load
+                $0.load = $0.load - load
                 $0.facts.bytes = max(0, $0.facts.bytes - step.bytes)
             }
             change(target) {
-                $0.load = $0.load + step.load
+                $0.load = $0.load + load
                 $0.facts.bytes += step.bytes
                 $0.facts.room? -= step.bytes
                 $0.facts.isBusy = $0.facts.isBusy || occupies

@@ -65,7 +65,17 @@ struct Round: Sendable {
         changes = []
     }
 
-    var mayAct: Bool { phase == .acting && movesLeft > 0 && bytesLeft > 0 }
+    func mayAct(in layout: Layout) -> Bool {
+        phase == .acting && movesLeft > 0 && bytesLeft > 0 && !prediction.hasLoadFallen(in: layout)
+    }
+
+    /// Whether a new round may take its place. Neither the measuring of leader transfers nor a last
+    /// step that takes long, or hangs, may hold up relief elsewhere.
+    func yields(to other: Urgency, _ layout: Layout, now: Instant) -> Bool {
+        let isOutranked = urgency == .light && other != .light
+        guard phase == .acting else { return isOutranked }
+        return now - lastActivity >= Self.restTime && (isOutranked || !mayAct(in: layout))
+    }
 
     func ledger(now: Instant) -> LoadEstimates? {
         now - phaseStart < Self.ledgerTime * (isLedgerSlow ? 40 : 1) ? ledger : nil

@@ -19,6 +19,7 @@ struct RunningMoves: Sendable {
         /// The first is under way if `started` is set.
         var steps: [PlannedStep]
         var started: BalanceStep?
+        var startedAt = Instant.origin
         var lastSeen = Instant.origin
         /// Of the step's shard, when it started.
         var epoch: Epoch?
@@ -31,11 +32,13 @@ struct RunningMoves: Sendable {
     var isEmpty: Bool { entries.isEmpty }
     var steps: [PlannedStep] { entries.flatMap(\.steps) }
 
-    /// The groups between which a shard is on its way.
-    func exchanging(in snapshot: LoadSnapshot) -> Set<GroupID> {
+    /// The groups between which a shard is on its way. Long copies are left out, or the estimates of their
+    /// groups would go stale.
+    func exchanging(in snapshot: LoadSnapshot, now: Instant) -> Set<GroupID> {
         Set(
             entries.flatMap { entry -> [GroupID] in
-                guard entry.steps[0].destination != nil else { return [] }
+                guard entry.steps[0].destination != nil, now - entry.startedAt < LoadEstimates.lag
+                else { return [] }
                 return [entry.steps[0].group, Self.receiver(of: entry, in: snapshot)?.id].compactMap
                 { $0 }
             })
@@ -60,6 +63,7 @@ struct RunningMoves: Sendable {
             let planned = entries[index].steps[0]
             guard let step = describe(planned, entries[index].node) else { continue }
             entries[index].started = step
+            entries[index].startedAt = now
             entries[index].lastSeen = now
             entries[index].epoch = Self.epoch(of: planned, in: shards)
             entries[index].lastGroup = snapshot.groups.last?.id ?? .none
