@@ -129,6 +129,31 @@ import Testing
         #expect(joined == ranges((1, 20), (50, 70)))
     }
 
+    /// With long keys, a file does not list its deleted ranges.
+    @Test(arguments: [1, 200, 300])
+    func scansWithAnyBoundsSkipTheRangesThatFilesDelete(prefixBytes: Int) throws {
+        let fixture = try EngineFixture(.lsm)
+        let prefix = Bytes(repeating: 7, count: prefixBytes)
+        let deleted: [Range<UInt8>] = [1..<2, 3..<6, 9..<10, 11..<12, 13..<14, 15..<16, 18..<20]
+        try fixture.apply { batch in
+            for number in 0..<22 as Range<UInt8> { batch.put(prefix + [number], [number]) }
+        }
+        try fixture.engine.checkpoint()
+        try fixture.apply { batch in
+            for range in deleted {
+                batch.deleteRange(prefix + [range.lowerBound], prefix + [range.upperBound])
+            }
+        }
+        try fixture.engine.checkpoint()
+        for from in 0..<22 as Range<UInt8> {
+            for to in from...22 {
+                let found = try fixture.engine.records(from: prefix + [from], to: prefix + [to])
+                let left = (from..<to).filter { key in !deleted.contains { $0.contains(key) } }
+                #expect(found.map { $0.value[0] } == left)
+            }
+        }
+    }
+
     /// A scan comes to the damaged block from the file in front of it.
     @Test(arguments: [false, true])
     func aScanDoesNotEndAtADamagedFile(behindDeletedRange: Bool) throws {
