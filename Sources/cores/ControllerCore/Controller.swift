@@ -45,6 +45,7 @@ public struct Controller: Sendable {
     /// The last change of leaders or nodes that was not this controller's own balancing.
     var lastUnrest: Instant = .origin
     var operations: Operations
+    var formations = GroupFormations()
     public internal(set) var leftovers: Leftovers
     public internal(set) var dataBackup = DataBackup()
     public internal(set) var security: Security
@@ -242,7 +243,6 @@ public struct Controller: Sendable {
             for request in leaderTransfers.expire(now: now) { outbox.forget(request.command) }
             keepMaintenance(now: now, into: &effects)
             withdrawProposals(now: now, into: &effects)
-            balanceRequestRates(into: &effects)  // requestRates
         }
         evaluateRules(into: &effects)
         for operation in operations.open {

@@ -8,10 +8,10 @@ import Testing
 @testable import ControllerKit
 
 @Suite(.simulation) struct HotShardTests {
-    /// Table `t` of one shard in group 1, and `traffic` on it.
+    /// Table `t` of one shard in group 1, and `traffic` on it. `rate` is what `split.rate` is set to.
     static func cluster(
         seed: UInt64, _ traffic: SimulatedTraffic, nodes: Int = 3, spares: Int = 0,
-        groups: Int = 2, splits: [String] = [],
+        groups: Int = 2, splits: [String] = [], rate: String? = "2000",
         _ change: (inout ClusterSimulation.Options) -> Void = { _ in }
     ) -> ClusterSimulation {
         var options = ClusterSimulation.Options()
@@ -22,6 +22,7 @@ import Testing
         let simulation = ClusterSimulation(seed: seed, options)
         simulation.run(for: .seconds(5))
         simulation.request(1_000, ControllerSimulationTests.create("t", splits: splits))
+        if let rate { simulation.operate(999, .configure(name: "split.rate", value: rate)) }
         simulation.run(for: .seconds(1))
         simulation.traffic = traffic
         return simulation
@@ -97,6 +98,47 @@ import Testing
         #expect(operations.count == 5, "\(operations.map(\.reason))")
         #expect(simulation.rates() == [GroupID(1): 2_000, GroupID(2): 2_000])
         ControllerSimulationTests.expectConverged(simulation, "many")
+    }
+
+    @Test func equallyBusyGroupsOfManyShardsSpreadToNewGroups() {
+        let simulation = Self.cluster(
+            seed: 50, .even(80, rate: 75), nodes: 4, splits: (10..<80).map { "k000\($0)" })
+        for index in 1..<10 { simulation.traffic?.keys[index].rate = 0 }
+        simulation.run(for: .seconds(90))
+        #expect(simulation.rates().values.allSatisfy { $0 <= 2_000 }, "\(Self.why(simulation))")
+        #expect(simulation.store.durable.groups.count <= 4)
+    }
+
+    @Test(arguments: [(peak: UInt64(600), isSplit: true), (peak: 150, isSplit: false)])
+    func burstsCountByTheirAverage(peak: UInt64, isSplit: Bool) {
+        let simulation = Self.cluster(seed: 51, .even(40))
+        for _ in 0..<2 {
+            simulation.traffic?.setRate(peak)
+            simulation.run(for: .seconds(8))
+            simulation.traffic?.setRate(0)
+            simulation.run(for: .seconds(24))
+        }
+        let reasons = Self.operations(simulation).map(\.reason)
+        #expect(reasons.count { $0.contains("in bursts") } == (isSplit ? 1 : 0), "\(reasons)")
+    }
+
+    @Test func theRestIsSplitOffAHotKey() throws {
+        var traffic = SimulatedTraffic.even(40, rate: 80)
+        traffic.keys[15].rate = 5_000
+        let simulation = Self.cluster(seed: 52, traffic)
+        simulation.run(for: .seconds(65))
+        #expect(simulation.rates().values.max() == 5_000, "\(Self.why(simulation))")
+        let hot = try #require(simulation.controller?.hotGroups)
+        #expect(hot.count == 1 && hot.first?.obstacle?.contains("the key k00015 alone") == true)
+    }
+
+    @Test func aSpareIsTakenOnlyWhenEveryNodeIsBusy() {
+        let simulation = Self.cluster(seed: 53, .even(80, rate: 100), spares: 4)
+        simulation.run(for: .seconds(90))
+        let why = Self.why(simulation)
+        #expect(simulation.store.durable.nodes.count(where: \.isSpare) == 3, "\(why)")
+        #expect(why.count { $0.contains("takes the spare") } == 1)
+        #expect(simulation.nodes.allSatisfy { $0.leads.count <= 1 })
     }
 
     @Test func whereNothingHelpsItIsSaidOnce() {

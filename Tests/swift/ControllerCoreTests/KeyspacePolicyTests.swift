@@ -32,6 +32,7 @@ import Testing
         for name in ["split.sustain", "split.quiet", "rebalance.quiet", "rebalance.sustain"] {
             configure(simulation, name, "1s")
         }
+        configure(simulation, "split.rate", "2000")
         for cut in cuts {
             ask(
                 simulation, .split(SplitRequest(table: Table.ofNames, at: Bytes(cut.utf8), to: nil))
@@ -67,6 +68,16 @@ import Testing
         let simulation = cluster(cuts: ["k00020"])
         simulation.traffic = .even(40, rate: rule == .hotShard ? 100 : 45)
         expectActionOnlyAfterOptIn(simulation, by: rule)
+    }
+
+    @Test(arguments: [[], ["k00020"], ["z"]])
+    func balancingByCostDoesNotSeparateKeys(cuts: [String]) {
+        let simulation = cluster(cuts: cuts)
+        configure(simulation, "split.rate", "default")
+        simulation.traffic = .even(40, rate: 150)
+        simulation.run(for: .seconds(30))
+        #expect(simulation.controller?.keyspaceExcesses(now: simulation.now).count == 1)
+        expectActionOnlyAfterOptIn(simulation, by: .hotShard)
     }
 
     @Test func aRequestedRebalanceDoesNotSeparateLargeShards() {

@@ -42,7 +42,9 @@ extension Controller {
         for after in plan.groupsAfter {
             let before = plan.groupsBefore.first { $0.group == after.group }
             let places = places(of: after.group, plan)
-            let leader = groups[after.group]?.leader.node ?? likelyLeader(on: places.map(\.node))
+            let leader =
+                groups[after.group]?.leader.node
+                ?? (plan.choosesLeader ? places.first?.node : likelyLeader(on: places.map(\.node)))
             for index in plan.nodesAfter.indices {
                 let node = plan.nodesAfter[index].node
                 guard places.contains(where: { $0.node == node }) else { continue }

@@ -19,7 +19,7 @@ extension Controller {
         let size = shards.size(of: shard.id)
         let middle = shards.reports[shard.id]?.middle
         // The half with less to copy; of equal or unknown ones the upper.
-        let movesLower = middle.map { compareBytes(cut, $0) < 0 } ?? false
+        let movesLower = split.movesLower ?? middle.map { compareBytes(cut, $0) < 0 } ?? false
         var plan = ShardPlan(
             kind: .split,
             work: ShardWork(
@@ -47,6 +47,7 @@ extension Controller {
                 try checkRoom(for: shard.range, in: choice.group)
                 plan.work.target = choice.group
                 plan.formsOn = choice.formsOn
+                plan.choosesLeader = choice.choosesLeader
                 plan.skipped = choice.skipped
                 plan.movesUpper = !movesLower
                 plan.work.moving = movesLower ? shard.id : .none
@@ -102,6 +103,7 @@ extension Controller {
         of shard: Shard, _ table: Table, at wanted: Bytes?
     ) throws(DatabaseError) -> (Bytes, grounds: String) {
         let isHash = table.partitioning != .range
+        let cuts = ShardCuts(shard: shard, table: table)
         if var wanted {
             if table.name == Table.ofNames {
                 guard let cut = NameFamily.cut(near: wanted, in: shard.range) else {
@@ -118,7 +120,7 @@ extension Controller {
                     .refused,
                     "table \(table.name) is a HASH table and is split between virtual ranges only; "
                         + "shard \(shard.id) has \(rangeText(shard, table))"
-                        + (middleVirtualRange(of: shard, table).map {
+                        + (cuts.middleVirtualRange.map {
                             ", split it with: \(splitAdvice($0, of: table.id))"
                         } ?? "; move it as it is with: kvctl move \(shard.id)"))
             }
@@ -128,7 +130,7 @@ extension Controller {
                     "the key \(text) is not inside shard \(shard.id), which has "
                         + rangeText(shard, table))
             }
-            guard wanted != first(of: shard, isHash) else {
+            guard wanted != cuts.first else {
                 throw DatabaseError(
                     .refused,
                     wanted.isEmpty
@@ -143,7 +145,7 @@ extension Controller {
         }
         let load = loads.shards[shard.id]
         if let load, load.operations >= settings.splitLoadMin, let median = load.median,
-            let key = usable(median, shard, table)
+            let key = cuts.cut(near: median)
         {
             return (
                 key,
@@ -151,12 +153,12 @@ extension Controller {
             )
         }
         if let report = shards.reports[shard.id], let middle = report.middle,
-            let key = usable(middle, shard, table)
+            let key = cuts.cut(near: middle)
         {
             return (key, "the key \(keyText(key, of: table.id)) halves \(quantity(report.bytes))")
         }
         if isHash {
-            guard let key = middleVirtualRange(of: shard, table) else {
+            guard let key = cuts.middleVirtualRange else {
                 throw DatabaseError(
                     .refused,
                     "shard \(shard.id) is one virtual range of HASH table \(table.name) and cannot "
@@ -191,47 +193,6 @@ extension Controller {
             : known.joined(separator: " and ") + " lie above it"
     }
 
-    /// The key as a cut of the shard; for a HASH table the boundary of virtual ranges next to it.
-    private func usable(_ key: Bytes, _ shard: Shard, _ table: Table) -> Bytes? {
-        let isHash = table.partitioning != .range
-        func isInside(_ key: Bytes) -> Bool {
-            shard.range.contains(key) && key != first(of: shard, isHash)
-        }
-        guard isHash else {
-            let key = table.name == Table.ofNames ? NameFamily.cut(near: key, in: shard.range) : key
-            return key.flatMap { isInside($0) ? $0 : nil }
-        }
-        guard key.count >= 2 else { return nil }
-        let range = UInt16(key[0]) << 8 | UInt16(key[1])
-        for candidate in [range, range &+ 1] {
-            let boundary = [UInt8(candidate >> 8), UInt8(candidate & 0xFF)]
-            if isInside(boundary) { return boundary }
-        }
-        return nil
-    }
-
-    /// The least key that the shard can have: below it there is nothing to cut off.
-    private func first(of shard: Shard, _ isHash: Bool) -> Bytes {
-        isHash && shard.range.start.isEmpty ? [0, 0] : shard.range.start
-    }
-
-    private func middleVirtualRange(of shard: Shard, _ table: Table) -> Bytes? {
-        guard case .hash(let count) = table.partitioning else { return nil }
-        let bounds = virtualRanges(of: shard, count)
-        guard bounds.count > 1 else { return nil }
-        let middle = UInt16((bounds.lowerBound + bounds.upperBound) / 2)
-        return [UInt8(middle >> 8), UInt8(middle & 0xFF)]
-    }
-
-    private func virtualRanges(of shard: Shard, _ count: UInt16) -> Range<Int> {
-        func number(_ key: Bytes?, _ missing: Int) -> Int {
-            guard let key, key.count >= 2 else { return missing }
-            return Int(key[0]) << 8 | Int(key[1])
-        }
-        let first = number(shard.range.start, 0)
-        return first..<max(first, number(shard.range.end, Int(count)))
-    }
-
     // MARK: Move
 
     /// What a move would do.
@@ -256,7 +217,8 @@ extension Controller {
             movesUpper: false, table: table, shard: shard, formsOn: choice.formsOn,
             bytes: size?.bytes, records: size?.records, operations: load, groupsBefore: [],
             groupsAfter: [],
-            nodesBefore: [], nodesAfter: [], skipped: choice.skipped, grounds: choice.grounds)
+            nodesBefore: [], nodesAfter: [], skipped: choice.skipped, grounds: choice.grounds,
+            choosesLeader: choice.choosesLeader)
         forecast(&plan)
         return plan
     }
@@ -391,8 +353,7 @@ extension Controller {
     }
 
     private func rangeText(_ shard: Shard, _ table: Table) -> String {
-        if case .hash(let count) = table.partitioning {
-            let bounds = virtualRanges(of: shard, count)
+        if let bounds = ShardCuts(shard: shard, table: table).virtualRanges {
             return bounds.count == 1
                 ? "the one virtual range \(bounds.lowerBound)"
                 : "the virtual ranges \(bounds.lowerBound) to \(bounds.upperBound - 1)"
@@ -438,6 +399,9 @@ extension Controller {
             if plan.moves {
                 text += ", which moves from group \(work.source) to \(target) first, \(copied)"
             }
+        }
+        for place in plan.formsOn where nodes[place.node]?.record.isSpare == true {
+            text += "; takes the spare \(name(place.node))"
         }
         if !plan.grounds.isEmpty { text += "; \(plan.grounds)" }
         if let warning = keyspace.warning(for: plan) { text += "; \(warning)" }

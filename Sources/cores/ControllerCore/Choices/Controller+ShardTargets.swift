@@ -10,6 +10,7 @@ struct TargetChoice {
     var formsOn: [Placement] = []
     var skipped: [SkippedGroup] = []
     var grounds = ""
+    var choosesLeader = false
 }
 
 extension Controller {
@@ -28,6 +29,11 @@ extension Controller {
         case .new:
             return TargetChoice(
                 group: .none, formsOn: try placesOfNewGroup(for: table, bytes: bytes, in: places))
+        case .newOn(let named):
+            return TargetChoice(
+                group: .none,
+                formsOn: try placesOfNewGroup(for: table, on: named, bytes: bytes, in: places),
+                choosesLeader: !named.isEmpty)
         case .any:
             return try chooseAny(
                 for: table, from: source, bytes: bytes, operations: operations,
@@ -176,6 +182,32 @@ extension Controller {
             return "misses its replica on \(name(placement.node))"
         }
         return lackOfRoom(group, bytes: bytes, .beyondReserve, in: places)
+    }
+
+    /// Nodes and disks for a group on the named nodes, completed without spares if possible.
+    private func placesOfNewGroup(
+        for table: Table, on named: [NodeID], bytes: UInt64, in places: ReplicaPlaces
+    ) throws(DatabaseError) -> [Placement] {
+        let kept = Array(places.spares.suffix(Int(runtime[.sparesReserved])))
+        var chosen: [Placement] = []
+        for index in 0..<Int(table.replicas) {
+            let only = index < named.count ? named[index] : .none
+            let (place, skipped) = places.best(
+                for: ReplicaPlaces.Wish(
+                    bytes: bytes, preference: .share, beside: chosen.map(\.node), only: only,
+                    avoided: kept))
+            guard let place else {
+                if only == .none {
+                    return try placesOfNewGroup(for: table, bytes: bytes, in: places)
+                }
+                throw DatabaseError(
+                    .refused,
+                    "\(name(only)) cannot join a new group: \(skipped.first?.reason ?? "it was removed")"
+                )
+            }
+            chosen.append(place)
+        }
+        return chosen
     }
 
     /// Nodes and disks for a group formed for a shard: nodes that are not spares, and spares as far

@@ -23,7 +23,11 @@ public struct GroupCapacity: Sendable {
     }
 
     /// Leaves time to move shards away while the group keeps growing.
-    func hasRoom(for more: UInt64) -> Bool { bytes + more <= bytesMax / 4 * 3 }
+    private var bytesAllowed: UInt64 { bytesMax / 4 * 3 }
+
+    var room: UInt64 { bytesAllowed - min(bytes, bytesAllowed) }
+
+    func hasRoom(for more: UInt64) -> Bool { bytes + more <= bytesAllowed }
 
     var isLarge: Bool { !hasRoom(for: 0) }
 

@@ -1,5 +1,6 @@
 // What rules may do with `_keys`, the table of all strings and inline hashes.
 
+import BalanceCore
 import KVBase
 import ShardCore
 
@@ -44,9 +45,10 @@ public struct KeyspacePolicy {
     }
 
     private func hasSibling(_ shard: Shard) -> Bool {
-        all.elements.contains {
-            $0.table == shard.table && $0.group == shard.group && $0.id != shard.id
-        }
+        shard.range != .all
+            && all.elements.contains {
+                $0.table == shard.table && $0.group == shard.group && $0.id != shard.id
+            }
     }
 }
 
@@ -61,7 +63,13 @@ extension Controller {
     public func keyspaceExcesses(now: Instant) -> [String] {
         let policy = keyspace
         var excesses: [String] = []
-        for hot in rules.hot.elements where now - hot.since >= runtime.time(.splitSustain) {
+        for overload in rules.loadBalance.overloads {
+            guard case .keyspace(let shard) = overload.obstacle else { continue }
+            excesses.append(
+                "\(Self.counted(loads.operations(of: shard))) requests/s in shard \(shard), so that \(describe(overload.node))"
+            )
+        }
+        for hot in hotGroups {
             let own = reportedShards(of: hot.group, now: now).filter {
                 !policy.allowsSplit(of: $0.shard)
             }
@@ -71,7 +79,8 @@ extension Controller {
                 "\(Self.counted(rate)) requests/s in group \(hot.group), above split.rate (\(Self.counted(runtime[.splitRate])))"
             )
         }
-        for shard in rules.large.compactMap({ shards[$0] }) where !policy.allowsSplit(of: shard) {
+        for shard in rules.largeShards.shards.compactMap({ shards[$0] })
+        where !policy.allowsSplit(of: shard) {
             guard let bytes = shards.reports[shard.id]?.bytes else { continue }
             excesses.append(
                 "\(quantity(bytes)) in shard \(shard.id), above split.bytes (\(quantity(runtime[.splitBytes])))"

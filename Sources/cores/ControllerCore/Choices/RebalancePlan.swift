@@ -50,4 +50,9 @@ struct RebalanceLimits {
     var shards: [ShardID] = []
     /// Shards that moved since stay where they are; wall clock in milliseconds since 1970.
     var since: UInt64
+
+    func allows(_ shard: ShardID, in cluster: any ClusterView) -> Bool {
+        !shards.contains(shard) && cluster.operations.working(on: shard) == nil
+            && cluster.histories[shard].map { $0.movedAt < since } ?? true
+    }
 }

@@ -77,6 +77,9 @@ public struct ShardPlan: Hashable, Sendable {
     /// `the key halves 4310 requests/s`, and why nothing moves where that was asked for.
     public var grounds: String
 
+    /// The first of `formsOn` is to lead the new group.
+    var choosesLeader = false
+
     /// Some shard changes its group.
     public var moves: Bool { movesUpper || work.moving != .none }
 }

@@ -1,9 +1,10 @@
 // Evening out the cluster because an operator asks for it: the steps of the rule, without its waiting
 // times, one after the other until none is a gain any more.
 //
-// It ends: a replica moves only to a node that stays the less filled one, a leader only to a node
-// that leads two groups fewer, and one operation moves no shard twice.
+// It ends: a replica moves only to a node that stays the less filled one, one operation moves no leader
+// or shard twice, and its steps for load are limited in number.
 
+import BalanceCore
 import KVBase
 import ShardCore
 
@@ -11,6 +12,8 @@ extension Controller {
     /// After a step, figures of load are awaited for so long: leaders report them about once a
     /// second, and what they count lies up to a few seconds back.
     private static let settlingTime = Nanoseconds.seconds(5)
+    /// A new leader needs this long to count its load in full.
+    private static let countingTime = Nanoseconds.seconds(12)
     private static let plannedStepsMax = 100
 
     // MARK: Planning
@@ -20,19 +23,19 @@ extension Controller {
         if let running = operations.open.first(where: { $0.record.kind == .rebalance }) {
             throw isWorkedOn("the balance of the cluster", running)
         }
-        if let obstacle = obstacleToRebalance() {
+        let plan = forecastRebalance(RebalanceLimits(since: .max), now: now)
+        if plan.steps.isEmpty, let obstacle = obstacleToRebalance() {
             throw DatabaseError(
                 .refused,
-                "\(obstacle); nothing is evened out before all is well, see: kvctl doctor")
+                "\(obstacle); nothing is evened out in the affected groups, and the others need nothing; see: kvctl doctor"
+            )
         }
-        let plan = forecastRebalance(RebalanceLimits(since: .max), now: now)
         guard !plan.steps.isEmpty else {
             throw DatabaseError(
                 .refused,
                 "nothing to even out: \(describe(plan.before)); a step is worth it when a node holds "
-                    + "two replicas more than another of its weight or leads two groups more, or "
-                    + "when groups of a kind are more than "
-                    + "\(Self.counted(runtime[.splitRate] / 2)) requests/s or "
+                    + "two replicas more than another of its weight or leads two groups more, "
+                    + "when it relieves a busy node, or when groups of a kind are more than "
                     + "\(quantity(runtime[.splitBytes] / 2)) apart and a shard lessens that")
         }
         return plan
@@ -44,10 +47,10 @@ extension Controller {
         var limits = limits
         var plan = RebalancePlan(
             steps: [], isCut: false, before: balance, after: balance, bytes: 0)
-        while let step = trial.nextStep(limits, now: now) {
+        func add(_ step: RebalanceStep) -> Bool {
             guard plan.steps.count < Self.plannedStepsMax else {
                 plan.isCut = true
-                break
+                return false
             }
             plan.steps.append(step)
             switch step {
@@ -58,31 +61,46 @@ extension Controller {
             case .leader(let group, _, _, _): limits.leaders.append(group)
             }
             trial.imagine(step)
+            return true
         }
+        while let step = trial.replicaStep(limits, now: now), add(step) {}
+        // The groups that earlier steps form. For look-up only.
+        var formed: [MoveTarget?: MoveTarget] = [:]
+        for wanted in trial.requestedBalanceSteps(limits) {
+            // The parts of a split shard must be measured before steps on them can be named.
+            guard let step = try? trial.plan(wanted, to: formed[wanted.target]), add(step) else {
+                plan.isCut = true
+                continue
+            }
+            limits.leaders.append(wanted.group)
+            if case .shard(let move, _) = step, !move.formsOn.isEmpty,
+                let id = trial.groups.records.last?.record.id
+            {
+                formed[wanted.target] = .found(id)
+            }
+        }
+        while let step = trial.bytesOrLeaderStep(limits, now: now), add(step) {}
         plan.after = trial.balance
         return plan
     }
 
-    /// The first of these that is possible: replicas over nodes, requests over groups, bytes over
-    /// groups, leaders over nodes.
-    private func nextStep(
-        _ limits: RebalanceLimits, withLoad: Bool = true, now: Instant
-    ) -> RebalanceStep? {
-        let replica = replicaToMove(now: now) { group in
+    private func replicaStep(_ limits: RebalanceLimits, now: Instant) -> RebalanceStep? {
+        let found = replicaToMove(now: now) { group in
             !limits.groups.contains(group) && operations.working(on: group) == nil
         }
-        if let (plan, reason) = replica { return .replica(plan, reason: reason) }
-        guard withLoad else { return nil }
-        func isAllowed(_ shard: Shard) -> Bool {
-            !limits.shards.contains(shard.id) && operations.working(on: shard.id) == nil
-                && rules.histories[shard.id].map({ $0.movedAt < limits.since }) ?? true
+        return found.map { .replica($0.plan, reason: $0.reason) }
+    }
+
+    private func loadStep(_ limits: RebalanceLimits) -> RebalanceStep? {
+        for wanted in requestedBalanceSteps(limits) where !operations.isBusy(wanted.group) {
+            if let step = try? plan(wanted) { return step }
         }
-        if let gap = loadGap(now: now), !operations.isBusy(gap.fullest.group),
-            let (shard, reason) = shardToMove(forLoad: gap, now: now, isAllowed: isAllowed),
-            let plan = try? plan(moveOf: shard.id, to: .found(gap.emptiest.group), now: now)
-        {
-            return .shard(plan, reason: reason)
-        }
+        return nil
+    }
+
+    private func bytesOrLeaderStep(_ limits: RebalanceLimits, now: Instant) -> RebalanceStep? {
+        let view: any ClusterView = self
+        func isAllowed(_ shard: Shard) -> Bool { limits.allows(shard.id, in: view) }
         if let gap = bytesGap(), !operations.isBusy(gap.fullest.group),
             !operations.isBusy(gap.emptiest.group),
             let (shard, reason) = shardToMove(forBytes: gap, isAllowed: isAllowed),
@@ -112,14 +130,35 @@ extension Controller {
             if group.leader.node == plan.old.node, let heir {
                 groups.lead(plan.group, from: heir.node, on: &nodes)
             }
-        case .shard(let plan, _):
-            if var shard = shards[plan.work.moving] {
-                shard.group = plan.work.target
-                shards.set(shard)
-            }
-            loads.move(plan.work.moving, from: plan.work.source, to: plan.work.target)
+        case .shard(let plan, _): imagine(plan)
         case .leader(let group, _, let to, _): groups.lead(group, from: to.node, on: &nodes)
         }
+    }
+
+    private mutating func imagine(_ plan: ShardPlan) {
+        var moving = plan.shard
+        if let cut = plan.work.cut {
+            var lower = plan.shard
+            lower.epoch = lower.epoch.next()
+            var upper = lower
+            upper.id = IDAllocators.take(&ids.shard)
+            (lower.range.end, upper.range.start) = (cut, cut)
+            loads.follow([lower, upper], in: shards, now: now)
+            shards.change([lower, upper], removed: [])
+            moving = plan.movesUpper ? upper : lower
+        }
+        guard plan.moves else { return }
+        moving.group = plan.work.target
+        if let leader = plan.formsOn.first {
+            var group = newGroup(on: plan.formsOn, engine: plan.table.engine)
+            group.state = .active
+            groups.insert(GroupRecord(group: group), on: &nodes)
+            groups.lead(group.id, from: leader.node, on: &nodes)
+            groups.update(group.id) { $0.isServing = true }
+            moving.group = group.id
+        }
+        shards.set(moving)
+        loads.move(moving.id, from: plan.work.source, to: moving.group)
     }
 
     // MARK: Figures
@@ -209,22 +248,33 @@ extension Controller {
         }
         guard !record.isPaused, now >= status.sendAgainAt else { return }
         operations.update(record.id) { $0.sendAgainAt = now + settings.commandTimeout }
-        if let obstacle = obstacleToRebalance() {
-            return operations.note(obstacle, of: record.id)
-        }
         var limits = RebalanceLimits(since: record.startedAt)
         for part in parts {
             if part.record.kind == .transfer { limits.leaders.append(part.record.group) }
             if let work = part.record.work { limits.shards.append(work.moving) }
             // What could not be done is not tried again.
+            if let work = part.record.work, part.record.step != .done {
+                limits.shards.append(work.shard)
+            }
             if part.record.kind == .replaceReplica, part.record.step != .done {
                 limits.groups.append(part.record.group)
             }
         }
+        let hasMovedLoad = parts.last.map {
+            $0.record.work == nil && loads.operations(of: $0.record.group) >= settings.splitLoadMin
+        }
         let isSettled =
-            parts.isEmpty && now - actingSince >= Self.settlingTime
-            || now - status.reachedAt >= Self.settlingTime
-        guard let step = nextStep(limits, withLoad: isSettled, now: now) else {
+            !rules.loadBalance.balancer.isActive
+            && (parts.isEmpty && now - actingSince >= Self.settlingTime
+                || now - status.reachedAt
+                    >= (hasMovedLoad == true ? Self.countingTime : Self.settlingTime))
+        var next = replicaStep(limits, now: now)
+        if next == nil, isSettled, parts.count < Self.plannedStepsMax { next = loadStep(limits) }
+        if next == nil, isSettled { next = bytesOrLeaderStep(limits, now: now) }
+        guard let step = next else {
+            if let obstacle = obstacleToRebalance() {
+                return operations.note(obstacle, of: record.id)
+            }
             guard isSettled else {
                 return operations.note("waits for new figures of load", of: record.id)
             }

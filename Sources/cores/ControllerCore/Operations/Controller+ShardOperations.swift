@@ -57,10 +57,15 @@ extension Controller {
             if plan.movesUpper { record.work?.moving = upper }
         }
         var change = OperationChange(record: record, usesIDs: true)
+        // Before its spares leave the pool.
+        let text = (isProposal ? "proposes: it " : "") + describe(plan)
         if !isProposal { form(plan.formsOn, for: &change, engine: plan.table.engine) }
         begin(
             change, request: request,
-            (isProposal ? "proposes: it " : "") + describe(plan), now: now, into: &effects)
+            text, now: now, into: &effects)
+        if plan.choosesLeader {
+            formations.add(plan.formsOn.map(\.node), for: record.id, among: operations)
+        }
     }
 
     /// Adds the group that a plan forms to the transaction that starts it.
@@ -115,6 +120,9 @@ extension Controller {
         into effects: inout ControllerEffects
     ) throws(DatabaseError) {
         let status = try find(id)
+        if status.isProposed, status.record.kind == .transfer {
+            return try applyTransfer(status, request, into: &effects)
+        }
         if status.isProposed, status.record.kind.bringsReplica {
             return try applyReplacement(status, request, now: now, into: &effects)
         }
@@ -139,7 +147,7 @@ extension Controller {
             guard let running = operations.working(on: shard) else { continue }
             throw isWorkedOn("shard \(shard)", running)
         }
-        let choice = try target(ofProposed: work, now: now)
+        let choice = try target(ofProposed: work, formations.target(of: record), now: now)
         record.work?.target = choice.group
         record.step = .forming
         var change = OperationChange(record: record, usesIDs: true)
@@ -175,17 +183,17 @@ extension Controller {
     /// The group that was planned, or another one where that does not take the shard now and it
     /// need not be that one.
     private func target(
-        ofProposed work: ShardWork, now: Instant
+        ofProposed work: ShardWork, _ planned: MoveTarget, now: Instant
     ) throws(DatabaseError) -> TargetChoice {
         guard work.moving != .none, let table = tables[work.table] else {
             return TargetChoice(group: .none)
         }
         do throws(DatabaseError) {
             return try choose(
-                work.target == .none ? .any : .found(work.target), for: table, from: work.source,
+                planned, for: table, from: work.source,
                 bytes: work.bytes, operations: 0, now: now)
         } catch {
-            guard work.neighbour == .none, work.target != .none else { throw error }
+            guard work.neighbour == .none, planned != .any else { throw error }
             return try choose(
                 .any, for: table, from: work.source, bytes: work.bytes, operations: 0, now: now)
         }

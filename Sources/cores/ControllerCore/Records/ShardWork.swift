@@ -9,6 +9,8 @@ public enum MoveTarget: Hashable, Sendable {
     case any
     /// A group formed for it.
     case new
+    /// A group formed on these nodes and led by the first. Any further nodes are spares only if they must be.
+    case newOn([NodeID])
     /// That an operator named: it may take from what `disks.reserved` keeps free.
     case group(GroupID)
     /// That a rule found.
@@ -24,6 +26,8 @@ public struct SplitRequest: Hashable, Sendable {
     public var at: Bytes?
     /// Where one half goes; nil: both stay.
     public var to: MoveTarget?
+    /// Which half moves; nil for the one with fewer bytes.
+    var movesLower: Bool?
 
     public init(table: String, shard: ShardID? = nil, at: Bytes? = nil, to: MoveTarget? = .any) {
         self.table = table

@@ -139,11 +139,16 @@ extension ClusterView {
     /// Whether an operator has changed where the group's replicas are a short while ago. Who empties a node leaves that
     /// to the controller.
     func hasPlacedReplica(of group: GroupID, now: Instant) -> Bool {
+        pinnedReplicas.contains(group)
+    }
+
+    /// All such groups.
+    var pinnedReplicas: [GroupID] {
         let hold = runtime.time(.holdAfterTransfer)
-        return operations.elements.contains {
-            $0.record.step == .done && $0.record.group == group && $0.record.kind.bringsReplica
+        return operations.elements.filter {
+            $0.record.step == .done && $0.record.kind.bringsReplica
                 && $0.record.origin == OperationRecord.operatorOrigin
                 && $0.record.parent == .none && age($0, now: now) < hold
-        }
+        }.map(\.record.group)
     }
 }

@@ -28,6 +28,7 @@ protocol ClusterView {
     var owners: Owners { get }
     var loads: Loads { get }
     var operations: Operations { get }
+    var formations: GroupFormations { get }
     var leftovers: Leftovers { get }
     var dataBackup: DataBackup { get }
     var histories: SortedRecords<ShardID, ShardHistory> { get }

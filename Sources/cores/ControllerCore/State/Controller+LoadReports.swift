@@ -1,9 +1,19 @@
 // What heartbeats tell of load, and of shards on the move.
 
+import BalanceCore
 import KVBase
 import ShardCore
 
 extension Controller {
+    /// For its smoothed loads and its budget.
+    public var balancer: Balancer { rules.loadBalance.balancer }
+
+    /// Nodes that stay busy, the busiest first. Unlike the balancer's list, this respects a set `split.rate`.
+    public var overloads: [Overload] { rules.loadBalance.overloads }
+
+    /// Empty unless `split.rate` is set.
+    public var hotGroups: [HotGroup] { rules.groupRate.hotGroups(in: self) }
+
     /// Keeps what a node tells of the load on what it leads or owns.
     mutating func observe(_ load: LoadReport, of node: NodeID, now: Instant) {
         let led = load.groups.filter { groups[$0.group]?.leader.node == node }
@@ -25,7 +35,6 @@ extension Controller {
             let named = own.shards.filter { shards[$0.shard]?.group == group.group }
             loads.share(group, named, of: node, now: now)
         }
-        noteHotGroups(own, now: now)
         observe(load.heat, of: node)
     }
 

@@ -37,6 +37,11 @@ public struct Loads: Sendable {
     /// The shards that a node named in its newest report, busiest first.
     func shards(namedBy node: NodeID) -> [ShardID] { reports[node]?.shards ?? [] }
 
+    /// The shards that these nodes named, and all whose load is an estimate; in order of ids.
+    func shards(knownOn nodes: [NodeID]) -> [ShardID] {
+        Set(nodes.flatMap(shards(namedBy:)) + estimates.map(\.shard)).sorted()
+    }
+
     /// About how much of the requests to a shard goes below the cut, of `KeySpread.whole`; nil when not known.
     func requestsBelow(_ cut: Bytes, in shard: ShardID) -> UInt64? {
         guard let load = shards[shard] else { return nil }
@@ -97,12 +102,15 @@ public struct Loads: Sendable {
         let reads = UInt32(UInt64(whole.reads).share(below))
         let writes = UInt32(UInt64(whole.writes).share(below))
         shards.set(
-            ShardLoad(shard: lower.id, epoch: whole.epoch, reads: reads, writes: writes),
+            ShardLoad(
+                shard: lower.id, epoch: whole.epoch, reads: reads, writes: writes,
+                cost: whole.cost.share(below)),
             for: lower.id)
         shards.set(
             ShardLoad(
                 shard: upper.id, epoch: whole.epoch, reads: whole.reads - reads,
-                writes: whole.writes - writes), for: upper.id)
+                writes: whole.writes - writes, cost: whole.cost - whole.cost.share(below)),
+            for: upper.id)
         estimates.append((upper.id, now))
     }
 
@@ -115,10 +123,12 @@ public struct Loads: Sendable {
         groups.update(source) { group in
             group.reads -= min(load.reads, group.reads)
             group.writes -= min(load.writes, group.writes)
+            group.cost -= load.cost
         }
         groups.update(target) { group in
             group.reads += min(load.reads, .max - group.reads)
             group.writes += min(load.writes, .max - group.writes)
+            group.cost += load.cost
         }
     }
 

@@ -25,7 +25,8 @@ struct OwnerLoads: Sendable {
     func total(of group: GroupID) -> GroupLoad {
         let told = parts.elements.map(\.group)
         return GroupLoad(
-            group: group, reads: Self.sum(told.map(\.reads)), writes: Self.sum(told.map(\.writes)))
+            group: group, reads: Self.sum(told.map(\.reads)), writes: Self.sum(told.map(\.writes)),
+            cost: told.reduce(.zero) { $0 + $1.cost })
     }
 
     /// In order of their ids. Which keys are asked for is known from the owner that counted most.
@@ -39,6 +40,7 @@ struct OwnerLoads: Sendable {
             }
             totals[totals.count - 1].reads = Self.sum([last.reads, load.reads])
             totals[totals.count - 1].writes = Self.sum([last.writes, load.writes])
+            totals[totals.count - 1].cost += load.cost
         }
     }
 

@@ -8,7 +8,7 @@ import KVBase
 public enum RuleName: String, CaseIterable, Sendable {
     /// Replaces replicas of nodes that stay down and of disks that failed.
     case repair = "repair"
-    /// Splits or moves shards of groups with too many requests.
+    /// Splits or moves shards of busy nodes, and of groups with too many requests.
     case hotShard = "split.hot"
     /// Splits shards with too many bytes, and moves shards out of groups with too many.
     case largeShard = "split.large"
@@ -56,7 +56,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         splitRate, splitSustain, splitBytes, splitQuiet, splitKeys, mergeBytes, mergeQuiet,
         mergeSustain, movesMax, movesPerNodeMax, movesPerDiskMax, releaseAfter, sparesReserved,
         disksReserved,
-        rebalanceQuiet, rebalanceSustain,
+        rebalanceQuiet, rebalanceSustain, balanceBudget,
         holdAfterCancel, holdAfterTransfer, upgradeAfter, upgradeHold,
         dataBackupKeep, dataBackupDrill, dataBackupDrillHour
 
@@ -104,6 +104,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .disksReserved: "disks.reserved"
         case .rebalanceQuiet: "rebalance.quiet"
         case .rebalanceSustain: "rebalance.sustain"
+        case .balanceBudget: "balance.budget"
         case .holdAfterCancel: "hold.cancel"
         case .holdAfterTransfer: "hold.transfer"
         case .upgradeAfter: "upgrade.after"
@@ -129,6 +130,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .disksReserved: return .count(0...50)
         case .splitRate: return .count(1...10_000_000)
         case .splitBytes, .mergeBytes: return .bytes((1 << 20)...(16 << 40))
+        case .balanceBudget: return .bytes((1 << 20)...(1 << 50))
         case .repairAfter: return .duration(.zero...day)
         case .splitSustain: return .duration(.seconds(1)...day)
         case .splitQuiet, .mergeQuiet, .releaseAfter, .rebalanceQuiet, .rebalanceSustain,
@@ -170,6 +172,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .disksReserved: 5
         case .rebalanceQuiet: Nanoseconds.seconds(60).count
         case .rebalanceSustain: Nanoseconds.seconds(300).count
+        case .balanceBudget: 256 << 30
         case .holdAfterCancel: Nanoseconds.seconds(600).count
         case .holdAfterTransfer: Nanoseconds.seconds(600).count
         case .upgradeAfter: settings.upgradeAfter.count
@@ -184,11 +187,12 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .repair:
             "replace replicas of nodes that stay down, of failed disks and that lag; add lacking ones; "
                 + "part those that share a zone needlessly"
-        case .splitHot: "split or move shards of groups with more requests than split.rate"
+        case .splitHot:
+            "split or move shards of busy nodes, and of groups above split.rate if that is set"
         case .splitLarge:
             "split shards with more bytes than split.bytes; keep groups small enough to be replaced"
         case .mergeCold: "merge shards that a split made and that nearly nobody uses"
-        case .rebalance: "even out load and bytes of groups, and replicas of nodes"
+        case .rebalance: "even out the load and replicas of nodes, and the bytes of groups"
         case .repairAfter: "how long a node is down before repair begins"
         case .repairLostMax:
             "percent of the nodes, zones or disks that are lost or ill at once above which repair waits; "
@@ -205,8 +209,10 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .groupsEmptyAfter:
             "how long a group has no shards before it is dissolved, where more than groups.initial "
                 + "are left"
-        case .splitRate: "requests per second for which a group is rated"
-        case .splitSustain: "how long a group must be above split.rate, without a break"
+        case .splitRate:
+            "if set, the requests per second that a group may have; otherwise only nodes are balanced"
+        case .splitSustain:
+            "how long a group must be above split.rate on average; if set, also how long a node must be busy"
         case .splitBytes: "bytes up to which a shard is left whole"
         case .splitQuiet: "how long rules leave a shard where it is after a move or merge"
         case .splitKeys:
@@ -225,6 +231,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
                 + "them, unless an operator names the node or the group"
         case .rebalanceQuiet: "how long nothing must have happened before rebalance acts"
         case .rebalanceSustain: "how long the load must be uneven before rebalance moves shards"
+        case .balanceBudget: "bytes that may be moved per hour to balance the load of nodes"
         case .holdAfterCancel:
             "how long a rule leaves alone what an operator has stopped it from doing"
         case .holdAfterTransfer: "how long leaders and replicas stay where an operator has put them"

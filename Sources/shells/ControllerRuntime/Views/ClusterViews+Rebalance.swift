@@ -15,9 +15,11 @@ extension ClusterViews {
             basis.groups.append(state(group, withLeader: isAboutLeader))
         }
         var steps: [String] = []
+        var replacements: [Replacement] = []
         for step in plan.steps {
             switch step {
             case .replica(let replacement, let reason):
+                replacements.append(replacement)
                 basis.places.append(
                     PlanBasis.Place(
                         group: replacement.group.rawValue, node: nodeName(replacement.node),
@@ -27,10 +29,11 @@ extension ClusterViews {
                         + "\(nodeName(replacement.old.node)) moves to "
                         + "\(nodeName(replacement.node)): \(reason)")
             case .shard(let move, let reason):
-                if let state = state(move.shard) { basis.shards.append(state) }
-                steps.append(
-                    "shard \(move.work.moving) of \(move.table.name) moves from group "
-                        + "\(move.work.source) to group \(move.work.target): \(reason)")
+                // The parts that earlier steps split off do not exist yet.
+                if controller.shards[move.shard.id] == move.shard, let state = state(move.shard) {
+                    basis.shards.append(state)
+                }
+                steps.append("\(summary(ofStep: move)): \(reason)")
             case .leader(let group, let from, let to, let reason):
                 steps.append(
                     "the leader of group \(group) moves from \(nodeName(from.node)) to "
@@ -46,11 +49,25 @@ extension ClusterViews {
             summary: "evens out the cluster in \(count(plan.steps.count, "step"))"
                 + (plan.isCut ? " or more" : ""),
             grounds: "after each step the next one is chosen by what is reported then",
+            warning: domains.risks(after: replacements, in: controller.groups).warning,
             steps: steps,
             pause: "some 10 ms for a group whose leader moves, under 50 ms for the keys of a shard "
                 + "that moves",
             bytes: plan.bytes, seconds: seconds(plan), groups: groups(plan), nodes: nodes(plan),
             skipped: [])
+    }
+
+    private func summary(ofStep plan: ShardPlan) -> String {
+        let shard = "shard \(plan.work.shard) of \(plan.table.name)"
+        guard plan.moves else { return "\(shard) is split" }
+        let subject =
+            plan.kind == .split
+            ? "the \(plan.movesUpper ? "upper" : "lower") part of \(shard)" : shard
+        let target =
+            plan.formsOn.isEmpty
+            ? "group \(plan.work.target)"
+            : "a new group on " + plan.formsOn.map { nodeName($0.node) }.joined(separator: ", ")
+        return "\(subject) moves from group \(plan.work.source) to \(target)"
     }
 
     private func seconds(_ plan: RebalancePlan) -> UInt64? {
@@ -75,9 +92,13 @@ extension ClusterViews {
             ForecastView.Figures(
                 operations: group.operations, bytes: group.bytes, shards: group.shards)
         }
-        return zip(plan.before.groups, plan.after.groups).map { before, after in
-            ForecastView(
-                group: before.group.rawValue, before: figures(before), after: figures(after))
+        // Groups that the plan forms come last.
+        return plan.after.groups.enumerated().map { index, after in
+            let before =
+                plan.before.groups.dropFirst(index).first
+                ?? GroupForecast(group: after.group, operations: 0, bytes: 0, shards: 0)
+            return ForecastView(
+                group: after.group.rawValue, before: figures(before), after: figures(after))
         }
     }
 

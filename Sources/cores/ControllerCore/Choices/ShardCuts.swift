@@ -1,0 +1,129 @@
+// Where a shard can be split, and how much of its load and bytes each cut leaves below it.
+
+import BalanceCore
+import KVBase
+import ShardCore
+
+struct ShardCuts {
+    private static let whole = Int(KeySpread.whole)
+
+    let shard: Shard
+    let table: Table
+
+    /// The least key that the shard can have: below it there is nothing to cut off.
+    var first: Bytes {
+        table.partitioning != .range && shard.range.start.isEmpty ? [0, 0] : shard.range.start
+    }
+
+    /// Nil for a RANGE table.
+    var virtualRanges: Range<Int>? {
+        guard case .hash(let count) = table.partitioning else { return nil }
+        let first = Self.virtualRange(of: shard.range.start) ?? 0
+        return first..<max(first, shard.range.end.flatMap(Self.virtualRange) ?? Int(count))
+    }
+
+    var middleVirtualRange: Bytes? {
+        virtualRanges.flatMap { boundary(($0.lowerBound + $0.upperBound) / 2) }
+    }
+
+    /// The key as a cut of the shard; for a HASH table the boundary of virtual ranges next to it.
+    func cut(near key: Bytes) -> Bytes? {
+        guard table.partitioning == .range else {
+            return Self.virtualRange(of: key).flatMap { boundary($0) ?? boundary($0 + 1) }
+        }
+        let key = table.name == Table.ofNames ? NameFamily.cut(near: key, in: shard.range) : key
+        return key.flatMap { shard.range.contains($0) && $0 != first ? $0 : nil }
+    }
+
+    /// The cuts that the reports say something about.
+    func profile(_ load: ShardLoad, _ size: ShardReport?) -> KeyProfile {
+        var points = load.spread.marks.map { (key: $0.key, below: Int($0.below)) }
+        if let middle = unsampledMiddle(size), points.isEmpty {
+            points = [(middle, Self.whole / 2)]
+        }
+        // Beside a hot key the median can be far from halving the load.
+        if let median = load.median, load.hottest == nil { points.append((median, Self.whole / 2)) }
+        var cuts = aroundHottestKey(load)
+        for point in points {
+            guard let key = cut(near: point.key), !cuts.contains(where: { $0.key == key }) else {
+                continue
+            }
+            cuts.append(KeyProfile.Cut(key: key, loadBelow: point.below, bytesBelow: 0))
+        }
+        cuts.sort { compareBytes($0.key, $1.key) < 0 }
+        for index in cuts.indices {
+            if index > 0 {
+                cuts[index].loadBelow = max(cuts[index].loadBelow, cuts[index - 1].loadBelow)
+            }
+            cuts[index].bytesBelow = bytesBelow(index, of: cuts, size?.spread.marks ?? [])
+        }
+        let pattern = load.pattern(in: table.partitioning)
+        return KeyProfile(
+            cuts: cuts, hotKeyShare: Int(load.hottestPercent) * Self.whole / 100,
+            isSequential: pattern == .writesInOrder || pattern == .readsInOrder)
+    }
+
+    /// Where to halve a shard without samples: hashes are spread evenly, and long keys are never sampled.
+    func unsampledMiddle(_ size: ShardReport?) -> Bytes? {
+        middleVirtualRange
+            ?? size?.middle.flatMap { $0.count > ShardLoad.sampledKeyBytesMax ? $0 : nil }
+    }
+
+    /// The cuts just before and just after the hottest key, where they are inside the shard. Without bytes.
+    func aroundHottestKey(_ load: ShardLoad) -> [KeyProfile.Cut] {
+        guard let hot = load.hottest else { return [] }
+        let share = Int(load.hottestPercent) * Self.whole / 100
+        // A key that spans a quantile is directly followed by a mark.
+        let marks = load.spread.marks
+        let next = marks.first { compareBytes($0.key, hot) > 0 }.map { Int($0.below) } ?? Self.whole
+        let below = marks.first { $0.key == hot }.map { Int($0.below) } ?? max(0, next - share)
+        var cuts: [KeyProfile.Cut] = []
+        if let key = cut(near: hot), compareBytes(key, hot) <= 0 {
+            cuts.append(KeyProfile.Cut(key: key, loadBelow: below, bytesBelow: 0))
+        }
+        if let key = cut(after: hot) {
+            cuts.append(
+                KeyProfile.Cut(key: key, loadBelow: min(next, below + share), bytesBelow: 0))
+        }
+        return cuts
+    }
+
+    private func cut(after key: Bytes) -> Bytes? {
+        guard table.partitioning == .range else {
+            return Self.virtualRange(of: key).flatMap { boundary($0 + 1) }
+        }
+        guard shard.range.contains(key) else { return nil }
+        var rest = shard
+        rest.range.start = key
+        return ShardCuts(shard: rest, table: table).cut(near: key + [0])
+    }
+
+    /// Cuts between the same two marks divide the bytes between those evenly, so that no part seems free to move.
+    private func bytesBelow(_ index: Int, of cuts: [KeyProfile.Cut], _ marks: [KeySpread.Mark])
+        -> Int
+    {
+        let key = cuts[index].key
+        if let bounds = virtualRanges, let range = Self.virtualRange(of: key) {
+            return (range - bounds.lowerBound) * Self.whole / bounds.count
+        }
+        guard let next = marks.firstIndex(where: { compareBytes($0.key, key) >= 0 }) else {
+            return marks.isEmpty ? cuts[index].loadBelow : Self.whole
+        }
+        let high = marks[next]
+        let low = next > 0 ? marks[next - 1] : KeySpread.Mark(key: [], below: 0)
+        let rank = cuts[...index].count { compareBytes($0.key, low.key) > 0 }
+        let later = cuts[index...].count { compareBytes($0.key, high.key) < 0 }
+        return Int(low.below) + (Int(high.below) - Int(low.below)) * rank / max(1, rank + later)
+    }
+
+    /// The first key of a virtual range, if the shard has ranges on both sides of it.
+    private func boundary(_ range: Int) -> Bytes? {
+        guard let bounds = virtualRanges, range > bounds.lowerBound, range < bounds.upperBound
+        else { return nil }
+        return [UInt8(range >> 8), UInt8(range & 0xFF)]
+    }
+
+    private static func virtualRange(of key: Bytes) -> Int? {
+        key.count >= 2 ? Int(key[0]) << 8 | Int(key[1]) : nil
+    }
+}

@@ -1,0 +1,216 @@
+// Describes the cluster to the balancer. The work depends on nodes and groups, never on the number of shards.
+
+import BalanceCore
+import KVBase
+import ShardCore
+
+/// Valid for one evaluation.
+struct BalanceInput {
+    /// Marks shards that a set `split.rate` keeps from the balancer.
+    static let leftToSplitRate = Obstacle.refused("split.rate decides when these shards are split")
+
+    private let cluster: any ClusterView
+    private let scope: CopyScope
+    private let holds: ShardHolds
+    /// For `kvctl rebalance`, in place of waiting times and holds.
+    private let requested: RebalanceLimits?
+
+    init(_ cluster: any ClusterView, scope: CopyScope, requested: RebalanceLimits? = nil) {
+        self.cluster = cluster
+        self.scope = scope
+        self.requested = requested
+        holds = ShardHolds(cluster)
+    }
+
+    /// The cost from which a node is busy: that of `split.rate` small reads, and at most that of the default.
+    static func busyCost(in cluster: any ClusterView) -> Int {
+        CopyScope.cost(
+            ofReads: min(
+                cluster.runtime[.splitRate], RuntimeSetting.splitRate.defaultValue(cluster.settings)
+            ))
+    }
+
+    var snapshot: LoadSnapshot { LoadSnapshot(nodes: nodes, groups: groups, policy: policy) }
+
+    private var policy: BalancePolicy {
+        let runtime = cluster.runtime
+        var policy = BalancePolicy(
+            busyCost: Self.busyCost(in: cluster), budget: Int(runtime[.balanceBudget]))
+        policy.relief = mode(of: .hotShard)
+        policy.rebalance = mode(of: .rebalance)
+        policy.groupRateMax = runtime.explicit(.splitRate).map { Int($0) }
+        if runtime.explicit(.splitSustain) != nil || policy.groupRateMax != nil {
+            policy.reliefSustain = runtime.time(.splitSustain)
+        }
+        // Time counts towards `rebalance.sustain` only once this controller has been active for `rebalance.quiet`.
+        let first = runtime.time(.rebalanceQuiet) + runtime.time(.rebalanceSustain)
+        policy.rebalanceSustain =
+            cluster.now - cluster.actingSince < first ? first : runtime.time(.rebalanceSustain)
+        policy.shardSlots = max(0, Int(runtime[.movesMax]) - cluster.operations.onShards.count)
+        // Half of the slots stay free for repair.
+        let copying = cluster.operations.open.count {
+            !$0.isProposed && $0.record.kind.bringsReplica
+        }
+        policy.replicaSlots = max(0, max(1, Int(runtime[.replacementsMax]) / 2) - copying)
+        return policy
+    }
+
+    private func mode(of rule: RuleName) -> BalancePolicy.Mode {
+        // On request the balancer only previews.
+        switch requested == nil ? cluster.mode(of: rule) : .off {
+        case .off: .off
+        case .propose: .propose
+        case .auto: .auto
+        }
+    }
+
+    // MARK: Nodes and groups
+
+    private var nodes: [LoadSnapshot.Node] {
+        let domains = FailureDomains(cluster.nodes)
+        let quiet = requested == nil ? cluster.settings.rebalanceAfter : .zero
+        return cluster.nodes.elements.compactMap { status in
+            guard !status.record.isSpare else { return nil }
+            let id = status.record.id
+            var node = LoadSnapshot.Node(
+                id: id, weight: Int(status.weight), zone: domains.id(of: .zone, at: id),
+                host: domains.id(of: .host, at: id))
+            let room = status.disks.compactMap(room).max()
+            node.mayLead =
+                status.mayLead && !status.isHeld && status.weight > 0
+                && status.isSettled(for: quiet, now: cluster.now)
+            node.mayReceive =
+                node.mayLead && status.isEligible && scope == .everything
+                && (room != nil || status.disks.isEmpty)
+            node.room = room ?? .max
+            node.cpu = status.vitals.map { Int($0.cpu) }
+            return node
+        }
+    }
+
+    private var groups: [LoadSnapshot.Group] {
+        // For look-up only.
+        var busy = Set(cluster.leaderTransfers.pending.map(\.group))
+        for status in cluster.operations.open where !status.isProposed {
+            busy.insert(status.record.group)
+            if let work = status.record.work { busy.formUnion([work.source, work.target]) }
+        }
+        let stopped = holds.stops.filter { $0.work == nil }.map(\.group)
+        let fixedLeaders = Set(requested?.leaders ?? cluster.pinnedLeaders + stopped)
+        // Moving the leader's replica would move the leader too.
+        let fixedReplicas = fixedLeaders.union(requested?.groups ?? cluster.pinnedReplicas)
+        let quiet = requested == nil ? cluster.runtime.time(.rebalanceQuiet) : .zero
+        var kinds: [GroupKind] = []
+        return cluster.groups.elements.map { status in
+            let id = status.record.id
+            let kind = kinds.firstIndex(of: status.kind) ?? kinds.count
+            if kind == kinds.count { kinds.append(status.kind) }
+            var group = LoadSnapshot.Group(
+                id: id, kind: kind, members: status.record.placements.map(\.node),
+                leader: cluster.serving(id),
+                bytes: Int(clamping: cluster.shards.bytes(in: id)), load: load(of: status))
+            let isHealthy = cluster.obstacle(in: status) == nil
+            group.isLeaderless = !status.record.isLed
+            group.isBusy = busy.contains(id)
+            group.mayTransferLeader =
+                !fixedLeaders.contains(id) && !cluster.successors(in: status).isEmpty
+            group.mayMoveReplica =
+                isHealthy && !fixedReplicas.contains(id)
+                && cluster.unrest(in: status, within: quiet) == nil
+            group.room = isHealthy ? room(in: status) : nil
+            return group
+        }
+    }
+
+    private func load(of group: GroupStatus) -> Load? {
+        let report = cluster.loads.groups[group.record.id]
+        var load = report.map { Load($0.cost, requests: $0.operations) } ?? .zero
+        guard !group.record.isLed else {
+            return cluster.rate(of: group.record.id, now: cluster.now) == nil ? nil : load
+        }
+        // The members take turns at coordinating.
+        let count = max(1, group.record.placements.count)
+        load.follower = (load.leader + load.follower * (count - 1)) / count
+        load.leader = load.follower
+        return load
+    }
+
+    private func room(in group: GroupStatus) -> Int? {
+        let id = group.record.id
+        guard group.record.isLed, group.lacking == 0,
+            cluster.shards.count(in: id) < Limits.groupShardsMax
+        else { return nil }
+        var least = Int.max
+        if let capacity = cluster.capacity(of: id) {
+            guard !capacity.isLarge else { return nil }
+            least = Int(clamping: capacity.room)
+        }
+        for place in group.record.placements {
+            guard let disk = cluster.nodes[place.node]?.disks.dropFirst(Int(place.disk)).first
+            else { continue }
+            guard let room = room(on: disk) else { return nil }
+            least = min(least, room)
+        }
+        return least
+    }
+
+    /// The largest copy that fits; nil if none does. A step's plan also accounts for the copies under way.
+    private func room(on disk: DiskReport) -> Int? {
+        let reserve = disk.totalBytes / 100 * cluster.runtime[.disksReserved]
+        guard disk.state == .healthy,
+            disk.freeBytes >= max(reserve, ReplicaPlaces.bytesNeeded(for: 0))
+        else { return nil }
+        return Int(
+            clamping: min(
+                disk.freeBytes - reserve,
+                ReplicaPlaces.bytesFitting(onEmptyDiskOf: disk.freeBytes, reservedPercent: 0)))
+    }
+}
+
+extension BalanceInput: ShardSource {
+    func shards(in group: GroupID) -> [LoadedShard] {
+        guard let record = cluster.groups[group]?.record, record.isLed else { return [] }
+        let (all, loads, keyspace) = (cluster.shards, cluster.loads, cluster.keyspace)
+        let own = loads.shards(knownOn: record.placements.map(\.node)).compactMap { all[$0] }.filter
+        { $0.group == group }
+        let isClaimed = requested == nil && cluster.rules.groupRate.claims(group, in: cluster)
+        // Finding idle shards of `_keys` takes a walk over all shards, which is left to the step's plan.
+        let inseparable = own.count { !keyspace.allowsSplit(of: $0) }
+        return own.compactMap { shard in
+            let id = shard.id
+            guard let load = loads.shards[id] else { return nil }
+            var loaded = LoadedShard(
+                id: id, epoch: shard.epoch, load: Load(load.cost, requests: load.operations),
+                bytes: Int(clamping: all.size(of: id)?.bytes ?? 0))
+            loaded.isMeasured = load.epoch == shard.epoch
+            if let requested {
+                if !requested.allows(id, in: cluster) {
+                    (loaded.moveObstacle, loaded.splitObstacle) = (.held(id), .held(id))
+                }
+            } else {
+                if holds.onMove(of: id) != nil { loaded.moveObstacle = .held(id) }
+                if holds.onSplit(of: id) != nil { loaded.splitObstacle = .held(id) }
+            }
+            if !keyspace.allowsSplit(of: shard) {
+                loaded.splitObstacle = .keyspace(id)
+                if inseparable > 1 { loaded.moveObstacle = .keyspace(id) }
+            }
+            if isClaimed || scope < .everything { loaded.splitObstacle = Self.leftToSplitRate }
+            if isClaimed || scope < .wholeShards { loaded.moveObstacle = Self.leftToSplitRate }
+            return loaded
+        }
+    }
+
+    func keys(of id: ShardID) -> KeyProfile {
+        guard let shard = cluster.shards[id], let table = cluster.tables[shard.table],
+            let load = cluster.loads.shards[id], load.epoch == shard.epoch
+        else { return KeyProfile() }
+        return ShardCuts(shard: shard, table: table).profile(load, cluster.shards.reports[id])
+    }
+}
+
+extension Load {
+    init(_ cost: LoadCost, requests: UInt64) {
+        self.init(leader: Int(cost.leader), follower: Int(cost.follower), requests: Int(requests))
+    }
+}

@@ -1,0 +1,168 @@
+// Balances nodes by cost. `Balancer` decides; this rule connects it to the controller.
+
+import BalanceCore
+import KVBase
+import ShardCore
+
+struct LoadBalanceRule: Rule {
+    private static let idleInterval = Nanoseconds.seconds(10)
+    /// A new controller needs this long to know the load.
+    private static let warmUp = Nanoseconds.seconds(30)
+    /// A proposal is withdrawn at this imbalance, which is below the one that starts a round.
+    private static let evenImbalance = 1_050
+
+    /// A step that waits for `kvctl apply`.
+    private struct Proposed: Sendable {
+        var reason: String
+        var node: NodeLoad
+    }
+
+    private(set) var balancer = Balancer(firstCheckID: 0)
+    private var evaluatedAt: Instant?
+    private var hasStepEnded = false
+    private var scope = CopyScope.everything
+    /// The nodes that the open round has relieved so far.
+    private var relieved: [NodeID] = []
+    private var proposed = SortedRecords<GroupID, Proposed>()
+
+    /// Load that a set `split.rate` allows is no overload, and `GroupRateRule` reports the groups above it.
+    var overloads: [Overload] {
+        balancer.overloads.filter {
+            $0.obstacle == .allNodesBusy
+                || scope == .everything && $0.obstacle != BalanceInput.leftToSplitRate
+        }
+    }
+
+    func interval(_ settings: ControllerSettings) -> Nanoseconds {
+        balancer.isActive ? .milliseconds(100) : .seconds(1)
+    }
+
+    mutating func observe(_ event: RuleEvent, now: Instant) {
+        if balancer.isActive { hasStepEnded = true }
+        if case .groupDissolved(let group) = event { proposed.remove(group) }
+    }
+
+    mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
+        guard isDue(cluster) else { return [] }
+        if evaluatedAt == nil {
+            balancer = Balancer(firstCheckID: max(1, cluster.wallClock(cluster.now)))
+        }
+        (evaluatedAt, hasStepEnded) = (cluster.now, false)
+        // A round keeps the means that its prediction counted on.
+        scope = relieved.isEmpty ? CopyScope(cluster) : max(scope, CopyScope(cluster))
+        let input = BalanceInput(cluster, scope: scope)
+        let output = balancer.evaluate(input.snapshot, shards: input, now: cluster.now)
+        var proposals = output.checks.map { note($0) }
+        if !output.checks.isEmpty { relieved = [] }
+        for step in output.steps { proposals += take(step, in: cluster) }
+        return proposals
+    }
+
+    private func isDue(_ cluster: any ClusterView) -> Bool {
+        guard let evaluatedAt else { return cluster.clock != nil }
+        let elapsed = cluster.now - evaluatedAt
+        if hasStepEnded || elapsed >= Self.idleInterval { return true }
+        guard elapsed >= .seconds(1) else { return false }
+        return !relieved.isEmpty || cluster.loads.groups.elements.contains { $0.cost != .zero }
+            || balancer.nodeLoads.contains { $0.cost > 0 }
+    }
+
+    private mutating func take(_ step: BalanceStep, in cluster: any ClusterView) -> [Proposal] {
+        let origin: RuleName = step.isRelief ? .hotShard : .rebalance
+        let waits = cluster.mode(of: origin) == .propose
+        let isDuplicate = [RuleName.hotShard, .rebalance].contains { rule in
+            cluster.isProposed(rule) { $0.group == step.group }
+        }
+        if waits, isDuplicate { return [] }
+        let action: Proposal.Action
+        let reason: String
+        do throws(DatabaseError) {
+            switch try cluster.plan(step) {
+            case .shard(let plan, let text): (action, reason) = (.shards(plan), text)
+            case .replica(let plan, let text): (action, reason) = (.replica(plan), text)
+            case .leader(let group, _, let to, let text):
+                (action, reason) = (.transferLeader(group, to: to.node), text)
+            }
+        } catch {
+            balancer.refused(step, reason: error.message, now: cluster.now)
+            let text = "\(cluster.describe(step.node)); \(error.message)"
+            return [Proposal(action: .refusal(.node(step.node.id)), origin: origin, reason: text)]
+        }
+        let proposal = Proposal(action: action, origin: origin, reason: reason)
+        if waits {
+            proposed.set(Proposed(reason: reason, node: step.node), for: step.group)
+            return [proposal]
+        }
+        let isFirst = relieved.isEmpty
+        if !relieved.contains(step.node.id) { relieved.append(step.node.id) }
+        guard isFirst else { return [proposal] }
+        let prediction = Proposal(
+            action: .note(nodes: relieved, group: step.group),
+            reason: "load balancing starts: \(cluster.describe(step.node))", check: step.check)
+        return [prediction, proposal]
+    }
+
+    private func note(_ check: DecisionCheck) -> Proposal {
+        let outcome =
+            switch check.verdict {
+            case .met: "met its prediction"
+            case .missed: "missed its prediction, and backs off"
+            case .inconclusive, .pending:
+                "cannot check its prediction: the load or the cluster has changed"
+            }
+        return Proposal(
+            action: .note(nodes: Array(relieved.prefix(8))), reason: "load balancing \(outcome)",
+            check: check)
+    }
+
+    // MARK: Other rules
+
+    func hasProposed(_ record: OperationRecord) -> Bool {
+        proposed[record.group]?.reason == record.reason
+    }
+
+    func objection(to record: OperationRecord, in cluster: any ClusterView) -> String? {
+        let node: NodeID?
+        let cost: Int
+        if let own = proposed[record.group], hasProposed(record) {
+            (node, cost) = (own.node.id, own.node.cost)
+        } else {
+            // From an earlier controller, or from before `split.rate` was reset.
+            guard record.rule == .hotShard, cluster.runtime.explicit(.splitRate) == nil,
+                cluster.now - cluster.actingSince >= Self.warmUp
+            else { return nil }
+            (node, cost) = (cluster.serving(record.group), BalanceInput.busyCost(in: cluster))
+        }
+        guard let load = balancer.nodeLoads.first(where: { $0.id == node }),
+            load.imbalance <= Self.evenImbalance || load.cost < cost / 2
+        else { return nil }
+        return "the load of \(cluster.name(load.id)) has fallen"
+    }
+
+    func veto(_ change: LayoutChange, in cluster: any ClusterView) -> String? {
+        guard
+            cluster.mode(of: .hotShard) != .off || cluster.mode(of: .rebalance) != .off
+                || cluster.operations.open.contains(where: { $0.record.kind == .rebalance })
+        else { return nil }
+        return allows(change, in: cluster) ? nil : "that would disturb the balance of load"
+    }
+
+    private func allows(_ change: LayoutChange, in cluster: any ClusterView) -> Bool {
+        func allowsMove(of shard: ShardID, to target: GroupID?) -> Bool {
+            guard let source = cluster.shards[shard]?.group, let target else { return true }
+            let load = cluster.loads.shards[shard].map { Load($0.cost, requests: $0.operations) }
+            return balancer.allowsShardMove(of: load ?? .zero, from: source, to: target)
+        }
+        switch change {
+        case .leader(let group, let node): return balancer.allowsTransfer(of: group, to: node)
+        case .replica(let group, let from, let to):
+            // The weight 0 asks for the node to be emptied.
+            return cluster.nodes[from]?.weight == 0
+                || balancer.allowsReplicaMove(of: group, from: from, to: to)
+        case .shard(let shard, let group): return allowsMove(of: shard, to: group)
+        case .merge(let lower, let upper):
+            return allowsMove(of: upper, to: cluster.shards[lower]?.group)
+        case .dissolve: return !balancer.isActive
+        }
+    }
+}

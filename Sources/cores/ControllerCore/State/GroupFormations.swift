@@ -1,0 +1,26 @@
+// The nodes that a rule chose for the group that an operation forms.
+
+import KVBase
+import ShardCore
+
+/// Not stored: another controller chooses as it does for an operator, and balancing corrects the leader.
+struct GroupFormations: Sendable {
+    /// The leader comes first.
+    private var choices: [(operation: OperationID, nodes: [NodeID])] = []
+
+    /// Also forgets the operations that have ended.
+    mutating func add(_ nodes: [NodeID], for id: OperationID, among operations: Operations) {
+        choices.removeAll { operations[$0.operation]?.record.isFinished ?? true }
+        choices.append((id, nodes))
+    }
+
+    func firstLeader(of group: GroupID, among operations: Operations) -> NodeID? {
+        choices.first { operations[$0.operation]?.record.work?.target == group }?.nodes.first
+    }
+
+    /// Where a proposed operation would move its shard.
+    func target(of proposed: OperationRecord) -> MoveTarget {
+        if let group = proposed.work?.target, group != .none { return .found(group) }
+        return choices.first { $0.operation == proposed.id }.map { .newOn($0.nodes) } ?? .any
+    }
+}

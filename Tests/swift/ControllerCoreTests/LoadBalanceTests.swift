@@ -1,0 +1,158 @@
+// Balancing by cost inside the controller: modes, holds and `kvctl rebalance`. The scoreboard rates its results.
+
+import BalanceCore
+import KVBase
+import ShardCore
+import Testing
+
+@testable import ControllerCore
+@testable import ControllerKit
+
+@Suite(.simulation) struct LoadBalanceTests {
+    /// One shard with 9,600 requests/s and 96 MiB, on three nodes.
+    private func busyShard(spares: Int = 0, _ settings: (String, String)...) -> ClusterSimulation {
+        let simulation = HotShardTests.cluster(
+            seed: 81, .even(96, rate: 100, bytes: 1 << 20), spares: spares, rate: nil)
+        for (name, value) in settings { ask(simulation, .configure(name: name, value: value)) }
+        return simulation
+    }
+
+    /// Nine groups, of which the three that the first node leads have 400 requests/s each.
+    private func busyLeaders() -> ClusterSimulation {
+        let simulation = HotShardTests.cluster(
+            seed: 82, .even(9), groups: 9, splits: (1..<9).map { "k0000\($0)" }, rate: nil)
+        for (index, shard) in simulation.store.durable.shards.enumerated()
+        where simulation.leader(of: shard.group) == simulation.nodes[0].id {
+            simulation.traffic?.keys[index].rate = 400
+        }
+        #expect(rates(simulation) == [1_200, 0, 0])
+        return simulation
+    }
+
+    private func ask(_ simulation: ClusterSimulation, _ request: OperationRequest) {
+        simulation.operate(UInt64(100 + simulation.operationAnswers.count), request)
+        simulation.run(for: .milliseconds(100))
+    }
+
+    /// Requests per second that each node leads.
+    private func rates(_ simulation: ClusterSimulation) -> [UInt64] {
+        let rates = simulation.rates()
+        return simulation.nodes.map { $0.leads.keys.reduce(0) { $0 + rates[$1, default: 0] } }
+    }
+
+    private func why(_ simulation: ClusterSimulation) -> Comment {
+        "\(rates(simulation))\n\(HotShardTests.why(simulation).joined(separator: "\n"))"
+    }
+
+    @Test func aBusyShardIsSpreadWithoutSparesOrNeedlessGroups() {
+        let simulation = busyShard(spares: 2)
+        simulation.run(for: .seconds(90))
+        #expect(rates(simulation).allSatisfy { $0 <= 3_680 }, why(simulation))
+        #expect(simulation.store.durable.groups.count == 3)
+        #expect(simulation.store.durable.nodes.count(where: \.isSpare) == 2)
+        #expect(
+            HotShardTests.why(simulation).contains { $0.contains("met its prediction") },
+            why(simulation))
+        let done = HotShardTests.operations(simulation)
+        #expect(done.allSatisfy { $0.origin == "split.hot" && $0.step == .done })
+        simulation.crashController()
+        simulation.run(for: .seconds(60))
+        #expect(HotShardTests.operations(simulation) == done, why(simulation))
+        ControllerSimulationTests.expectConverged(simulation, "spread")
+    }
+
+    @Test func busyLeadersAreTransferredAndStay() {
+        let simulation = busyLeaders()
+        for _ in 0..<3 {
+            simulation.run(for: .seconds(25))
+            #expect(rates(simulation) == [400, 400, 400], why(simulation))
+        }
+        #expect(HotShardTests.operations(simulation).isEmpty)
+    }
+
+    @Test func aLeaderStaysWhereTheOperatorPutIt() {
+        let simulation = HotShardTests.cluster(
+            seed: 83, .even(2, rate: 400), splits: ["k00001"], rate: nil)
+        ask(simulation, .configure(name: "hold.transfer", value: "40s"))
+        for group in [GroupID(1), GroupID(2)] {
+            ask(simulation, .transfer(group, node: simulation.nodes[2].name))
+        }
+        simulation.run(for: .seconds(35))
+        #expect(rates(simulation) == [0, 0, 800], why(simulation))
+        simulation.run(for: .seconds(30))
+        #expect(rates(simulation).max() == 400, why(simulation))
+    }
+
+    @Test(arguments: [
+        ("split.hot", "off", Obstacle?.some(.modeOff)), ("balance.budget", "1MiB", .budget),
+        ("split.sustain", "10m", nil), ("split.rate", "10000", nil),
+    ])
+    func aSettingPreventsCopies(name: String, value: String, obstacle: Obstacle?) {
+        let simulation = busyShard((name, value))
+        simulation.run(for: .seconds(50))
+        #expect(HotShardTests.operations(simulation).isEmpty, why(simulation))
+        #expect(simulation.controller?.overloads.first?.obstacle == obstacle)
+        ask(simulation, .configure(name: name, value: "default"))
+        simulation.run(for: .seconds(20))
+        #expect(rates(simulation).allSatisfy { $0 < 9_600 }, why(simulation))
+    }
+
+    @Test func stepsAreProposedAppliedAndWithdrawn() throws {
+        let simulation = busyShard(("split.hot", "propose"))
+        simulation.run(for: .seconds(45))
+        #expect(HotShardTests.operations(simulation).map(\.step) == [.proposed], why(simulation))
+        ask(simulation, .apply(try #require(HotShardTests.operations(simulation).first).id))
+        simulation.run(for: .seconds(45))
+        #expect(
+            HotShardTests.operations(simulation).map(\.step) == [.done, .proposed], why(simulation))
+        simulation.traffic?.setRate(0)
+        simulation.run(for: .seconds(90))
+        #expect(
+            HotShardTests.operations(simulation).map(\.step) == [.done, .cancelled], why(simulation)
+        )
+    }
+
+    @Test func aCancelledStepIsNotRepeated() throws {
+        let simulation = busyShard(("split.hot", "propose"))
+        simulation.run(for: .seconds(25))
+        ask(simulation, .cancel(try #require(HotShardTests.operations(simulation).first).id))
+        ask(simulation, .configure(name: "split.hot", value: "auto"))
+        simulation.run(for: .seconds(40))
+        #expect(HotShardTests.operations(simulation).count == 1, why(simulation))
+        #expect(simulation.controller?.overloads.map(\.obstacle) == [.held(ShardID(1))])
+    }
+
+    @Test func aNewGroupIsLedByTheChosenNode() {
+        // Left to itself, the third node would lead: it is the only one without a leader.
+        let simulation = HotShardTests.cluster(seed: 84, .even(2), rate: nil)
+        ask(simulation, .move(ShardID(1), to: .newOn([simulation.nodes[1].id])))
+        simulation.run(for: .seconds(2))
+        #expect(simulation.nodes.map(\.leads.count) == [1, 2, 0], why(simulation))
+    }
+
+    @Test func aRequestedRebalanceTransfersBusyLeaders() throws {
+        let simulation = busyLeaders()
+        ask(simulation, .configure(name: "rebalance", value: "off"))
+        simulation.run(for: .seconds(25))
+        #expect(rates(simulation) == [1_200, 0, 0], why(simulation))
+        let plan = try #require(try simulation.controller?.planRebalance(now: simulation.now))
+        #expect(plan.after.nodes.map(\.operations) == [400, 400, 400])
+        ask(simulation, .rebalance)
+        simulation.run(for: .seconds(60))
+        #expect(rates(simulation) == [400, 400, 400], why(simulation))
+        #expect(HotShardTests.operations(simulation).allSatisfy { $0.step == .done })
+    }
+
+    @Test func aRequestedRebalanceSplitsAndFormsGroups() {
+        let simulation = busyShard(
+            ("split.hot", "off"), ("rebalance", "off"), ("split.sustain", "1h"))
+        simulation.run(for: .seconds(10))
+        #expect((try? simulation.controller?.planRebalance(now: simulation.now)) == nil)
+        ask(simulation, .configure(name: "split.hot", value: "auto"))
+        ask(simulation, .rebalance)
+        simulation.run(for: .seconds(90))
+        #expect(rates(simulation).allSatisfy { $0 <= 3_680 }, why(simulation))
+        #expect(HotShardTests.operations(simulation).allSatisfy { $0.step == .done })
+        ControllerSimulationTests.expectConverged(simulation, "requested")
+    }
+}
