@@ -12,6 +12,8 @@ struct RuleSet: Sendable {
     var substitutes = SubstituteRule()
 
     // Load.
+    var groupRate = GroupRateRule()
+    var loadBalance = LoadBalanceRule()
 
     // Size and layout.
     var largeShards = LargeShardRule()
@@ -24,8 +26,6 @@ struct RuleSet: Sendable {
     var nightlyDrill = NightlyDrillRule()
 
     var histories = SortedRecords<ShardID, ShardHistory>()
-    var hot = SortedRecords<GroupID, RuleState.HotGroup>()  // requestRates
-    var unevenSince: Instant?  // requestRates
 
     /// Earlier rules get the free slots for operations first.
     static let order: [RuleSlot] = [
@@ -37,6 +37,8 @@ struct RuleSet: Sendable {
         RuleSlot(\.substitutes),
 
         // Load.
+        RuleSlot(\.groupRate),
+        RuleSlot(\.loadBalance),
 
         // Size and layout.
         RuleSlot(\.largeShards),
