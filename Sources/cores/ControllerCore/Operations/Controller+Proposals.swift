@@ -21,13 +21,14 @@ extension Controller {
                     isNamed: false)
         }
         if let change = whatMoved(since: work) { throw worldMoved(change) }
-        let target: MoveTarget = work.target == .none ? .any : .found(work.target)
+        let target = formations.target(of: record)
         switch record.kind {
         case .split:
-            return .split(
-                SplitRequest(
-                    table: tables[work.table]?.name ?? "", shard: work.shard, at: work.cut,
-                    to: work.moving == .none ? nil : target))
+            var request = SplitRequest(
+                table: tables[work.table]?.name ?? "", shard: work.shard, at: work.cut,
+                to: work.moving == .none ? nil : target)
+            request.movesLower = work.moving == work.shard
+            return .split(request)
         case .merge: return .merge(work.shard)
         default: return .move(work.shard, to: target)
         }

@@ -322,6 +322,11 @@ extension Controller {
         // Without a majority nobody can win; terms are not burnt for nothing.
         guard nominees.count > group.record.placements.count / 2 else { return }
         nominees.sort(by: Nominee.isBetter)
+        if isNew, let wanted = formations.firstLeader(of: id, among: operations),
+            let index = nominees.firstIndex(where: { $0.node == wanted && !$0.isAway })
+        {
+            nominees.swapAt(0, index)
+        }
         let attempts = last == nil || wasBehind ? 0 : group.attempts + 1
         let chosen = nominees[attempts % nominees.count]
         if !isNew, !group.hasLeader, group.former == nil {
