@@ -10,6 +10,9 @@ extension Controller {
 
     public var auditHead: AuditHead { log.auditHead }
 
+    /// Bytes that decisions about load may copy per hour.
+    public var balanceBudget: UInt64 { runtime[.balanceBudget] }
+
     /// How many predictions this controller has checked with that verdict.
     public func checkCount(_ verdict: DecisionCheck.Verdict) -> UInt64 {
         log.verdicts[verdict] ?? 0

@@ -42,7 +42,7 @@ public struct Decision: Hashable, Sendable {
     public var table = ""
     /// The entry of the audit log that asked for it; of a relief the decision that told of the finding. 0 of most.
     public var cause: UInt64 = 0
-    /// From level 6 on. A step has the prediction; a later entry with the same id has the verdict.
+    /// From level 6 on. The start of a round has the prediction; a later entry with the same id has the verdict.
     public var check: DecisionCheck?
 
     /// The text with the check.

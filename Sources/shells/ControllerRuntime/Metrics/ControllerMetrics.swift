@@ -34,6 +34,7 @@ struct ControllerMetrics: Sendable {
     private let restored: Gauge
     private let operations: OperationMetrics
     private let owners: OwnerMetrics
+    private let balance: BalanceMetrics
     private let nodes: [Gauge]
     private let maintenances = Samples()
     private let probations = Samples()
@@ -81,6 +82,7 @@ struct ControllerMetrics: Sendable {
             "When the cluster was last checked, in seconds since 1970.", shownBy: acting)
         operations = OperationMetrics(registry, shownBy: acting)
         owners = OwnerMetrics(registry, shownBy: acting)
+        balance = BalanceMetrics(registry, shownBy: acting)
         retiredReplicas = registry.gauge(
             "kvcontroller_retired_replicas", "Replaced replicas that wait for their deletion.",
             shownBy: acting)
@@ -143,6 +145,7 @@ struct ControllerMetrics: Sendable {
         raise(leaderChanges, to: controller.leaderChangeCount)
         raise(nominations, to: controller.nominationCount)
         operations.update(controller, progress)
+        balance.update(controller)
         owners.update(controller, now: now, wallClock: wallClock)
         restored.set(Int64(controller.restoredAt / 1_000))
         retiredReplicas.set(Int64(controller.leftovers.retired.count))

@@ -22,8 +22,7 @@ struct CheckView: Encodable {
 }
 
 extension [Decision] {
-    /// Gives each step the result of its round, which a later entry has. So it also shows in the history of one
-    /// shard or operation.
+    /// Gives each prediction its result, which a later entry has, so that a filter or a limit does not part them.
     func withVerdicts() -> [Decision] {
         var results: [UInt64: DecisionCheck] = [:]
         var decisions = self

@@ -240,7 +240,7 @@ extension ClusterViews {
         }
         findings += operationFindings() + dataBackupFindings() + leaderlessFindings()
         findings += spaceFindings()
-        findings += domainFindings()
+        findings += domainFindings() + overloadFindings()
         findings += controller.patterns.compactMap(finding)
         if looksAhead, let split = FindingView.splitKeyspace(controller.keyspace.shards) {
             findings.append(split)

@@ -16,6 +16,23 @@ extension FindingView {
                 + "\((overload.utilization + 5) / 10) % of a core: \(cause)",
             advice: advice)
     }
+
+    init(_ hot: HotGroup) {
+        self.init(
+            code: "RK056", severity: "notice",
+            text:
+                "group \(hot.group) stays above split.rate (\(hot.limit)) with \(hot.rate) requests/s"
+                + (hot.obstacle.map { ": \($0)" } ?? ""),
+            advice:
+                "raise split.rate if its nodes have capacity, or see: kvctl why group \(hot.group)")
+    }
+}
+
+extension ClusterViews {
+    func overloadFindings() -> [FindingView] {
+        controller.overloads.map { FindingView($0, on: nodeName($0.node.id), now: now) }
+            + controller.hotGroups.map(FindingView.init)
+    }
 }
 
 extension Obstacle {

@@ -1,0 +1,92 @@
+// How evenly load and replicas are spread, and how well the controller predicts its own steps.
+
+import BalanceCore
+import ControllerCore
+import KVBase
+import Metrics
+import ShardCore
+import Synchronization
+
+final class BalanceMetrics: Sendable {
+    private static let verdicts = DecisionCheck.Verdict.allCases.filter { $0 != .pending }
+
+    private struct State {
+        var costs: [MetricSample] = []
+        var imbalance: [MetricSample] = []
+        var risks: [MetricSample] = []
+        /// In order of `verdicts`.
+        var checks = BalanceMetrics.verdicts.map { _ in TermTotal() }
+    }
+
+    private let state = Mutex(State())
+    private let overloaded: Gauge
+    private let budget: Gauge
+    private let budgetUsed: Gauge
+    /// In order of `verdicts`.
+    private let checks: [Counter]
+
+    init(_ registry: MetricsRegistry, shownBy acting: MetricsSwitch) {
+        overloaded = registry.gauge(
+            "kvcontroller_nodes_overloaded", "Busy nodes that balancing cannot relieve.",
+            shownBy: acting)
+        budget = registry.gauge(
+            "kvcontroller_balance_budget_bytes", "Bytes that balancing may copy per hour.",
+            shownBy: acting)
+        budgetUsed = registry.gauge(
+            "kvcontroller_balance_budget_used_bytes", "The part of that budget that is in use.",
+            shownBy: acting)
+        checks = Self.verdicts.map {
+            registry.counter(
+                "kvcontroller_decision_checks_total",
+                "Predictions of balancing that were compared with the result.",
+                MetricLabel("verdict", "\($0)"))
+        }
+        registry.collector(
+            "kvcontroller_node_cost_cores", .gauge,
+            "Estimated CPU that the requests of a node cost, as leader and as follower."
+        ) { [self] in acting.isOn ? state.withLock { $0.costs } : [] }
+        registry.collector(
+            "kvcontroller_imbalance_ratio", .gauge,
+            "Cost per weight of the busiest node, divided by that of the cluster."
+        ) { [self] in acting.isOn ? state.withLock { $0.imbalance } : [] }
+        registry.collector(
+            "kvcontroller_groups_domain_majority", .gauge,
+            "Groups that have no quorum without one zone or host."
+        ) { [self] in acting.isOn ? state.withLock { $0.risks } : [] }
+    }
+
+    func update(_ controller: Controller) {
+        let balancer = controller.balancer
+        overloaded.set(Int64(controller.overloads.count))
+        budget.set(Int64(clamping: controller.balanceBudget))
+        budgetUsed.set(Int64(balancer.budgetUsed))
+        let costs = balancer.nodeLoads.compactMap { load in
+            controller.nodes[load.id].map {
+                MetricSample(
+                    labels: [MetricLabel("node", $0.record.name)], value: Double(load.cost) / 1e6)
+            }
+        }
+        let risks = Self.samples(of: FailureDomains(controller.nodes).risks(in: controller.groups))
+        state.withLock { state in
+            (state.costs, state.risks) = (costs, risks)
+            state.imbalance = [MetricSample(value: Double(balancer.imbalance) / 1e3)]
+            for (index, verdict) in Self.verdicts.enumerated() {
+                let total = controller.checkCount(verdict)
+                checks[index].increment(by: state.checks[index].advance(to: total, in: controller))
+            }
+        }
+    }
+
+    private static func samples(of risks: [DomainRisk]) -> [MetricSample] {
+        FailureDomain.Kind.allCases.flatMap { kind in
+            [true, false].map { isAvoidable in
+                let own = risks.filter { $0.domain.kind == kind && $0.isAvoidable == isAvoidable }
+                return MetricSample(
+                    labels: [
+                        MetricLabel("domain", kind.rawValue),
+                        MetricLabel("avoidable", "\(isAvoidable)"),
+                    ], value: Double(Set(own.flatMap(\.groups)).count))
+            }
+        }
+    }
+}
