@@ -5,7 +5,6 @@ import ShardCore
 
 extension Controller: ClusterView {
     var now: Instant { stepTime }
-    var histories: SortedRecords<ShardID, ShardHistory> { rules.histories }
 
     /// Evaluates the rules that are due, and executes their proposals.
     mutating func evaluateRules(into effects: inout ControllerEffects) {

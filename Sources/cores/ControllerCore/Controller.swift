@@ -42,8 +42,6 @@ public struct Controller: Sendable {
     public internal(set) var owners = Owners()
     public internal(set) var loads = Loads()
     var heat = HeatMinute()
-    /// The last change of leaders or nodes that was not this controller's own balancing.
-    var lastUnrest: Instant = .origin
     var operations: Operations
     var formations = GroupFormations()
     public internal(set) var leftovers: Leftovers
@@ -61,6 +59,8 @@ public struct Controller: Sendable {
     /// Why stored settings were not adopted, for the decision log.
     private(set) var ignoredSettings: [String] = []
     var rules = RuleSet()
+    /// Of the shards that any operation has worked on.
+    var histories = SortedRecords<ShardID, ShardHistory>()
     var refusals = Refusals()
     var leaderTransfers = LeaderTransfers()
     var maintenances: StoredMaintenances
@@ -125,7 +125,7 @@ public struct Controller: Sendable {
         }
         for id in durable.held { nodes.update(id) { $0.isHeld = true } }
         ignoredSettings = adopt(durable.settings)
-        for history in durable.histories { rules.histories.set(history, for: history.shard) }
+        for history in durable.histories { histories.set(history, for: history.shard) }
         rules.coldShards = ColdShardRule(stored: durable.cold)
         for (node, weight) in durable.weights { nodes.update(node) { $0.weight = weight } }
         for (node, _) in durable.maintenances {

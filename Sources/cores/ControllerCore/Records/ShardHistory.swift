@@ -68,7 +68,7 @@ extension Controller {
     }
 
     mutating func forgetHistory(of shard: ShardID, in transaction: inout MetadataTransaction) {
-        guard rules.histories.remove(shard) != nil else { return }
+        guard histories.remove(shard) != nil else { return }
         rules.coldShards.historiesChanged()
         transaction.changes.removeAll { $0.key == StoreKey.history(shard) }
         transaction.changes.append(.delete(key: StoreKey.history(shard)))
@@ -80,9 +80,9 @@ extension Controller {
     ) {
         // A table may have been dropped meanwhile: nothing is kept of shards that are gone.
         guard shards[shard] != nil || shard == made else { return }
-        var history = rules.histories[shard] ?? ShardHistory(shard)
+        var history = histories[shard] ?? ShardHistory(shard)
         body(&history)
-        rules.histories.set(history, for: shard)
+        histories.set(history, for: shard)
         rules.coldShards.historiesChanged()
         transaction.changes.removeAll { $0.key == StoreKey.history(shard) }
         transaction.put(StoreKey.history(shard)) { history.encode(into: &$0) }

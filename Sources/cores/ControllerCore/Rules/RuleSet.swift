@@ -25,8 +25,6 @@ struct RuleSet: Sendable {
     var emptyGroups = EmptyGroupRule()
     var nightlyDrill = NightlyDrillRule()
 
-    var histories = SortedRecords<ShardID, ShardHistory>()
-
     /// Earlier rules get the free slots for operations first.
     static let order: [RuleSlot] = [
         // Availability.
