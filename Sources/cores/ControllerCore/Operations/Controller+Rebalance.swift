@@ -264,7 +264,7 @@ extension Controller {
             $0.record.work == nil && loads.operations(of: $0.record.group) >= settings.splitLoadMin
         }
         let isSettled =
-            !rules.loadBalance.balancer.isActive
+            !rules.loadBalance.isTakingSteps(in: self)
             && (parts.isEmpty && now - actingSince >= Self.settlingTime
                 || now - status.reachedAt
                     >= (hasMovedLoad == true ? Self.countingTime : Self.settlingTime))

@@ -52,6 +52,7 @@ protocol ClusterView {
     func isLost(extra place: Placement) -> Bool
     func incurable(on node: NodeStatus, now: Instant) -> [(group: GroupID, reason: String)]
     func isHeldUp(_ status: OperationStatus) -> Bool
+    func bytesToCopy(of id: GroupID) -> UInt64
     func capacity(of id: GroupID) -> GroupCapacity?
     func groupsFormed(of kind: GroupKind) -> Int
     func rate(ofNode id: NodeID) -> UInt64

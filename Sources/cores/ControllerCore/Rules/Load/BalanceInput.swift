@@ -108,7 +108,7 @@ struct BalanceInput {
             var group = LoadSnapshot.Group(
                 id: id, kind: kind, members: status.record.placements.map(\.node),
                 leader: cluster.serving(id),
-                bytes: Int(clamping: cluster.shards.bytes(in: id)), load: load(of: status))
+                bytes: Int(clamping: cluster.bytesToCopy(of: id)), load: load(of: status))
             let isHealthy = cluster.obstacle(in: status) == nil
             group.isLeaderless = !status.record.isLed
             group.isBusy = busy.contains(id)
@@ -176,12 +176,14 @@ extension BalanceInput: ShardSource {
         let isClaimed = requested == nil && cluster.rules.groupRate.claims(group, in: cluster)
         // Finding idle shards of `_keys` takes a walk over all shards, which is left to the step's plan.
         let inseparable = own.count { !keyspace.allowsSplit(of: $0) }
+        // A shard that is not counted yet must not seem free to move.
+        let averageBytes = cluster.bytesToCopy(of: group) / UInt64(max(1, all.count(in: group)))
         return own.compactMap { shard in
             let id = shard.id
             guard let load = loads.shards[id] else { return nil }
             var loaded = LoadedShard(
                 id: id, epoch: shard.epoch, load: Load(load.cost, requests: load.operations),
-                bytes: Int(clamping: all.size(of: id)?.bytes ?? 0))
+                bytes: Int(clamping: all.size(of: id)?.bytes ?? averageBytes))
             loaded.isMeasured = load.epoch == shard.epoch
             if let requested {
                 if !requested.allows(id, in: cluster) {

@@ -20,6 +20,8 @@ struct LoadBalanceRule: Rule {
     private(set) var balancer = Balancer(firstCheckID: 0)
     private var evaluatedAt: Instant?
     private var hasStepEnded = false
+    /// Since when load has been uneven that only existing groups may take, so that an empty one is worth keeping.
+    private var unevenSince: Instant?
     private var scope = CopyScope.everything
     /// The nodes that the open round has relieved so far.
     private var relieved: [NodeID] = []
@@ -52,6 +54,8 @@ struct LoadBalanceRule: Rule {
         scope = relieved.isEmpty ? CopyScope(cluster) : max(scope, CopyScope(cluster))
         let input = BalanceInput(cluster, scope: scope)
         let output = balancer.evaluate(input.snapshot, shards: input, now: cluster.now)
+        let isUneven = scope == .wholeShards && balancer.imbalance > Self.evenImbalance
+        unevenSince = isUneven ? unevenSince ?? cluster.now : nil
         var proposals = output.checks.map { note($0) }
         if !output.checks.isEmpty { relieved = [] }
         for step in output.steps { proposals += take(step, in: cluster) }
@@ -117,6 +121,12 @@ struct LoadBalanceRule: Rule {
 
     // MARK: Other rules
 
+    /// A step that an operator has paused may stay so for days, and nothing waits for it.
+    func isTakingSteps(in cluster: any ClusterView) -> Bool {
+        balancer.isActive
+            && !cluster.operations.open.contains { $0.record.isPaused && $0.record.rule != nil }
+    }
+
     func hasProposed(_ record: OperationRecord) -> Bool {
         proposed[record.group]?.reason == record.reason
     }
@@ -162,7 +172,11 @@ struct LoadBalanceRule: Rule {
         case .shard(let shard, let group): return allowsMove(of: shard, to: group)
         case .merge(let lower, let upper):
             return allowsMove(of: upper, to: cluster.shards[lower]?.group)
-        case .dissolve: return !balancer.isActive
+        case .dissolve:
+            let isWaiting = unevenSince.map {
+                cluster.now - $0 <= cluster.runtime.time(.rebalanceSustain)
+            }
+            return !isTakingSteps(in: cluster) && isWaiting != true
         }
     }
 }
