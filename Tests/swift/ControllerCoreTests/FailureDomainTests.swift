@@ -61,6 +61,22 @@ import Testing
         #expect((risks.warning == nil) == expected.isEmpty)
     }
 
+    @Test func idsAgreeWithTheOverlap() {
+        let all = locations("/ / /x /x /y a/y a/y a/z b/z")
+        let domains = FailureDomains(locations: all)
+        for one in all {
+            for other in all where other.node != one.node {
+                func shares(_ kind: FailureDomain.Kind) -> Int {
+                    domains.id(of: kind, at: one.node) == domains.id(of: kind, at: other.node)
+                        ? 1 : 0
+                }
+                #expect(
+                    16 * shares(.zone) + shares(.host)
+                        == one.location.overlap(with: [other.location]))
+            }
+        }
+    }
+
     @Test func aWarningNamesOnlyTheFirstGroups() {
         let all = locations("a/ a/ b/")
         let risks = FailureDomains(locations: all)

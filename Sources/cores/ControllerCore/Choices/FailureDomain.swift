@@ -34,7 +34,7 @@ struct Location: Hashable, Sendable {
         others.reduce(0) { sum, other in
             let sharesHost = !host.isEmpty && host == other.host
             // A host is in some zone, even if its nodes name none.
-            let sharesZone = zone.isEmpty || other.zone.isEmpty ? sharesHost : zone == other.zone
+            let sharesZone = zone == other.zone && (sharesHost || !zone.isEmpty)
             return sum + (sharesZone ? Self.zoneWeight : 0) + (sharesHost ? 1 : 0)
         }
     }

@@ -75,7 +75,10 @@ public struct FailureDomains: Sendable {
 
     /// Equal for two nodes exactly if they share the domain. From 1; 0 for an unknown node.
     func id(of kind: FailureDomain.Kind, at node: NodeID) -> Int {
-        (kind == .zone ? zones : hosts).indices[node].map { $0 + 1 } ?? 0
+        guard let zone = zones.indices[node], let host = hosts.indices[node] else { return 0 }
+        if kind == .host { return host + 1 }
+        // As in `Location.overlap`, or balancing could undo what repair has separated.
+        return zones.parts[zone].domain == nil ? zones.parts.count + host + 1 : zone + 1
     }
 
     /// Zones before hosts, each in the order of their first group.
