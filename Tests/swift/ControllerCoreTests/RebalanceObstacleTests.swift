@@ -50,11 +50,21 @@ import Testing
         grow(simulation, during: trouble)
         let moves = simulation.store.durable.operations.filter { $0.rule == .rebalance }
         #expect(moves.count { $0.step == .done } >= 2, "\(log(simulation))")
-        #expect(!moves.contains { affected.contains($0.group) }, "\(log(simulation))")
+        for move in moves where affected.contains(move.group) {
+            #expect(trouble == .flapping && move.old.node == simulation.nodes[0].id)
+        }
         #expect(simulation.nodes.last?.leads.isEmpty == false, "\(log(simulation))")
     }
 
-    @Test(arguments: Trouble.allCases) func theLogNamesTheNodeThatIsWaitedFor(trouble: Trouble) {
+    @Test func aFlappingNodeInEveryGroupGivesItsOwnReplicasAway() {
+        let simulation = cluster(nodes: 3, groups: 4)
+        grow(simulation, during: .flapping)
+        let sources = simulation.store.durable.operations.map(\.old.node)
+        #expect(Set(sources) == [simulation.nodes[0].id], "\(log(simulation))")
+    }
+
+    @Test(arguments: [Trouble.dead, .ill, .maintenance])
+    func theLogNamesTheNodeThatIsWaitedFor(trouble: Trouble) {
         let simulation = cluster(nodes: 3, groups: 4)
         grow(simulation, during: trouble)
         #expect(simulation.store.durable.operations.isEmpty)

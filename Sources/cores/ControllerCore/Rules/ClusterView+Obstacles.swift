@@ -41,11 +41,13 @@ extension ClusterView {
     }
 
     /// What has happened to a group or one of its nodes within `quiet`, or nil. The controller's own transfers do not count.
-    func unrest(in group: GroupStatus, within quiet: Nanoseconds) -> String? {
+    func unrest(
+        in group: GroupStatus, within quiet: Nanoseconds,
+        ignoring isIgnored: (NodeStatus) -> Bool = { _ in false }
+    ) -> String? {
         for place in group.record.placements {
-            if let node = nodes[place.node], let unrest = unrest(on: node, within: quiet) {
-                return unrest
-            }
+            guard let node = nodes[place.node], !isIgnored(node) else { continue }
+            if let unrest = unrest(on: node, within: quiet) { return unrest }
         }
         guard !leaderTransfers.isSettled(group.record.id, for: quiet, now: now) else { return nil }
         return "the leadership of group \(group.record.id) has not been stable for "

@@ -21,7 +21,8 @@ struct LeaderSpreadRule: Rule {
             guard !pinned.contains(leader.group), let group = cluster.groups[leader.group] else {
                 return false
             }
-            return cluster.unrest(in: group, within: quiet) == nil
+            // A node on probation gets no leaders, so there is no point in waiting for it.
+            return cluster.unrest(in: group, within: quiet, ignoring: \.probation.isActive) == nil
         }
         guard let best else { return [] }
         return [

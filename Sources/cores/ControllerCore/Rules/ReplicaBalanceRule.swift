@@ -134,7 +134,11 @@ private struct ReplicaSearch {
     }
 
     private func obstacle(toMoving group: GroupStatus, from: NodeID, to: NodeStatus) -> String? {
-        if let found = cluster.obstacle(in: group) ?? cluster.unrest(in: group, within: quiet) {
+        // A node that keeps failing need not be stable to give its own replica away.
+        let unrest = cluster.unrest(in: group, within: quiet) {
+            $0.record.id == from && $0.probation.isActive
+        }
+        if let found = cluster.obstacle(in: group) ?? unrest {
             return found
         }
         // An empty node may have a failed disk beside good ones.
