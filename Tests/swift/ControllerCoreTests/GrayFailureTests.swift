@@ -164,6 +164,26 @@ private final class GrayCluster {
         #expect(!cluster.hasDecided("node-2 is ill") && !cluster.hasDecided("probation"))
     }
 
+    @Test(arguments: [false, true]) func anOverloadDoesNotHideAWorseFailure(isDisk: Bool) throws {
+        let cluster = try GrayCluster()
+        cluster.leaderStall = 400
+        cluster.run(seconds: 30)
+        #expect(!cluster.hasDecided("node-2 is ill"), cluster.log)
+        if isDisk { cluster.logDelay = [2: 200] } else { cluster.stalled = [2: 880] }
+        cluster.run(seconds: 3)
+        #expect(cluster.hasDecided("node-2 is ill"), cluster.log)
+    }
+
+    @Test func theLeadersOfAnIllNodeAreSharedOut() {
+        var options = ClusterSimulation.Options()
+        options.settings.groupsInitial = 12
+        let simulation = ClusterSimulation(seed: 1, options)
+        simulation.run(for: .seconds(4))
+        simulation.nodes[0].loopDelay = .seconds(2)
+        simulation.run(for: .seconds(1))
+        #expect(simulation.nodes.map(\.leads.count) == [0, 6, 6])
+    }
+
     @Test func aFollowerThatHasJustRecoveredDoesNotHoldTheLeaderBack() throws {
         let cluster = try GrayCluster()
         cluster.stalled = [2: 880]

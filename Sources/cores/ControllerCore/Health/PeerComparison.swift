@@ -32,6 +32,7 @@ struct PeerComparison: Sendable {
         private var samples = [UInt64](repeating: 0, count: 5)
 
         var latest: UInt64 { samples[4] }
+        var peak: UInt64 { samples.max() ?? 0 }
         /// The median. An isolated stall touches at most two samples, so it does not show here.
         var sustained: UInt64 { samples.sorted()[2] }
         /// For a peer, which may be a report behind when all nodes slow down together.
@@ -43,13 +44,36 @@ struct PeerComparison: Sendable {
         }
     }
 
+    /// A node's stall, and the log writes of its slowest disk.
+    private struct Severity: Sendable {
+        let stall: UInt64
+        let logWrite: UInt64
+
+        /// Whether `other` is of the same kind, and at most half as bad again.
+        func explains(_ other: Severity) -> Bool {
+            other.stall < max(Limit.stall.floor, stall * 3 / 2)
+                && other.logWrite < max(Limit.logWrite.floor, logWrite * 3 / 2)
+        }
+    }
+
+    /// Symptoms that a node had while it led these groups.
+    private struct Episode: Sendable {
+        var at: Instant
+        let led: [GroupID]
+        let severity: Severity
+    }
+
     private struct History: Sendable {
         /// Nil for a node that reports no vitals.
         var stall: Series?
         var logWrites: [Series] = []
         var symptoms = Symptoms()
-        /// When symptoms last appeared, and the groups that the node led then.
-        var onset: (at: Instant, led: [GroupID])?
+        /// How its latest symptoms began.
+        var onset: Episode?
+
+        func severity(_ figure: (Series) -> UInt64) -> Severity {
+            Severity(stall: stall.map(figure) ?? 0, logWrite: logWrites.map(figure).max() ?? 0)
+        }
 
         var looksWell: Bool {
             (stall?.latest ?? 0) < Limit.stall.floor
@@ -63,7 +87,7 @@ struct PeerComparison: Sendable {
 
     private var histories = SortedRecords<NodeID, History>()
     /// Groups that slow down whichever node leads them, and when they last did.
-    private var overloading: [(group: GroupID, at: Instant)] = []
+    private var overloading: [Episode] = []
 
     func symptoms(of node: NodeID) -> Symptoms { histories[node]?.symptoms ?? Symptoms() }
 
@@ -88,10 +112,10 @@ struct PeerComparison: Sendable {
         var symptoms = judge(history, disks, peers)
         if !symptoms.isEmpty, history.symptoms.isEmpty {
             let groups = led()
-            if isOverloaded(by: groups, peers: peers(), now: now) {
+            if isOverloaded(history.severity(\.sustained), by: groups, peers: peers(), now: now) {
                 symptoms = Symptoms()
             } else {
-                history.onset = (now, groups)
+                history.onset = Episode(at: now, led: groups, severity: history.severity(\.peak))
             }
         }
         history.symptoms = symptoms
@@ -124,18 +148,26 @@ struct PeerComparison: Sendable {
 
     /// Whether the symptoms came with the leadership of these groups, from a peer that recovered when it lost them. That
     /// happens when all nodes have the same CPU quota. Moving the leaders again would only pass the overload on.
-    private mutating func isOverloaded(by led: [GroupID], peers: [NodeID], now: Instant) -> Bool {
+    private mutating func isOverloaded(
+        _ severity: Severity, by led: [GroupID], peers: [NodeID], now: Instant
+    ) -> Bool {
         overloading.removeAll { now - $0.at > Self.overloadMemory }
-        var suspects = overloading.map(\.group)
+        func explains(_ episode: Episode) -> Bool {
+            episode.severity.explains(severity) && episode.led.contains(where: led.contains)
+        }
+        if let known = overloading.firstIndex(where: explains) {
+            overloading[known].at = now
+            return true
+        }
         for peer in peers {
             guard let history = histories[peer], history.looksWell, let onset = history.onset,
-                now - onset.at <= Self.followTime
+                now - onset.at <= Self.followTime, explains(onset)
             else { continue }
-            suspects += onset.led
+            overloading.append(
+                Episode(at: now, led: onset.led.filter(led.contains), severity: onset.severity))
+            return true
         }
-        let causes = led.filter(suspects.contains)
-        overloading = overloading.filter { !causes.contains($0.group) } + causes.map { ($0, now) }
-        return !causes.isEmpty
+        return false
     }
 }
 

@@ -13,6 +13,8 @@ struct EvacuationRule: Rule {
     }
 
     private var attempts = SortedRecords<GroupID, Attempt>()
+    /// Leaders sent to each node in this evaluation, so that they do not all go to one.
+    private var sent = SortedRecords<NodeID, Int>()
 
     func interval(_ settings: ControllerSettings) -> Nanoseconds { .milliseconds(100) }
 
@@ -23,6 +25,7 @@ struct EvacuationRule: Rule {
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         let unfit = cluster.nodes.pulses.elements.filter(\.isUnfitLeader)
         guard !unfit.isEmpty else { return [] }
+        sent = SortedRecords()
         // Silent nodes are no reason to stay: a group moves its leader only with a responsive majority.
         let brakes = Brakes(
             cluster.nodes.elements.filter(\.isLive), lostMax: cluster.runtime[.repairLostMax])
@@ -54,6 +57,7 @@ struct EvacuationRule: Rule {
                 action = ask(group, attempt: number, cluster)
             }
             guard let action else { continue }
+            if case .transferLeader(_, let to) = action { sent.set((sent[to] ?? 0) + 1, for: to) }
             let pause = cluster.settings.moveTimeout * (1 << UInt64(max(0, min(number, 6) - 1)))
             attempts.set(
                 Attempt(term: group.leader.term, number: number, retryAt: cluster.now + pause),
@@ -70,7 +74,7 @@ struct EvacuationRule: Rule {
         _ group: GroupStatus, attempt: Int, _ cluster: any ClusterView
     ) -> Proposal.Action? {
         let ready = cluster.successors(in: group).compactMap { cluster.nodes[$0.node] }
-            .filter(\.mayLead).sorted { $0.expectedLeaders < $1.expectedLeaders }
+            .filter(\.mayLead).sorted { leaders(on: $0) < leaders(on: $1) }
         guard !ready.isEmpty else { return nil }
         return .transferLeader(group.record.id, to: ready[attempt % ready.count].record.id)
     }
@@ -106,14 +110,18 @@ struct EvacuationRule: Rule {
             }
             // The longer log first, then the node with fewer leaders.
             return (
-                right.report.lastTerm, right.report.lastIndex, one.expectedLeaders, one.record.id
+                right.report.lastTerm, right.report.lastIndex, leaders(on: one), one.record.id
             )
                 < (
-                    left.report.lastTerm, left.report.lastIndex, other.expectedLeaders,
+                    left.report.lastTerm, left.report.lastIndex, leaders(on: other),
                     other.record.id
                 )
         }
         return .transferLeader(group.record.id, to: fit[attempt % fit.count].node.record.id)
+    }
+
+    private func leaders(on node: NodeStatus) -> Int {
+        node.expectedLeaders + (sent[node.record.id] ?? 0)
     }
 
     private func note(_ groups: [GroupID], off node: NodeStatus) -> Proposal {
