@@ -89,7 +89,9 @@ public struct Balancer: Sendable {
         !isReserved(from) && !isReserved(to) && veto.allowsShardMove(of: load, from: from, to: to)
     }
 
-    private var veto: Veto { Veto(layout: layout, isRoundOpen: round != nil) }
+    private var veto: Veto {
+        Veto(layout: layout, isRoundOpen: round?.isStalled(now: nextSample) == false)
+    }
 
     private func isReserved(_ group: GroupID) -> Bool {
         running.steps.contains { $0.groups.contains(group) }
@@ -102,12 +104,14 @@ public struct Balancer: Sendable {
     ) {
         budget.expire(now: now)
         refusals.expire(now: now)
+        for handover in running.collectHandovers(snapshot, shards) {
+            estimates.move(handover.load, from: handover.source, to: handover.receiver, now: now)
+            round?.note(handover, now: now)
+        }
         for outcome in running.collect(snapshot, shards, now: now) {
             budget.charge(outcome.bytes, now: now)
             round?.note(outcome, now: now)
-            if let receiver = outcome.receiver {
-                estimates.move(outcome.step.load, from: outcome.step.group, to: receiver, now: now)
-            } else if !outcome.succeeded {
+            if !outcome.succeeded {
                 refusals.add(outcome.step, reason: "the last step did not complete", now: now)
             }
         }

@@ -63,6 +63,14 @@ import Testing
         #expect(cluster.imbalance < 1.07)
     }
 
+    @Test func slowCopiesMoveNoMoreThanFastOnes() {
+        let cluster = ModelCluster(nodes: 6, shards: 2, loaded: 2)
+        cluster.copySeconds = 40
+        cluster.run(500, Traffic(rate: 18_000))
+        #expect(cluster.imbalance < 1.07 && cluster.conflicts == 0)
+        #expect(cluster.movedBytes < ModelCluster.bytes * 8 / 10)
+    }
+
     @Test func loadFollowsWeight() {
         let cluster = ModelCluster(nodes: 4)
         cluster.snapshot.nodes[3].weight = 30

@@ -42,6 +42,8 @@ final class ModelCluster: ShardSource {
     var balancer = Balancer(firstCheckID: 100)
     /// By the second.
     var traffic: (Int) -> [Traffic] = { _ in [] }
+    /// How long groups stay busy after a shard has changed hands.
+    var copySeconds = 0
     var splitObstacle: Obstacle?
     var refuses: (BalanceStep) -> Bool = { _ in false }
     /// Accepted, but without effect.
@@ -101,8 +103,12 @@ final class ModelCluster: ShardSource {
         if !steady.isEmpty { traffic = { _ in steady } }
         for _ in 0..<seconds {
             second += 1
-            for (end, step, groups) in running where end == second { finish(step, groups) }
-            running.removeAll { $0.end == second }
+            for (end, step, groups) in running {
+                if end == second { finish(step, groups) }
+                guard end == second - (groups.count > 1 ? copySeconds : 0) else { continue }
+                for group in groups { snapshot.groups[group].isBusy = false }
+            }
+            running.removeAll { $0.end <= second - copySeconds }
             report()
             let output = balancer.evaluate(snapshot, shards: self, now: now)
             checks += output.checks.map { (second, $0) }
@@ -221,7 +227,6 @@ final class ModelCluster: ShardSource {
     }
 
     private func finish(_ step: BalanceStep, _ groups: [Int]) {
-        for group in groups { snapshot.groups[group].isBusy = false }
         guard !loses(step) else { return }
         switch step.action {
         case .transferLeader(_, let node): elect(node, in: groups[0])

@@ -39,11 +39,8 @@ struct Forecast: Sendable {
         return moves.flatMap { move in
             move.steps.map { step in
                 var step = step
-                switch step.action {
-                case .moveShard(let id, let to): step.action = .moveShard(id, to: spelled(to))
-                case .splitAndMove(let id, let key, let side, let to):
-                    step.action = .splitAndMove(id, at: key, side: side, to: spelled(to))
-                case .transferLeader, .moveReplica, .split: break
+                if let to = step.destination {
+                    step.action = step.action.redirected(to: spelled(to))
                 }
                 return BalanceStep(step, relieving: move.node, urgency: .moderate, check: check)
             }

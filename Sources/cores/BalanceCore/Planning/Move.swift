@@ -36,6 +36,15 @@ struct Move: Sendable {
 }
 
 extension BalanceStep.Action {
+    func redirected(to destination: BalanceStep.Destination) -> Self {
+        switch self {
+        case .transferLeader, .moveReplica, .split: self
+        case .moveShard(let id, _): .moveShard(id, to: destination)
+        case .splitAndMove(let id, let key, let side, _):
+            .splitAndMove(id, at: key, side: side, to: destination)
+        }
+    }
+
     var shard: ShardID? {
         switch self {
         case .transferLeader, .moveReplica: nil

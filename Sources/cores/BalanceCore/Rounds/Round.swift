@@ -111,14 +111,19 @@ struct Round: Sendable {
     mutating func note(_ outcome: RunningMoves.Outcome, now: Instant) {
         lastActivity = now
         changes.removeAll { now - $0.at >= Self.restTime }
-        if let receiver = outcome.receiver {
-            ledger.move(outcome.step.load, from: outcome.step.group, to: receiver, now: now)
-            prediction.noteExchange(between: [outcome.step.group, receiver])
-            rest(receiver, now: now)
-        } else if outcome.step.action.shard == nil {
+        if outcome.step.action.shard == nil {
             changes.append((outcome.step.group, true, now))
         }
     }
+
+    mutating func note(_ handover: RunningMoves.Handover, now: Instant) {
+        ledger.move(handover.load, from: handover.source, to: handover.receiver, now: now)
+        prediction.noteExchange(between: [handover.source, handover.receiver])
+        rest(handover.receiver, now: now)
+    }
+
+    /// Whether it only waits for steps that take long, hang or are paused.
+    func isStalled(now: Instant) -> Bool { phase == .acting && now - lastActivity >= .seconds(60) }
 
     /// Nothing runs and nothing could start. `isWaiting`: that may change with the next reports.
     mutating func idle(isWaiting: Bool, now: Instant) {

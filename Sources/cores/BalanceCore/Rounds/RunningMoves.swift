@@ -10,8 +10,12 @@ struct RunningMoves: Sendable {
         var step: BalanceStep
         var bytes: Int
         var succeeded: Bool
-        /// The group that got a shard.
-        var receiver: GroupID?
+    }
+
+    struct Handover {
+        var load: Load
+        var source: GroupID
+        var receiver: GroupID
     }
 
     private struct Entry: Sendable {
@@ -25,6 +29,9 @@ struct RunningMoves: Sendable {
         var epoch: Epoch?
         /// A group that the step forms has a greater id.
         var lastGroup = GroupID.none
+        /// Likewise a shard that it cuts off.
+        var lastShard = ShardID.none
+        var awaitsHandover = false
     }
 
     private var entries: [Entry] = []
@@ -32,12 +39,12 @@ struct RunningMoves: Sendable {
     var isEmpty: Bool { entries.isEmpty }
     var steps: [PlannedStep] { entries.flatMap(\.steps) }
 
-    /// The groups between which a shard is on its way. Long copies are left out, or the estimates of their
+    /// The groups between which a shard is on its way. Steps that wait long are left out, or the estimates of their
     /// groups would go stale.
     func exchanging(in snapshot: LoadSnapshot, now: Instant) -> Set<GroupID> {
         Set(
             entries.flatMap { entry -> [GroupID] in
-                guard entry.steps[0].destination != nil, now - entry.startedAt < LoadEstimates.lag
+                guard entry.awaitsHandover, now - entry.startedAt < LoadEstimates.lag
                 else { return [] }
                 return [entry.steps[0].group, Self.receiver(of: entry, in: snapshot)?.id].compactMap
                 { $0 }
@@ -67,10 +74,37 @@ struct RunningMoves: Sendable {
             entries[index].lastSeen = now
             entries[index].epoch = Self.epoch(of: planned, in: shards)
             entries[index].lastGroup = snapshot.groups.last?.id ?? .none
+            entries[index].awaitsHandover = planned.destination != nil
+            if planned.destination != nil {
+                entries[index].lastShard =
+                    planned.groups.flatMap(shards.shards).map(\.id).max() ?? .none
+            }
             started.append(step)
         }
         entries.removeAll { $0.started == nil }
         return started
+    }
+
+    /// The shards that have reached their receivers. A receiver serves a shard while it still copies
+    /// it, so the load moves long before the step ends.
+    mutating func collectHandovers(_ snapshot: LoadSnapshot, _ shards: any ShardSource)
+        -> [Handover]
+    {
+        var handovers: [Handover] = []
+        for (index, entry) in entries.enumerated()
+        where entry.awaitsHandover && entry.started != nil {
+            let step = entry.steps[0]
+            guard let receiver = Self.receiver(of: entry, in: snapshot)?.id,
+                shards.shards(in: receiver).contains(where: {
+                    $0.id == step.action.shard || $0.id > entry.lastShard
+                })
+            else { continue }
+            handovers.append(Handover(load: step.load, source: step.group, receiver: receiver))
+            entries[index].awaitsHandover = false
+            entries[index].steps[0].load = .zero
+            entries[index].steps[0].action = step.action.redirected(to: .group(receiver))
+        }
+        return handovers
     }
 
     /// Removes the steps that have ended.
@@ -89,8 +123,7 @@ struct RunningMoves: Sendable {
             guard succeeded || now - entry.lastSeen >= Self.patience else { continue }
             outcomes.append(
                 Outcome(
-                    step: step, bytes: entry.steps[0].bytes, succeeded: succeeded,
-                    receiver: succeeded ? Self.receiver(of: entry, in: snapshot)?.id : nil))
+                    step: step, bytes: entry.steps[0].bytes, succeeded: succeeded))
             entries[index].started = nil
             // A moved replica may have been elected without our help.
             entries[index].steps = entry.steps.dropFirst().filter {
