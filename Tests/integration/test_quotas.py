@@ -44,7 +44,7 @@ def is_refusal(reply):
 def send(client, *commands):
     pipeline = client.pipeline(transaction=False)
     for command in commands:
-        pipeline.execute_command(*command.split())
+        pipeline.pipeline_execute_command(*command.split())
     return pipeline.execute(raise_on_error=False)
 
 
@@ -116,9 +116,14 @@ def test_a_user_pays_for_each_key_and_for_replies(cluster):
     ("second", "", ["MULTI", "HGET first k", "HGET second k", "EXEC"])])
 def test_every_kind_of_read_is_charged_and_a_drop_keeps_the_debt(cluster, name, flags, commands):
     client = cluster.redis()
-    client.hset("first", "k", 1)
     kvctl(cluster, f"table create {name} {flags}")
     client.hset(name, "k", LARGE)
+    if "MULTI" in commands:
+        # A transaction needs its tables in one group.
+        client.hset("first", "k", 1)
+        first, second = (cluster.json("shards", table)["shards"][0] for table in ("first", name))
+        if first["group"] != second["group"]:
+            kvctl(cluster, f"move {first['id']} --to {second['group']}")
     limit(cluster, "table", name, "bytes", 10)
     reply = send(client, *commands)[-1]
     assert not isinstance(reply, Exception), reply
