@@ -65,7 +65,10 @@ import Testing
         #expect(simulation.rates().values.allSatisfy { $0 <= 2_000 }, "\(simulation.rates())")
         let operations = Self.operations(simulation)
         #expect(operations.count <= 5 && operations.allSatisfy { $0.step == .done })
-        #expect(operations.allSatisfy { $0.kind == .split })
+        // Only one spare is taken, and `rebalance` then gives it its share of the replicas.
+        #expect(
+            operations.allSatisfy { $0.kind == ($0.rule == .hotShard ? .split : .replaceReplica) },
+            "\(Self.why(simulation))")
         simulation.run(for: .seconds(600))
         #expect(Self.operations(simulation).count == operations.count)
         ControllerSimulationTests.expectConverged(simulation, "very hot")

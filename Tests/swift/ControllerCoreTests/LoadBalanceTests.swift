@@ -70,15 +70,16 @@ import Testing
         #expect(HotShardTests.operations(simulation).isEmpty)
     }
 
-    @Test func aLeaderStaysWhereTheOperatorPutIt() {
+    @Test func aLeaderStaysWhereTheOperatorPutIt() throws {
         let simulation = HotShardTests.cluster(
             seed: 83, .even(2, rate: 400), splits: ["k00001"], rate: nil)
         ask(simulation, .configure(name: "hold.transfer", value: "40s"))
+        let idle = try #require(simulation.nodes.first { $0.leads.isEmpty })
         for group in [GroupID(1), GroupID(2)] {
-            ask(simulation, .transfer(group, node: simulation.nodes[2].name))
+            ask(simulation, .transfer(group, node: idle.name))
         }
         simulation.run(for: .seconds(35))
-        #expect(rates(simulation) == [0, 0, 800], why(simulation))
+        #expect(rates(simulation).max() == 800, why(simulation))
         simulation.run(for: .seconds(30))
         #expect(rates(simulation).max() == 400, why(simulation))
     }
@@ -123,11 +124,11 @@ import Testing
     }
 
     @Test func aNewGroupIsLedByTheChosenNode() {
-        // Left to itself, the third node would lead: it is the only one without a leader.
+        // Left to itself, the controller would nominate the node that leads nothing.
         let simulation = HotShardTests.cluster(seed: 84, .even(2), rate: nil)
-        ask(simulation, .move(ShardID(1), to: .newOn([simulation.nodes[1].id])))
+        ask(simulation, .move(ShardID(1), to: .newOn([NodeID(2)])))
         simulation.run(for: .seconds(2))
-        #expect(simulation.nodes.map(\.leads.count) == [1, 2, 0], why(simulation))
+        #expect(simulation.nodes.first { $0.id == NodeID(2) }?.leads.count == 2, why(simulation))
     }
 
     @Test func aRequestedRebalanceTransfersBusyLeaders() throws {

@@ -207,7 +207,11 @@ extension BalanceInput: ShardSource {
         guard let shard = cluster.shards[id], let table = cluster.tables[shard.table],
             let load = cluster.loads.shards[id], load.epoch == shard.epoch
         else { return KeyProfile() }
-        return ShardCuts(shard: shard, table: table).profile(load, cluster.shards.reports[id])
+        var profile = ShardCuts(shard: shard, table: table).profile(
+            load, cluster.shards.reports[id])
+        // Planned afresh for each step, a rebalance would shave off the last key again and again.
+        if requested != nil, !profile.isSequential { profile.cuts.removeAll { $0.loadBelow > 950 } }
+        return profile
     }
 }
 

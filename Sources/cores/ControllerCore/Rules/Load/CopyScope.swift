@@ -15,15 +15,20 @@ enum CopyScope: Comparable, Sendable {
             self = .everything
             return
         }
+        let rated = Self.cost(ofReads: rate)
+        let isEnforced = cluster.mode(of: .hotShard) != .off
         // For look-up only.
         var costs: [NodeID: Int] = [:]
         var peak = 0
         for load in cluster.loads.groups.elements {
             guard let leader = cluster.serving(load.group) else { continue }
-            costs[leader, default: 0] += Int(load.cost.leader)
+            // `GroupRateRule` takes care of what is above the limit. That is no reason to split other groups.
+            let cost =
+                isEnforced && load.operations > rate
+                ? load.cost.share(rate, of: load.operations) : load.cost
+            costs[leader, default: 0] += Int(cost.leader)
             peak = max(peak, costs[leader, default: 0])
         }
-        let rated = Self.cost(ofReads: rate)
         self = peak > rated ? .everything : peak > rated / 2 ? .wholeShards : .nothing
     }
 
