@@ -135,6 +135,27 @@ import Testing
         #expect(hot.count == 1 && hot.first?.obstacle?.contains("the key k00015 alone") == true)
     }
 
+    @Test(arguments: [UInt32(0), 3_000])
+    func anAppendedTailMovesIfOlderKeysAreRead(reads: UInt32) throws {
+        let simulation = Self.cluster(seed: 54, .even(40, rate: 1))
+        simulation.run(for: .seconds(2))
+        var controller = try #require(simulation.controller)
+        let shard = try #require(controller.shards[ShardID(1)])
+        let leader = try #require(controller.serving(shard.group))
+        let newest = Bytes("k00039".utf8)
+        let load = ShardLoad(
+            shard: shard.id, epoch: shard.epoch, reads: reads, writes: 7_000,
+            spread: KeySpread([KeySpread.Mark(key: newest, below: 990)]))
+        controller.observe(LoadReport(groups: [], shards: [load]), of: leader, now: controller.now)
+        // The group's figure lags behind its shard's.
+        let hot = HotGroup(group: shard.group, rate: 5_000, limit: 2_000, since: controller.now)
+        var relief = GroupRelief(hot, isBursty: false, in: controller)
+        let plan = relief.plan()
+        #expect(plan?.work.cut == (reads > 0 ? newest : nil), "\(relief.obstacles)")
+        #expect(plan?.movesUpper != false)
+        #expect(relief.reason.contains("serves \(Controller.counted(load.operations)) requests/s"))
+    }
+
     @Test func aSpareIsTakenOnlyWhenEveryNodeIsBusy() {
         let simulation = Self.cluster(seed: 53, .even(80, rate: 100), spares: 4)
         simulation.run(for: .seconds(90))
