@@ -8,7 +8,7 @@ import time
 import urllib.request
 
 import pytest
-from conftest import Cluster, wait_for
+from conftest import Cluster, run, wait_for
 
 pytestmark = [pytest.mark.fault, pytest.mark.gray_detection]
 
@@ -83,6 +83,14 @@ def test_no_node_is_blamed_when_all_stall(spared):
         time.sleep(8)
     time.sleep(3)
     assert "is stalled" not in spared.kvctl("why").stdout
+
+
+@pytest.mark.extended
+def test_a_node_that_is_merely_busy_is_not_blamed(spared):
+    result = run("kvbench", "--port", spared.resp_port, "--table", "t", "--records", 1000, "--connections", 64,
+                 "--workload", "put", "--duration", "8s")
+    assert result.returncode == 0, result.stderr
+    assert "its peers" not in spared.kvctl("why").stdout
 
 
 @pytest.mark.extended

@@ -63,8 +63,8 @@ struct EvacuationRule: Rule {
                 Attempt(term: group.leader.term, number: number, retryAt: cluster.now + pause),
                 for: id)
             if number == 0 { begun.append(id) }
-            let state = node.isIll ? "ill" : "on probation"
-            proposals.append(Proposal(action: action, reason: "\(node.record.name) is \(state)"))
+            let reason = node.isIll ? "it is ill" : "it is on probation"
+            proposals.append(Proposal(action: action, reason: reason))
         }
         return begun.isEmpty ? proposals : [note(begun, off: node)] + proposals
     }
