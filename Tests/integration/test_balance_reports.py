@@ -35,6 +35,16 @@ def read_until(cluster, keys, condition, what):
     return wait_for(attempt, 90, what)
 
 
+def test_an_idle_cluster_has_every_series(cluster):
+    samples = ['node_cost_cores{node="node-1"}', "imbalance_ratio", "nodes_overloaded", "balance_budget_bytes",
+               "balance_budget_used_bytes", 'decision_checks_total{verdict="missed"}']
+
+    def has_all():
+        assert [name for name in samples if metric(cluster, "kvcontroller_" + name) is None] == []
+        return True
+    wait_for(has_all, what="the metrics")
+
+
 def test_short_copies_are_counted_in_full(fresh_cluster):
     cluster = fresh_cluster
     cluster.redis().hset("t", mapping={f"{number:04}": "v" * 996 for number in range(100)})
@@ -76,13 +86,22 @@ def test_why_shows_the_prediction_and_the_result(fresh_cluster):
 @pytest.mark.rules
 def test_doctor_names_an_overload_and_its_obstacle(fresh_cluster):
     cluster = fresh_cluster
+    cluster.redis().hset("t", "hot", "v" * 10_000)
+
+    def read_until_found(code, words):
+        def is_found():
+            texts = [one["text"] for one in findings(cluster, code)]
+            assert any(words in text for text in texts), cluster.kvctl("doctor").stdout
+            return True
+        read_until(cluster, [("t", "hot")], is_found, code)
+
+    read_until_found("RK055", "one key has")
+    assert findings(cluster, "RK056") == []
+    read_until(cluster, [("t", "hot")], lambda: metric(cluster, "kvcontroller_nodes_overloaded") == 1, "the metric")
+    assert metric(cluster, "kvcontroller_imbalance_ratio") > 2
+
     succeed(cluster, "config", "set", "split.rate", "200")
     succeed(cluster, "config", "set", "split.sustain", "3s")
-    cluster.redis().hset("t", "hot", "v")
-
-    def named():
-        return any("one key has" in one["text"] for one in findings(cluster, "RK055")) and findings(cluster, "RK056") \
-            and metric(cluster, "kvcontroller_nodes_overloaded") == 1
-    read_until(cluster, [("t", "hot")], named, "the findings")
-    assert metric(cluster, "kvcontroller_imbalance_ratio") > 2
+    read_until_found("RK056", "stays above split.rate (200)")
+    print(cluster.kvctl("doctor").stdout)
     wait_for(lambda: not findings(cluster, "RK055") + findings(cluster, "RK056"), 120, "their end")

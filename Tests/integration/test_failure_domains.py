@@ -63,7 +63,7 @@ def test_a_machine_with_two_nodes_can_fail(site):  # noqa: F811
     start_nodes("m1", 1)
     one.wait_until_served()
     [finding] = findings(one, "RK036")
-    host = one.rpc()["m2-0"].rpartition(":")[0]
+    host = one.rpc()["m2-0"].rpartition(":")[0].strip("[]")
     assert finding["severity"] == "notice" and finding["text"].startswith(f"host {host} holds")
 
     start_nodes("m3", 2)
