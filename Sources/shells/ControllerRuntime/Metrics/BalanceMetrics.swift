@@ -60,11 +60,12 @@ final class BalanceMetrics: Sendable {
         overloaded.set(Int64(controller.overloads.count))
         budget.set(Int64(clamping: controller.balanceBudget))
         budgetUsed.set(Int64(balancer.budgetUsed))
-        let costs = balancer.nodeLoads.compactMap { load in
-            controller.nodes[load.id].map {
-                MetricSample(
-                    labels: [MetricLabel("node", $0.record.name)], value: Double(load.cost) / 1e6)
-            }
+        // The balancer knows no spares, and rarely looks at an idle cluster.
+        let known = Dictionary(balancer.nodeLoads.map { ($0.id, $0.cost) }, uniquingKeysWith: max)
+        let costs = controller.nodes.elements.map { node in
+            MetricSample(
+                labels: [MetricLabel("node", node.record.name)],
+                value: Double(known[node.record.id] ?? 0) / 1e6)
         }
         let risks = Self.samples(of: FailureDomains(controller.nodes).risks(in: controller.groups))
         state.withLock { state in
