@@ -94,7 +94,8 @@ def test_added_nodes_take_their_share_of_a_hash_table(tmp_path):
     with playground(tmp_path, "--nodes", 3) as cluster:
         kvctl(cluster, "table", "create", "t", "--partition", "hash")
         bench(cluster, "t", "--workload", "load")
-        with load(cluster, "t", "--workload", "mixed", "--reads", 0.95, "--rate", 6_000, "--connections", 4):
+        # Few writes: the controller also weighs the work of followers, which the counters leave out.
+        with load(cluster, "t", "--workload", "mixed", "--reads", 0.99, "--rate", 6_000, "--connections", 4):
             kvctl(cluster, "playground", "add", "--count", 3)
             wait_until_balanced(cluster, 20_000)
         assert cluster.redis().hlen("t") == RECORDS

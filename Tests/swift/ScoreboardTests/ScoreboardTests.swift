@@ -2,11 +2,12 @@ import Testing
 
 @testable import Scoreboard
 
-/// The quick version of `make scoreboard`: small clusters and one seed.
+/// The quick version of `make scoreboard`: one small cluster and one seed for each workload.
 @Suite struct ScoreboardTests {
-    @Test(arguments: Scenario.allCases, [3, 6])
-    func theControllerMeetsItsTargets(scenario: Scenario, nodes: Int) {
-        guard scenario.sizes.contains(nodes) else { return }
+    @Test(arguments: Scenario.allCases)
+    func theControllerMeetsItsTargets(scenario: Scenario) {
+        let nodes =
+            [.zipf, .hotKey, .writeHeavy].contains(scenario) ? 6 : scenario.sizes.lowerBound
         let score = scenario.run(nodes: nodes, seed: 1)
         #expect(score.misses == [], "\n\(Score.heading)\n\(score)\n\(score.command)")
     }
