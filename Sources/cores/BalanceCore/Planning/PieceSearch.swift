@@ -27,8 +27,10 @@ struct PieceSearch {
                 let useful =
                     isAtom ? 2 * piece.cost : min(piece.cost, 2 * receiver.wanted - piece.cost)
                 let merit = price.merit(
-                    relief: max(1, useful), bytes: Self.rankedBytes(of: piece, in: whole),
-                    operations: 1 + splits(for: piece, of: shard))
+                    relief: max(1, useful),
+                    bytes: shard.isHotKey(piece)
+                        ? piece.bytes / 8 : Self.rankedBytes(of: piece, in: whole),
+                    operations: 1 + 4 * splits(for: piece, of: shard))
                 if merit > best?.merit ?? -1, isWorthMoving(piece, of: shard) {
                     best = (merit, piece)
                 }
@@ -58,10 +60,9 @@ struct PieceSearch {
                 }
                 let mayOvershoot = filling == .lastResort || atom > layout.leaderTarget
                 // A script has no second pass, so it makes do with the segments that it has.
-                let isCoarse =
-                    permits.horizon == .script && filling == .lastResort && upper == lower
-                guard cost <= costMax || mayOvershoot && cost <= atom.scaled(1_020) || isCoarse
-                else { break }
+                let isCoarse = permits.horizon == .script && filling == .lastResort
+                let fits = cost <= costMax || mayOvershoot && cost <= atom.scaled(1_020)
+                guard isCoarse ? cost <= shard.segments[lower].cost * 3 / 2 : fits else { break }
                 if lower == 0, upper == count - 1, shard.moveObstacle != nil { continue }
                 // A script can go on only with the lower part, which keeps the id.
                 if permits.horizon == .script, upper < count - 1 { continue }

@@ -130,7 +130,8 @@ struct ReceiverSearch {
         {
             return found
         }
-        guard working.count < 2,
+        let isWorthASecond = working.count == 1 && layout.level(node) > layout.target.scaled(1_070)
+        guard working.isEmpty || isWorthASecond,
             layout.level(leader) < layout.target.scaled(920) || filling == .share,
             let formed = newGroup(ledBy: leader),
             !usable.contains(where: { $0.members.sorted() == formed.members.sorted() })

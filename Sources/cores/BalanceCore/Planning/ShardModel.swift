@@ -70,6 +70,12 @@ struct ShardModel: Sendable {
         hasTail = true
     }
 
+    /// Such a piece is far smaller than the few known quantiles of the shard's bytes can show.
+    func isHotKey(_ piece: Piece) -> Bool {
+        guard case .hotKey = segments[piece.range.lowerBound].obstacle else { return false }
+        return piece.range.count == 1 && segments.count > 1
+    }
+
     func load(of piece: Piece) -> Load {
         var load = mix.scaled(piece.cost, of: mix.leader)
         if hasTail { load.follower = piece.range.contains(1) ? mix.follower : 0 }

@@ -3,6 +3,9 @@
 import KVBase
 
 struct Veto {
+    /// In thousandths of the target.
+    private static let replicaLimit = 900
+
     let layout: Layout
     /// While a round acts or measures, no load may move behind its back.
     let isRoundOpen: Bool
@@ -20,7 +23,7 @@ struct Veto {
         // If the leader's replica goes, any member may be elected.
         let leaders: [Int?] = group.leader == from ? members : [group.leader]
         return leaders.allSatisfy {
-            allows(Shift(group.load, from: group, to: members, leader: $0))
+            allows(Shift(group.load, from: group, to: members, leader: $0), isReplica: true)
         }
     }
 
@@ -36,10 +39,15 @@ struct Veto {
         layout.index(of: id).map { layout.groups[$0] }
     }
 
-    private func allows(_ shift: Shift) -> Bool {
+    private func allows(_ shift: Shift, isReplica: Bool = false) -> Bool {
         if shift.changes.allSatisfy({ $0.cost <= negligible }) { return true }
         guard !isRoundOpen else { return false }
-        return shift.peak(in: layout) <= layout.target.scaled(Thresholds.stop)
-            || shift.changes.contains { shift.relieves($0.node, by: negligible, in: layout) }
+        // The limit for replicas lies well below a balanced node, or noise would let one through sooner or later.
+        let limit = isReplica ? Self.replicaLimit : Thresholds.stop
+        return shift.peak(in: layout) <= layout.target.scaled(limit)
+            || shift.changes.contains {
+                layout.level($0.node) > layout.target.scaled(Thresholds.start)
+                    && shift.relieves($0.node, by: negligible, in: layout)
+            }
     }
 }

@@ -73,7 +73,10 @@ struct Round: Sendable {
     /// step that takes long, or hangs, may hold up relief elsewhere.
     func yields(to other: Urgency, _ layout: Layout, now: Instant) -> Bool {
         let isOutranked = urgency == .light && other != .light
-        guard phase == .acting else { return isOutranked }
+        // New leaders must have counted their load first.
+        guard phase == .acting else {
+            return isOutranked && (phase == .measuring || now - lastActivity >= .seconds(10))
+        }
         return now - lastActivity >= Self.restTime && (isOutranked || !mayAct(in: layout))
     }
 
