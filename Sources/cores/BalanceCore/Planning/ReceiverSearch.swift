@@ -130,7 +130,7 @@ struct ReceiverSearch {
         {
             return found
         }
-        let isWorthASecond = working.count == 1 && layout.level(node) > layout.target.scaled(1_070)
+        let isWorthASecond = working.count == 1 && layout.level(node) > layout.target.scaled(1_050)
         guard working.isEmpty || isWorthASecond,
             layout.level(leader) < layout.target.scaled(920) || filling == .share,
             let formed = newGroup(ledBy: leader),

@@ -7,7 +7,7 @@ import KVBase
 struct Round: Sendable {
     enum Phase: Sendable { case acting, settling, measuring }
 
-    private static let passesMax = 5
+    private static let passesMax = 8
     /// For this long a pass plans on the loads that it started with. Reports of a new load are still
     /// rising then, and not at the same pace for all groups.
     private static let ledgerTime = Nanoseconds.seconds(15)
@@ -147,7 +147,7 @@ struct Round: Sendable {
         let isPrecise = layout.eligible.allSatisfy {
             layout.nodes[$0].error <= max(layout.level($0), layout.target) / 50
         }
-        let isPlain = !layout.nodes(above: 1_250, errors: 4).isEmpty
+        let isPlain = !layout.nodes(above: Thresholds.start, errors: 3).isEmpty
         let seconds: UInt64 = isBursty ? 64 : isPrecise || isPlain || urgency == .light ? 4 : 60
         return now - phaseStart >= .seconds(seconds)
     }
