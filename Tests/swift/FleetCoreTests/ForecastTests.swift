@@ -6,7 +6,10 @@ import Testing
 @testable import FleetCore
 
 @Suite struct ForecastTests {
-    private static let rated = [Question.Setting(name: "split.rate", value: "2000")]
+    /// `rebalance` would even out a load that is all on one node before it reaches the rating.
+    private static let rated: [Question.Setting] = [
+        .init(name: "split.rate", value: "2000"), .init(name: "rebalance", value: "off"),
+    ]
 
     private func ask(
         _ copy: ClusterCopy, _ body: (inout Question) -> Void
@@ -181,6 +184,16 @@ import Testing
         #expect((9...12).contains(days), "\(first)")
         #expect(forecast.until == SampleCluster.madeAt + 80 * day * 1_000)
         #expect(forecast.limit == nil)
+    }
+
+    @Test func anUnevenLoadBelowTheRatingIsEvenedOutAfterRebalanceSustain() throws {
+        let fleet = SampleCluster.fleet()
+        var copy = SampleCluster.copy(of: fleet)
+        SampleCluster.burden(&copy, fleet, GroupID(1), requests: 400)
+        let forecast = try ask(copy) { $0.load = [.init(percent: 110)] }
+        let first = try #require(forecast.events.first { $0.kind == "operation" })
+        #expect(first.at >= SampleCluster.madeAt + 300_000, "\(first)")
+        #expect(forecast.advice.first?.verb == "move")
     }
 
     /// The same few requests are left alone while they are cheap.
