@@ -20,7 +20,7 @@ extension ClusterView {
     func plan(_ step: BalanceStep, to target: MoveTarget? = nil) throws(DatabaseError)
         -> RebalanceStep
     {
-        let reason = "to balance load: \(describe(step.node))"
+        let reason = describe(step.node)
         let target = target ?? step.target
         var planned: ShardPlan
         switch step.action {
