@@ -110,7 +110,8 @@ final class ClusterSimulation {
         var beats: [ReplicaID: Int] = [:]
     }
 
-    enum Happening {
+    /// Boxed, because the agenda shifts its items.
+    indirect enum Happening {
         case toController(ControllerEvent, life: Int)
         case storeDone(life: Int)
         case tick(life: Int)
