@@ -381,11 +381,14 @@ import Testing
         let controller = try #require(simulation.controller)
         let plan = try controller.planOwnerLoss(of: group, from: nil, now: simulation.now)
         #expect(plan.left.count == 1 && plan.lost.count == 2 && plan.tables.map(\.name) == ["q"])
+        // Repair may add the next owner within milliseconds.
+        simulation.operate(8, .configure(name: "repair", value: "off"))
         simulation.operate(10, .revive(group, from: nil))
         simulation.run(for: .milliseconds(500))
         let id = try #require(simulation.operationAnswers[RequestID(10)]).get()
         #expect(simulation.store.durable.operations.first { $0.id == id }?.step == .done)
         #expect(Self.owners(simulation, of: group) == plan.left)
+        simulation.operate(9, .configure(name: "repair", value: "auto"))
         simulation.run(for: .seconds(60))
         #expect(Self.owners(simulation, of: group).count == 3, "\(Self.outcomes(simulation))")
         // What the lost ones have may be nowhere else: it stays until an operator lets go of it.
