@@ -159,9 +159,12 @@ private final class GrayCluster {
     @Test func aStallThatFollowsTheLeaderIsNotChased() throws {
         let cluster = try GrayCluster()
         cluster.leaderStall = 600
-        cluster.run(seconds: 700)
+        cluster.run(seconds: 590)
         #expect(cluster.leaders == [1, 2], cluster.log)
-        #expect(!cluster.hasDecided("node-2 is ill") && !cluster.hasDecided("probation"))
+        #expect(!cluster.hasDecided("node-2 is ill"))
+        // One more move checks that it was no coincidence.
+        cluster.run(seconds: 60)
+        #expect(cluster.leaders.count == 3 && !cluster.hasDecided("probation"), cluster.log)
     }
 
     @Test(arguments: [false, true]) func anOverloadDoesNotHideAWorseFailure(isDisk: Bool) throws {

@@ -58,7 +58,7 @@ struct PeerComparison: Sendable {
 
     /// Symptoms that a node had while it led these groups.
     private struct Episode: Sendable {
-        var at: Instant
+        let at: Instant
         let led: [GroupID]
         let severity: Severity
     }
@@ -86,7 +86,7 @@ struct PeerComparison: Sendable {
     private static let overloadMemory = Nanoseconds.seconds(600)
 
     private var histories = SortedRecords<NodeID, History>()
-    /// Groups that slow down whichever node leads them, and when they last did.
+    /// Groups that slow down whichever node leads them. They expire, because it may have been a coincidence.
     private var overloading: [Episode] = []
 
     func symptoms(of node: NodeID) -> Symptoms { histories[node]?.symptoms ?? Symptoms() }
@@ -155,10 +155,7 @@ struct PeerComparison: Sendable {
         func explains(_ episode: Episode) -> Bool {
             episode.severity.explains(severity) && episode.led.contains(where: led.contains)
         }
-        if let known = overloading.firstIndex(where: explains) {
-            overloading[known].at = now
-            return true
-        }
+        if overloading.contains(where: explains) { return true }
         for peer in peers {
             guard let history = histories[peer], history.looksWell, let onset = history.onset,
                 now - onset.at <= Self.followTime, explains(onset)
