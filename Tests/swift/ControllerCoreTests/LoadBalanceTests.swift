@@ -70,6 +70,13 @@ import Testing
         #expect(HotShardTests.operations(simulation).isEmpty)
     }
 
+    @Test func aNodeWithoutWeightIsStillRelieved() {
+        let simulation = busyLeaders()
+        ask(simulation, .setWeight(node: simulation.nodes[0].name, weight: 0))
+        simulation.run(for: .seconds(30))
+        #expect(rates(simulation) == [400, 400, 400], why(simulation))
+    }
+
     @Test func aLeaderStaysWhereTheOperatorPutIt() throws {
         let simulation = HotShardTests.cluster(
             seed: 83, .even(2, rate: 400), splits: ["k00001"], rate: nil)

@@ -76,8 +76,15 @@ struct BalanceInput {
                 id: id, weight: Int(status.weight), zone: domains.id(of: .zone, at: id),
                 host: domains.id(of: .host, at: id))
             let room = status.disks.compactMap(room).max()
+            // A node with the weight 0 or a full disk gets no replicas, but goes on leading and may need relief.
+            if status.weight == 0, status.replicas > 0 {
+                node.weight = Int(NodeStatus.defaultWeight)
+            }
+            let leadsBesideFullDisk =
+                status.isIll && status.leaders > 0 && cluster.obstacle(on: status) == nil
+                && !status.probation.isActive && !status.isClockAhead
             node.mayLead =
-                status.mayLead && !status.isHeld && status.weight > 0
+                (status.mayLead || leadsBesideFullDisk) && !status.isHeld && node.weight > 0
                 && status.isSettled(for: quiet, now: cluster.now)
             node.mayReceive =
                 node.mayLead && status.isEligible && scope == .everything
