@@ -78,13 +78,21 @@ struct Bounds {
             $0.key < $1.key
         }
         let slices = groups.map { $0.value.flatMap { self.slices(of: $0, traffic) } }
-        let shed = slices.reduce(0) { bytes, group in
-            bytes
-                + Self.bytes(
-                    carrying: group.reduce(0) { $0 + $1.cost } - level * capacities[0], of: group)
-        }
         let received = Self.bytes(carrying: level * emptyCapacity, of: slices.flatMap { $0 })
-        return max(shed, received) * Double(Self.replicas)
+        return max(bytesToShed(from: slices), received) * Double(Self.replicas)
+    }
+
+    /// The largest nodes lead the groups for which that saves most. Two groups gain nothing from sharing such a
+    /// node, because no workload makes it more than twice as large as the others.
+    private func bytesToShed(from groups: [[Slice]]) -> Double {
+        func shed(_ group: [Slice], capacity: Double) -> Double {
+            Self.bytes(carrying: group.reduce(0) { $0 + $1.cost } - level * capacity, of: group)
+        }
+        let largest = capacities[0]
+        let smaller = capacities.first { $0 < largest } ?? largest
+        let bytes = groups.map { shed($0, capacity: smaller) }
+        let savings = zip(groups, bytes).map { $1 - shed($0, capacity: largest) }.sorted(by: >)
+        return bytes.reduce(0, +) - savings.prefix(capacities.count { $0 == largest }).reduce(0, +)
     }
 
     /// Without the atoms, whose bytes are negligible or cannot move.
