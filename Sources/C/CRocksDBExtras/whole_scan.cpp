@@ -42,7 +42,8 @@ char *copy(const std::string &text) {
 struct rangekeeper_scan {
   public:
     rangekeeper_scan(rocksdb::DB *database, const rocksdb::ReadOptions &options)
-        : database_(database), options_(options), options_of_all_(options) {
+        : database_(database), options_(options), options_of_all_(options),
+          may_stream_(options.snapshot != nullptr) {
         options_of_all_.ignore_range_deletions = true;
         // Called for each table file that the iterator comes to.
         options_of_all_.table_filter = [this](const rocksdb::TableProperties &table) {
@@ -61,6 +62,7 @@ struct rangekeeper_scan {
     void next() {
         if (visible_ == nullptr) {
             all_->Next();
+            if (may_stream_ && all_->Valid()) stream_if_long();
             if (!has_deleted_ranges_ || !all_->Valid()) return;
             from_ = all_->key().ToString();
             return find_visible();
@@ -76,6 +78,20 @@ struct rangekeeper_scan {
 
   private:
     static constexpr int kAttempts = 3;
+    static constexpr size_t kCachedBytesMax = 1 << 20;
+    static constexpr size_t kReadAheadBytes = 256 << 10;
+
+    /// The rest of a long scan is read in large pieces, and evicts nothing from the block cache.
+    void stream_if_long() {
+        bytes_ += all_->key().size() + all_->value().size();
+        if (bytes_ < kCachedBytesMax) return;
+        may_stream_ = false;
+        rocksdb::ReadOptions streaming = options_of_all_;
+        streaming.fill_cache = false;
+        streaming.readahead_size = kReadAheadBytes;
+        from_ = all_->key().ToString();
+        open(all_, streaming);
+    }
 
     /// `iterator` keeps the blocks that it stands at in the cache until the new one has found them.
     void open(std::unique_ptr<rocksdb::Iterator> &iterator, const rocksdb::ReadOptions &options) {
@@ -107,6 +123,10 @@ struct rangekeeper_scan {
     rocksdb::DB *database_;
     rocksdb::ReadOptions options_;
     rocksdb::ReadOptions options_of_all_;
+    /// Only under a snapshot, where a new iterator sees the same records.
+    bool may_stream_;
+    /// Of the keys and values passed so far.
+    size_t bytes_ = 0;
     /// Gives out deleted ranges too.
     std::unique_ptr<rocksdb::Iterator> all_;
     /// Null as long as there are none, and behind an error.

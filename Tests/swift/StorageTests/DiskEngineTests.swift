@@ -154,6 +154,23 @@ import Testing
         }
     }
 
+    @Test func aLongScanOfAViewIsCompleteAndSparesTheBlockCache() throws {
+        let fixture = try EngineFixture(.lsm)
+        try fixture.apply { batch in
+            for number in 0..<200 as Range<UInt8> {
+                batch.put([7, number], Bytes(repeating: number, count: 30_000))
+            }
+        }
+        try fixture.engine.checkpoint()
+        let view = try fixture.engine.snapshot()
+        defer { view.release() }
+        try fixture.apply { $0.put([7, 150], [0]) }
+        try fixture.engine.checkpoint()
+        let before = fixture.engine.statistics.memoryBytes
+        #expect(try view.records().map { $0.value[0] } == Array(0..<200))
+        #expect(fixture.engine.statistics.memoryBytes < before + 2 << 20)
+    }
+
     /// A scan comes to the damaged block from the file in front of it.
     @Test(arguments: [false, true])
     func aScanDoesNotEndAtADamagedFile(behindDeletedRange: Bool) throws {
