@@ -354,14 +354,21 @@ import Testing
     /// and nobody sends it what it does not know.
     @Test(arguments: [2, 3]) func oldProgramsMayComeAtEachMoment(index: Int) {
         var ends: Set<Level> = []
-        for moment in stride(from: UInt64(0), to: 2_500, by: 130) {
+        for moment in stride(from: -260, to: 2_500, by: 130) {
             let comment: Comment = "after \(moment) ms"
             let simulation = Self.cluster()
-            Self.begin(simulation)
-            simulation.run(for: .milliseconds(moment))
+            let gap = Nanoseconds.milliseconds(UInt64(moment.magnitude))
+            if moment >= 0 {
+                Self.begin(simulation)
+                simulation.run(for: gap)
+            }
             simulation.crash(node: index)
             simulation.nodes[index].highest = .first
             simulation.start(node: index)
+            if moment < 0 {
+                simulation.run(for: gap)
+                Self.begin(simulation)
+            }
             simulation.run(for: .seconds(3))
             #expect(simulation.violations == [], comment)
             ends.insert(simulation.controller?.level ?? .first)
