@@ -140,6 +140,12 @@ struct FillPolicyTests {
         #expect(admits(3, at: 30))
         turns.didFinish(ReplicaID(3))
         #expect(admits(2, at: 30))
+        let three = Membership(
+            voters: (1...3).map { Member(replica: ReplicaID($0), node: NodeID($0)) })
+        let revoked = [true, false, false].map {
+            turns.revoke(from: ReplicaID(2), in: three, hasMajority: $0)
+        }
+        #expect(revoked == [false, true, false])
     }
 
     @Test func onlyUsableRecordsFulfilALease() {

@@ -40,6 +40,16 @@ public struct ResyncTurns: Sendable {
         return true
     }
 
+    /// Ends the follower's turn if the group now needs it to commit. True if its fill must stop.
+    public mutating func revoke(
+        from follower: ReplicaID, in membership: Membership, hasMajority: Bool
+    ) -> Bool {
+        guard holder == follower, !hasMajority, membership.voters.count > 2 else { return false }
+        // `until` stays: the follower still holds its lease.
+        holder = .none
+        return true
+    }
+
     public mutating func didFinish(_ follower: ReplicaID) {
         if holder == follower { self = ResyncTurns() }
     }

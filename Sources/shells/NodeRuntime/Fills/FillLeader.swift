@@ -91,6 +91,10 @@ final class FillLeader {
                 end(target, failure: hasArrived ? nil : "the follower needs none")
             } else if now - order.heard > Self.silenceMax {
                 end(target, failure: "the follower does not answer")
+            } else if turns.revoke(
+                from: target, in: replica.core.membership, hasMajority: order.lease.hasMajority)
+            {
+                end(target, failure: "the group has no quorum without the follower")
             } else {
                 renew(target)
             }
