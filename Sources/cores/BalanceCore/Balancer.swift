@@ -142,7 +142,7 @@ public struct Balancer: Sendable {
         _ layout: Layout, _ policy: BalancePolicy, _ shards: any ShardSource, now: Instant
     ) -> Situation {
         var (layout, catalog) = (layout, ShardCatalog(shards, watch: watch, now: now))
-        for step in running.steps { layout.apply(step, occupies: true) }
+        layout.anticipate(running.steps)
         refusals.restrict(&layout, &catalog)
         if isActive { round?.restrict(&layout, &catalog, now: now) }
         return Situation(
@@ -196,7 +196,7 @@ public struct Balancer: Sendable {
         _ snapshot: LoadSnapshot, _ shards: any ShardSource, now: Instant,
         into output: inout BalanceOutput
     ) {
-        guard var round, round.phase == .acting else { return }
+        guard var round, round.phase == .acting else { return running.dropWaiting() }
         var isWaiting = false
         if round.mayAct(in: layout) {
             let planned = round.ledger(now: now).map { Layout(snapshot, $0) } ?? layout
@@ -215,7 +215,10 @@ public struct Balancer: Sendable {
             return (step.isRelief ? snapshot.policy.relief : snapshot.policy.rebalance) == .auto
                 ? step : nil
         }
-        if running.isEmpty { round.idle(isWaiting: isWaiting, now: now) }
+        // A step that an earlier round left hanging does not keep this one from its verdict.
+        if !running.hasSteps(of: round.prediction.check) {
+            round.idle(isWaiting: isWaiting, now: now)
+        }
         self.round = round
     }
 

@@ -109,6 +109,22 @@ import Testing
         cluster.run(100, Traffic(keys: 500_000..<1_000_000, rate: 20_000))
         #expect(cluster.steps.count { $0.step.group == GroupID(1) } == 1)
         #expect(cluster.imbalance < 2)
+        cluster.run(200)
+        #expect(cluster.checks.count >= 2)
+    }
+
+    @Test func anotherFollowerIsTriedAfterARefusal() {
+        let cluster = ModelCluster(
+            nodes: 3, groups: [[1, 2, 3], [1, 2, 3]], shards: 2, loaded: 2)
+        cluster.refuses = { $0.action == .transferLeader($0.group, to: NodeID(2)) }
+        cluster.run(20, Traffic(rate: 600, writing: 0))
+        #expect(cluster.snapshot.groups.contains { $0.leader == NodeID(3) })
+    }
+
+    @Test func anotherOperationIsNamedAsTheObstacle() {
+        cluster.snapshot.groups[0].isBusy = true
+        cluster.run(20, busy)
+        #expect(cluster.obstacle == .refused("group 1 is busy with another operation"))
     }
 
     @Test func aPreviewCutsOneShardFromTheTop() {

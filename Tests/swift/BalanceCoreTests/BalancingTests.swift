@@ -41,10 +41,12 @@ import Testing
         #expect(cluster.steps.count == 2 && cluster.movedBytes == 0)
     }
 
-    @Test func leadershipIsPassedAlongAChain() {
-        let groups: [[UInt32]] = [[1, 2, 3], [1, 2, 3], [2, 3, 4], [3, 1, 2]]
-        let cluster = ModelCluster(nodes: 4, groups: groups, shards: 4, loaded: 4)
-        cluster.run(30, Traffic(rate: 1_600, writing: 0))
+    @Test(arguments: [4, 10]) func leadershipIsPassedAlongAChain(nodes: Int) {
+        let last = UInt32(nodes)
+        let groups: [[UInt32]] =
+            [[1, 2, 3], [last - 1, 1, 2]] + (1...last - 2).map { Array($0...$0 + 2) }
+        let cluster = ModelCluster(nodes: nodes, groups: groups, shards: nodes, loaded: nodes)
+        cluster.run(30, Traffic(rate: 400 * Double(nodes), writing: 0))
         #expect(cluster.imbalance < 1.01 && cluster.movedBytes == 0)
     }
 

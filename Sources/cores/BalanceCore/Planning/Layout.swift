@@ -24,6 +24,10 @@ struct Layout: Sendable {
         var leader: Int?
         /// A step of the plan forms it.
         var isPlanned = false
+        /// Members to which a transfer has just failed.
+        var unready: [Int] = []
+        /// Busy with an operation that is not the balancer's, and may take any time.
+        var isTaken = false
 
         var id: GroupID { facts.id }
         func cost(on node: Int) -> Int { node == leader ? load.leader : load.follower }
@@ -106,10 +110,20 @@ struct Layout: Sendable {
             .sorted { (level($1), $0) < (level($0), $1) }
     }
 
+    /// Other rules may shift this much cost freely, so the balancer transfers only clearly more.
+    var negligible: Int { target / 600 }
+
     var isBursty: Bool { eligible.contains { nodes[$0].isBursty && level($0) > target / 2 } }
 
     /// Whether the group carries too little to matter.
     func isIdle(_ group: Int) -> Bool { groups[group].load.leader < max(1, target / 50) }
+
+    /// The node's cost as a follower, in thousandths of its share of that. Following costs more than
+    /// estimated when batches are small, so it must not pile up on a few nodes.
+    func following(_ node: Int, adding cost: Int = 0) -> Int {
+        level(node, adding: cost - nodes[node].leaderCost).scaled(
+            1_000, of: max(target - leaderTarget, target / 20))
+    }
 
     func accepts(_ node: Int, bytes: Int) -> Bool {
         let facts = nodes[node].facts
@@ -128,6 +142,22 @@ struct Layout: Sendable {
 
     mutating func update(_ group: GroupID, _ change: (inout LoadSnapshot.Group) -> Void) {
         if let index = index(of: group) { change(&groups[index].facts) }
+    }
+
+    mutating func exclude(_ node: NodeID, asLeaderOf group: GroupID) {
+        if let node = index(of: node), let group = index(of: group) {
+            groups[group].unready.append(node)
+        }
+    }
+
+    /// Takes in the balancer's running steps.
+    mutating func anticipate(_ steps: [PlannedStep]) {
+        let own = Set(steps.flatMap(\.groups))
+        for index in groups.indices
+        where groups[index].facts.isBusy && !own.contains(groups[index].id) {
+            groups[index].isTaken = true
+        }
+        for step in steps { apply(step, occupies: true) }
     }
 
     mutating func exclude(_ node: NodeID) {
@@ -149,6 +179,8 @@ struct Layout: Sendable {
         case .moveReplica(_, let from, let to):
             guard let from = index(of: from), let to = index(of: to) else { return }
             nodes[to].facts.room -= step.bytes
+            // It keeps its load until the copy ends, so it has no room yet.
+            if occupies { nodes[from].facts.mayLead = false }
             change(source) {
                 $0.members = $0.members.filter { $0 != from && $0 != to } + [to]
                 $0.facts.mayMoveReplica = false

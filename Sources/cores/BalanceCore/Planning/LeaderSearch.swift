@@ -7,29 +7,58 @@ struct LeaderSearch {
 
     /// Bounds the search for pairs on nodes that lead many groups.
     private static let pairedMax = 24
+    private static let chainedMax = 128
 
     let layout: Layout
     let node: Int
 
     /// The best transfer or, failing that, the best pair in which the receiver passes another group
-    /// on or back.
+    /// on or back, or else a longer chain.
     func best() -> Move? {
         let firsts = transfers(from: node)
         return best(of: firsts.map { [$0] })
             ?? best(
                 of: firsts.prefix(Self.pairedMax).flatMap { first in
                     transfers(from: first.to).prefix(Self.pairedMax).map { [$0, first] }
-                })
+                }) ?? chain()
+    }
+
+    /// Breadth first, to a node with room through nodes that each pass on about as much as they get.
+    /// The far end goes first, so that no node has both groups in between.
+    private func chain() -> Move? {
+        guard layout.level(node) > layout.target.scaled(Thresholds.start) else { return nil }
+        let limit = (layout.level(node) + layout.target) / 2
+        var paths = transfers(from: node).prefix(Self.pairedMax).map { [$0] }
+        var reached = Set(paths.map { $0[0].to } + [node])
+        var next = 0
+        while next < min(paths.count, Self.chainedMax) {
+            let path = paths[next]
+            next += 1
+            let (end, added) = (path[0].to, cost(of: path[0].group))
+            if layout.level(end, adding: added) < limit, let move = best(of: [path]) { return move }
+            for transfer in transfers(from: end)
+            where layout.level(end, adding: added - cost(of: transfer.group)) < limit {
+                if reached.insert(transfer.to).inserted { paths.append([transfer] + path) }
+            }
+        }
+        return nil
+    }
+
+    /// What a transfer of the group shifts.
+    private func cost(of group: Int) -> Int {
+        layout.groups[group].load.leader - layout.groups[group].load.follower
     }
 
     private func transfers(from node: Int) -> [Transfer] {
         layout.nodes[node].groups.flatMap { index -> [Transfer] in
             let group = layout.groups[index]
             guard group.leader == node, group.facts.mayTransferLeader, !group.facts.isBusy,
-                group.load.leader > layout.target / 200
+                cost(of: index) > layout.negligible * 2
             else { return [] }
-            return group.members.filter { $0 != node && layout.nodes[$0].facts.mayLead }
-                .map { (index, node, $0) }
+            return group.members.filter {
+                $0 != node && layout.nodes[$0].facts.mayLead && !group.unready.contains($0)
+            }
+            .map { (index, node, $0) }
         }
     }
 
@@ -38,7 +67,7 @@ struct LeaderSearch {
         for transfers in candidates {
             var (shift, largest) = (Shift(), 0)
             for (group, from, to) in transfers {
-                let cost = layout.groups[group].load.leader - layout.groups[group].load.follower
+                let cost = cost(of: group)
                 shift.add(-cost, to: from)
                 shift.add(cost, to: to)
                 largest = max(largest, cost)

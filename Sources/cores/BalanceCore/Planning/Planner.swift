@@ -19,6 +19,8 @@ struct Permits: Sendable {
     var shards = true
     /// Without it only whole shards move.
     var splits = true
+    var shardSlots = Int.max
+    var replicaSlots = Int.max
     var bytes = Int.max
     var groupRateMax = Int.max
 }
@@ -32,7 +34,7 @@ struct Planner {
     private(set) var layout: Layout
     private(set) var catalog: ShardCatalog
     private var permits: Permits
-    /// Whether a move was left out because its groups are busy.
+    /// Whether a move was left out because its groups are busy, or for lack of a slot.
     private(set) var isBlocked = false
 
     init(_ layout: Layout, _ catalog: ShardCatalog, _ permits: Permits) {
@@ -69,7 +71,12 @@ struct Planner {
             permits.bytes -= step.bytes
             if case .group(let receiver) = step.destination { catalog.resting.insert(receiver) }
         }
-        if let piece = move.piece { catalog.remove(piece) }
+        if let piece = move.piece {
+            catalog.remove(piece)
+            permits.shardSlots -= 1
+        } else if case .moveReplica = move.steps[0].action {
+            permits.replicaSlots -= 1
+        }
     }
 
     private mutating func move(relieving node: Int) -> Move? {
@@ -90,6 +97,10 @@ struct Planner {
                 moves.append(move)
             }
             guard let best = moves.max(by: { $0.merit < $1.merit }) else { continue }
+            if (best.piece == nil ? permits.replicaSlots : permits.shardSlots) <= 0 {
+                isBlocked = true
+                return nil
+            }
             return mustWait(for: best.executable.flatMap(\.groups)) ? nil : best
         }
         return nil
@@ -107,10 +118,18 @@ struct Planner {
 
     /// The groups that cost the node most.
     private func sources(on node: Int) -> [Layout.Group] {
+        let least = layout.nodes[node].cost / max(100, 2 * layout.nodes[node].groups.count)
         let groups = layout.nodes[node].groups.lazy.map { layout.groups[$0] }
-            .filter { $0.leader != nil && $0.cost(on: node) > layout.nodes[node].cost / 100 }
+            .filter { $0.leader != nil && !$0.isTaken && $0.cost(on: node) > least }
             .sorted { ($1.cost(on: node), $0.id) < ($0.cost(on: node), $1.id) }
         return Array(groups.prefix(Self.sourcesMax))
+    }
+
+    /// Whether a group that the node leads may soon offer something cheaper than the last resort.
+    private func awaitsMeasurement(_ node: Int) -> Bool {
+        layout.nodes[node].groups.contains {
+            layout.groups[$0].leader == node && catalog.isPending(layout.groups[$0].id)
+        }
     }
 
     /// Whether relieving the group's leader is going to relieve its followers too.
@@ -124,24 +143,23 @@ struct Planner {
 
     private mutating func replicaMove(_ node: Int, _ filling: Filling, rivals: [Move]) -> Move? {
         // A replica is a lot of data: it must beat the shard moves, or be all that is left.
-        guard !rivals.isEmpty || filling == .lastResort else { return nil }
+        guard rivals.isEmpty ? filling == .lastResort : permits.replicaSlots > 0 else { return nil }
         let search = ReplicaSearch(
             layout: layout, node: node, bytesMax: permits.bytes,
             mayOvershoot: filling == .lastResort)
         let groups = layout.nodes[node].groups.map { layout.groups[$0] }
         guard permits.shards else { return search.best(of: groups) }
-        // Shard moves may only be waiting for a measurement.
-        if rivals.isEmpty, groups.contains(where: { $0.leader == node && catalog.isPending($0.id) })
-        {
-            return nil
-        }
+        if rivals.isEmpty, awaitsMeasurement(node) { return nil }
         return search.best(of: groups.filter { $0.leader == node || !isShrinking($0) })
     }
 
     private mutating func shardMove(from source: Layout.Group, _ node: Int, _ filling: Filling)
         -> Move?
     {
-        guard source.leader == node || filling == .lastResort && !isShrinking(source) else {
+        guard
+            source.leader == node
+                || filling == .lastResort && !awaitsMeasurement(node) && !isShrinking(source)
+        else {
             return nil
         }
         let shards = catalog.shards(of: source)
@@ -172,6 +190,12 @@ struct Planner {
                 let own = cost.scaled(source.cost(on: node), of: source.load.leader)
                 if own > worst.cost { worst = (own, obstacle) }
             }
+        }
+        for group in layout.nodes[node].groups.map({ layout.groups[$0] })
+        where group.isTaken && group.cost(on: node) > worst.cost {
+            worst = (
+                group.cost(on: node), .refused("group \(group.id) is busy with another operation")
+            )
         }
         return worst.obstacle
     }

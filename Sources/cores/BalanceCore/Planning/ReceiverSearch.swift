@@ -36,7 +36,7 @@ struct ReceiverSearch {
     /// Best first. Groups that are busy come last, as they would have to be waited for.
     func receivers() -> [Receiver] {
         let rooms = layout.eligible.map { (node: $0, room: room(on: $0)) }
-            .filter { $0.node != node && $0.room > 0 }
+            .filter { $0.node != node && $0.room > 0 && layout.nodes[$0.node].facts.mayLead }
             .sorted { ($1.room, $0.node) < ($0.room, $1.node) }
         var ranked: [(rank: (Int, Int), receiver: Receiver)] = []
         var leaders = 0
@@ -143,6 +143,7 @@ struct ReceiverSearch {
         let group = layout.groups[index]
         let mayChangeLeader =
             permits.leaders && group.facts.mayTransferLeader && layout.isIdle(index)
+            && !group.unready.contains(leader)
         guard group.id != source.id, group.facts.kind == source.facts.kind, group.leader != nil,
             group.leader == leader || mayChangeLeader && !group.facts.isBusy,
             // A busy group may have room again when its operation ends: that is no reason for a new one.
@@ -162,7 +163,7 @@ struct ReceiverSearch {
     private func newGroup(ledBy leader: Int) -> Receiver? {
         let bytes = source.facts.bytes.scaled(
             layout.target / 2, of: max(layout.target, source.load.leader))
-        guard layout.accepts(leader, bytes: bytes) else { return nil }
+        guard permits.splits, layout.accepts(leader, bytes: bytes) else { return nil }
         let others = layout.eligible.filter { layout.accepts($0, bytes: bytes) }
             .map { (node: $0, burden: burden(on: $0)) }
         var members = [leader]
@@ -185,7 +186,10 @@ struct ReceiverSearch {
     /// Ranks followers. Those that lead nothing yet come first among equals: otherwise the last node to
     /// get a group would be left to follow itself.
     private func burden(on other: Int) -> Int {
-        guard filling == .share else { return layout.level(other) }
+        guard filling == .share else {
+            return layout.level(other)
+                + layout.target.scaled(max(0, layout.following(other) - 1_000))
+        }
         let added = max(1, source.load.follower.scaled(layout.leaderTarget, of: source.load.leader))
         let leads = layout.nodes[other].leaderCost > layout.leaderTarget / 2
         let cost =

@@ -18,7 +18,7 @@ struct ReplicaSearch {
     private func move(_ group: Layout.Group, _ price: CopyPrice) -> Move? {
         let (cost, bytes, leads) = (group.cost(on: node), group.facts.bytes, group.leader == node)
         let margin = layout.level(node).scaled(2 * Thresholds.stepGain)
-        guard group.facts.mayMoveReplica, group.leader != nil, bytes <= bytesMax,
+        guard group.facts.mayMoveReplica, !group.isTaken, group.leader != nil, bytes <= bytesMax,
             !leads || group.facts.mayTransferLeader, cost > layout.cost(atLevel: margin, on: node),
             let receiver = receiver(of: group)
         else { return nil }
@@ -58,6 +58,8 @@ struct ReplicaSearch {
         return layout.eligible.lazy.filter {
             !group.members.contains($0) && layout.accepts($0, bytes: group.facts.bytes)
                 && layout.overlap(of: $0, with: others) <= overlap
+                && (group.leader == node || layout.following($0) < 500
+                    || layout.following($0, adding: cost) < 1_600)
         }.min { layout.level($0, adding: cost) < layout.level($1, adding: cost) }
     }
 }

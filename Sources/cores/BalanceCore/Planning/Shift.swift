@@ -1,6 +1,9 @@
 // How a step changes the cost of each node, and whether that is an improvement.
 
 struct Shift {
+    /// Keeps sums from overflowing where a level dwarfs the target.
+    private static let termMax = 1 << 54
+
     private(set) var changes: [(node: Int, cost: Int)] = []
 
     init() {}
@@ -29,7 +32,9 @@ struct Shift {
     func gain(in layout: Layout) -> Int {
         changes.reduce(0) { sum, change in
             let levels = layout.level(change.node) + layout.level(change.node, adding: change.cost)
-            return sum - change.cost.scaled(levels, of: layout.target)
+            return sum
+                - max(
+                    -Self.termMax, min(Self.termMax, change.cost.scaled(levels, of: layout.target)))
         }
     }
 

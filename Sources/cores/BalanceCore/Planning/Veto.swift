@@ -33,7 +33,7 @@ struct Veto {
         return allows(Shift(load, from: source, to: target.members, leader: target.leader))
     }
 
-    private var negligible: Int { layout.target / 200 }
+    private var negligible: Int { layout.negligible }
 
     private func group(_ id: GroupID) -> Layout.Group? {
         layout.index(of: id).map { layout.groups[$0] }

@@ -68,7 +68,7 @@ struct RefusedSteps: Sendable {
                 catalog.barred[shard] = .refused(reason)
             }
             switch (step.action, step.action.destination) {
-            case (.transferLeader, _): layout.update(step.group) { $0.mayTransferLeader = false }
+            case (.transferLeader(_, let to), _): layout.exclude(to, asLeaderOf: step.group)
             case (.moveReplica, _): layout.update(step.group) { $0.mayMoveReplica = false }
             // Busy rather than full, so that no group is formed in its place.
             case (_, .group(let id)): layout.update(id) { $0.isBusy = true }

@@ -36,7 +36,6 @@ struct RunningMoves: Sendable {
 
     private var entries: [Entry] = []
 
-    var isEmpty: Bool { entries.isEmpty }
     var steps: [PlannedStep] { entries.flatMap(\.steps) }
 
     /// The groups between which a shard is on its way. Steps that wait long are left out, or the estimates of their
@@ -50,6 +49,13 @@ struct RunningMoves: Sendable {
                 { $0 }
             })
     }
+
+    func hasSteps(of check: DecisionCheck) -> Bool {
+        entries.contains { $0.started?.check.id == check.id }
+    }
+
+    /// Drops the moves that are between two steps.
+    mutating func dropWaiting() { entries.removeAll { $0.started == nil } }
 
     mutating func add(_ move: Move) {
         entries.append(Entry(node: move.node, steps: move.executable))
@@ -81,7 +87,7 @@ struct RunningMoves: Sendable {
             }
             started.append(step)
         }
-        entries.removeAll { $0.started == nil }
+        dropWaiting()
         return started
     }
 

@@ -21,22 +21,11 @@ struct Situation {
     func nextMoves(_ urgency: Urgency, modes: [BalancePolicy.Mode] = [.auto]) -> (
         moves: [Move], isWaiting: Bool
     ) {
-        var planner = Planner(
-            layout, catalog, urgency.permits(.next, policy, modes: modes, bytes: bytesLeft))
-        let planned = planner.plan()
-        var (shardSlots, replicaSlots) = (policy.shardSlots, policy.replicaSlots)
-        let moves = planned.filter { move in
-            if move.piece != nil {
-                shardSlots -= 1
-                return shardSlots >= 0
-            }
-            guard case .moveReplica = move.steps[0].action else { return true }
-            replicaSlots -= 1
-            return replicaSlots >= 0
-        }
-        return (
-            moves, planner.isBlocked || planner.catalog.awaitsReports || moves.count < planned.count
-        )
+        var permits = urgency.permits(.next, policy, modes: modes, bytes: bytesLeft)
+        (permits.shardSlots, permits.replicaSlots) = (policy.shardSlots, policy.replicaSlots)
+        var planner = Planner(layout, catalog, permits)
+        let moves = planner.plan()
+        return (moves, planner.isBlocked || planner.catalog.awaitsReports)
     }
 
     /// What prevents relief of each node: the first limit whose removal would allow it, or else what
