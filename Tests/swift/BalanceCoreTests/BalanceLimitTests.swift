@@ -104,6 +104,8 @@ import Testing
     @Test func aStepThatHangsBlocksOnlyItsOwnGroups() {
         let cluster = ModelCluster(
             nodes: 12, groups: [[1, 2, 3], [4, 5, 6]], shards: 2, loaded: 2)
+        // Keeps the second group out of the step that hangs.
+        cluster.snapshot.groups[1].kind = 1
         cluster.hangs = { $0.group == GroupID(1) }
         cluster.run(20, Traffic(keys: 0..<500_000, rate: 60_000))
         cluster.run(100, Traffic(keys: 500_000..<1_000_000, rate: 20_000))

@@ -217,6 +217,7 @@ final class ModelCluster: ShardSource {
             .splitAndMove(_, _, _, .newGroup(let members, let leader)):
             groups.append(snapshot.groups.count)
             form(members, leader: leader)
+            snapshot.groups[groups[1]].kind = snapshot.groups[groups[0]].kind
         default: break
         }
         for group in groups {

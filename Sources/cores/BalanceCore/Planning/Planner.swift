@@ -84,6 +84,8 @@ struct Planner {
             return move
         }
         guard permits.shards || permits.replicas else { return nil }
+        // Where most nodes stay idle anyway, the last percent would only cost more groups.
+        if layout.mean < layout.target / 2, layout.level(node) < layout.target * 2 { return nil }
         let sources = sources(on: node)
         // Waiting for the main source is cheaper than making do with the others.
         if let main = sources.first {
