@@ -81,7 +81,7 @@ class NetworkCluster(Cluster):
         with open(self.directory / "logs" / f"{name}.log", "ab") as log:
             self.processes[name] = subprocess.Popen(
                 self.machines[name].command(*self.command(name)),
-                stdout=log, stderr=log, stdin=subprocess.DEVNULL,
+                stdout=log, stderr=log, stdin=subprocess.DEVNULL, start_new_session=True,
                 env=os.environ | NO_GRAY_DETECTION | self.environment)
 
     def command(self, name):
