@@ -81,6 +81,7 @@ groups:
             The acting controller has found {{ $value }} nodes {{ $labels.state }} for five minutes,
             and Prometheus does not miss as many: they are cut off, slow, or were never forgotten.
           runbook_url: "{{ $externalLabels.runbooks }}/KVNodeUnwell.md"
+          dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVNodeFlapping
         expr: max without (instance) (kvcontroller_node_probation) == 1
         for: 3m
