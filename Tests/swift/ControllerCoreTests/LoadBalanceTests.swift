@@ -130,6 +130,19 @@ import Testing
         #expect(simulation.controller?.overloads.map(\.obstacle) == [.held(ShardID(1))])
     }
 
+    @Test func simultaneousCopiesShareTheRoomOfADisk() throws {
+        let simulation = HotShardTests.cluster(seed: 85, .even(2), rate: nil)
+        let controller = try #require(simulation.controller)
+        var plan = try controller.plan(
+            moveOf: ShardID(1), to: .found(GroupID(2)), now: controller.now)
+        plan.work.bytes = simulation.nodes[0].freeBytes / 2
+        var admission = StepAdmission()
+        try admission.admit(.shard(plan, reason: ""), isRelief: true, in: controller)
+        #expect(throws: DatabaseError.self) {
+            try admission.admit(.shard(plan, reason: ""), isRelief: true, in: controller)
+        }
+    }
+
     @Test func aNewGroupIsLedByTheChosenNode() {
         // Left to itself, the controller would nominate the node that leads nothing.
         let simulation = HotShardTests.cluster(seed: 84, .even(2), rate: nil)

@@ -186,7 +186,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         switch self {
         case .repair:
             "replace replicas of nodes that stay down, of failed disks and that lag; add lacking ones; "
-                + "part those that share a zone needlessly"
+                + "separate those that share a zone or host needlessly"
         case .splitHot:
             "split or move shards of busy nodes, and of groups above split.rate if that is set"
         case .splitLarge:

@@ -58,7 +58,8 @@ struct LoadBalanceRule: Rule {
         unevenSince = isUneven ? unevenSince ?? cluster.now : nil
         var proposals = output.checks.map { note($0) }
         if !output.checks.isEmpty { relieved = [] }
-        for step in output.steps { proposals += take(step, in: cluster) }
+        var admission = StepAdmission()
+        for step in output.steps { proposals += take(step, &admission, in: cluster) }
         return proposals
     }
 
@@ -71,7 +72,9 @@ struct LoadBalanceRule: Rule {
             || balancer.nodeLoads.contains { $0.cost > 0 }
     }
 
-    private mutating func take(_ step: BalanceStep, in cluster: any ClusterView) -> [Proposal] {
+    private mutating func take(
+        _ step: BalanceStep, _ admission: inout StepAdmission, in cluster: any ClusterView
+    ) -> [Proposal] {
         let origin: RuleName = step.isRelief ? .hotShard : .rebalance
         let waits = cluster.mode(of: origin) == .propose
         let isDuplicate = [RuleName.hotShard, .rebalance].contains { rule in
@@ -81,7 +84,9 @@ struct LoadBalanceRule: Rule {
         let action: Proposal.Action
         let reason: String
         do throws(DatabaseError) {
-            switch try cluster.plan(step) {
+            let planned = try cluster.plan(step)
+            try admission.admit(planned, isRelief: step.isRelief, in: cluster)
+            switch planned {
             case .shard(let plan, let text): (action, reason) = (.shards(plan), text)
             case .replica(let plan, let text): (action, reason) = (.replica(plan), text)
             case .leader(let group, _, let to, let text):

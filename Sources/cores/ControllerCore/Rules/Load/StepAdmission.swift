@@ -1,0 +1,39 @@
+// Checks the steps of one evaluation together. They are all planned before the first starts, so no plan knows of the others.
+
+import KVBase
+import ShardCore
+
+struct StepAdmission {
+    /// With the copies admitted so far; nil before the first.
+    private var places: ReplicaPlaces?
+
+    /// Reserves room for the step's copy. Only relief for a busy node may copy while an outage stops repair.
+    mutating func admit(_ step: RebalanceStep, isRelief: Bool, in cluster: any ClusterView)
+        throws(DatabaseError)
+    {
+        let copy: (change: LayoutChange, bytes: UInt64, targets: [Placement])
+        switch step {
+        case .shard(let plan, _) where plan.moves:
+            copy = (
+                .shard(plan.shard.id, to: plan.work.target), plan.work.bytes,
+                cluster.groups[plan.work.target]?.record.placements ?? plan.formsOn
+            )
+        case .replica(let plan, _):
+            copy = (
+                .replica(plan.group, from: plan.old.node, to: plan.node), plan.bytes, [plan.new]
+            )
+        case .shard, .leader: return
+        }
+        if !isRelief, let brake = cluster.rules.repair.veto(copy.change, in: cluster) {
+            throw DatabaseError(.refused, brake)
+        }
+        var next = places ?? cluster.places(now: cluster.now)
+        for target in copy.targets {
+            if let lack = next.lackOfRoom(at: target, for: copy.bytes, .beyondReserve) {
+                throw DatabaseError(.refused, "\(cluster.name(target.node)) has \(lack)")
+            }
+            next.expect(copy.bytes, at: target)
+        }
+        places = next
+    }
+}
