@@ -132,10 +132,12 @@ import Testing
 
     @Test func simultaneousCopiesShareTheRoomOfADisk() throws {
         let simulation = HotShardTests.cluster(seed: 85, .even(2), rate: nil)
+        for index in simulation.nodes.indices { simulation.nodes[index].freeBytes = 400 << 30 }
+        simulation.run(for: .seconds(2))
         let controller = try #require(simulation.controller)
         var plan = try controller.plan(
             moveOf: ShardID(1), to: .found(GroupID(2)), now: controller.now)
-        plan.work.bytes = simulation.nodes[0].freeBytes / 2
+        plan.work.bytes = 200 << 30
         var admission = StepAdmission()
         try admission.admit(.shard(plan, reason: ""), isRelief: true, in: controller)
         #expect(throws: DatabaseError.self) {
@@ -151,6 +153,23 @@ import Testing
         #expect(simulation.nodes.first { $0.id == NodeID(2) }?.leads.count == 2, why(simulation))
     }
 
+    @Test func aRebalanceMakesNoSecondZoneCritical() throws {
+        let simulation = HotShardTests.cluster(seed: 86, .even(2), nodes: 5, groups: 4) {
+            $0.zones = ["a", "b", "c", "b", "a"]
+        }
+        for request in [
+            OperationRequest.replace(node: "node-5", group: nil, with: nil),
+            .replace(node: "node-3", group: nil, with: nil), .endDrain(node: "node-5"), .rebalance,
+        ] {
+            ask(simulation, request)
+            simulation.run(for: .seconds(20))
+        }
+        let controller = try #require(simulation.controller)
+        let risks = FailureDomains(controller.nodes).risks(in: controller.groups)
+        #expect(risks.map(\.domain.name) == ["b"], why(simulation))
+        #expect(controller.nodes.named("node-5")?.replicas == 2, why(simulation))
+    }
+
     @Test func aRequestedRebalanceTransfersBusyLeaders() throws {
         let simulation = busyLeaders()
         ask(simulation, .configure(name: "rebalance", value: "off"))
@@ -164,12 +183,15 @@ import Testing
         #expect(HotShardTests.operations(simulation).allSatisfy { $0.step == .done })
     }
 
-    @Test func aRequestedRebalanceSplitsAndFormsGroups() {
+    @Test func aRequestedRebalanceSplitsAndFormsGroups() throws {
         let simulation = busyShard(
             ("split.hot", "off"), ("rebalance", "off"), ("split.sustain", "1h"))
         simulation.run(for: .seconds(10))
         #expect((try? simulation.controller?.planRebalance(now: simulation.now)) == nil)
         ask(simulation, .configure(name: "split.hot", value: "auto"))
+        let plan = try #require(try simulation.controller?.planRebalance(now: simulation.now))
+        #expect(plan.steps.count > 1)
+        #expect(plan.bytes == plan.before.groups[0].bytes - plan.after.groups[0].bytes)
         ask(simulation, .rebalance)
         simulation.run(for: .seconds(90))
         #expect(rates(simulation).allSatisfy { $0 <= 3_680 }, why(simulation))

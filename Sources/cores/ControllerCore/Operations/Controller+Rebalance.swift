@@ -36,7 +36,9 @@ extension Controller {
                 "nothing to even out: \(describe(plan.before)); a step is worth it when a node holds "
                     + "two replicas more than another of its weight or leads two groups more, "
                     + "when it relieves a busy node, or when groups of a kind are more than "
-                    + "\(quantity(runtime[.splitBytes] / 2)) apart and a shard lessens that")
+                    + "\(quantity(runtime[.splitBytes] / 2)) apart and a shard lessens that"
+                    + (mode(of: .hotShard) == .off
+                        ? "; split.hot is off, so no shard is split and no group is formed" : ""))
         }
         return plan
     }
@@ -53,14 +55,12 @@ extension Controller {
                 return false
             }
             plan.steps.append(step)
+            plan.bytes += trial.imagine(step)
             switch step {
-            case .replica(let replacement, _): plan.bytes += replacement.bytes
-            case .shard(let move, _):
-                plan.bytes += move.bytes ?? 0
-                limits.shards.append(move.work.moving)
+            case .replica: break
+            case .shard(let move, _): limits.shards.append(move.work.moving)
             case .leader(let group, _, _, _): limits.leaders.append(group)
             }
-            trial.imagine(step)
             return true
         }
         while let step = trial.replicaStep(limits, now: now), add(step) {}
@@ -120,22 +120,25 @@ extension Controller {
                 + name(leader.placement.node))
     }
 
-    /// Takes a step as if it were done, in a copy of the controller that forecasts.
-    private mutating func imagine(_ step: RebalanceStep) {
+    /// Takes a step as if it were done, in a copy of the controller that forecasts. Returns the bytes to copy.
+    private mutating func imagine(_ step: RebalanceStep) -> UInt64 {
         switch step {
         case .replica(let plan, _):
-            guard let group = groups[plan.group] else { return }
+            guard let group = groups[plan.group] else { return 0 }
             let heir = group.record.placements.first { $0.node != plan.old.node }
             groups.move(plan.old, of: plan.group, to: plan.node, plan.disk, on: &nodes)
             if group.leader.node == plan.old.node, let heir {
                 groups.lead(plan.group, from: heir.node, on: &nodes)
             }
-        case .shard(let plan, _): imagine(plan)
-        case .leader(let group, _, let to, _): groups.lead(group, from: to.node, on: &nodes)
+            return plan.bytes
+        case .shard(let plan, _): return imagine(plan)
+        case .leader(let group, _, let to, _):
+            groups.lead(group, from: to.node, on: &nodes)
+            return 0
         }
     }
 
-    private mutating func imagine(_ plan: ShardPlan) {
+    private mutating func imagine(_ plan: ShardPlan) -> UInt64 {
         var moving = plan.shard
         if let cut = plan.work.cut {
             var lower = plan.shard
@@ -143,11 +146,18 @@ extension Controller {
             var upper = lower
             upper.id = IDAllocators.take(&ids.shard)
             (lower.range.end, upper.range.start) = (cut, cut)
+            let (load, size) = (loads.shards[lower.id], shards.reports[lower.id])
             loads.follow([lower, upper], in: shards, now: now)
             shards.change([lower, upper], removed: [])
+            // A later step may split the lower part again.
+            if let load { loads.assume(load.spread.part(below: cut), of: lower.id) }
+            if let size, var estimate = shards.reports[lower.id] {
+                estimate.spread = size.spread.part(below: cut)
+                _ = shards.take(estimate)
+            }
             moving = plan.movesUpper ? upper : lower
         }
-        guard plan.moves else { return }
+        guard plan.moves else { return 0 }
         moving.group = plan.work.target
         if let leader = plan.formsOn.first {
             var group = newGroup(on: plan.formsOn, engine: plan.table.engine)
@@ -159,6 +169,7 @@ extension Controller {
         }
         shards.set(moving)
         loads.move(moving.id, from: plan.work.source, to: moving.group)
+        return shards.size(of: moving.id)?.bytes ?? 0
     }
 
     // MARK: Figures
@@ -316,5 +327,18 @@ extension Controller {
                 "moves the leader of group \(group) from \(name(from.node)) to \(name(to.node))",
                 now: now, into: &effects)
         }
+    }
+}
+
+extension KeySpread {
+    /// The spread of the lower shard after a split.
+    fileprivate func part(below cut: Bytes) -> KeySpread {
+        guard let total = below(cut), total > 0 else { return KeySpread() }
+        let kept = marks.filter { compareBytes($0.key, cut) < 0 }.map {
+            Mark(
+                key: $0.key,
+                below: UInt16(Self.whole.share(min(total, UInt64($0.below)), of: total)))
+        }
+        return KeySpread(kept + [Mark(key: cut, below: UInt16(Self.whole))])
     }
 }

@@ -128,9 +128,24 @@ private struct ReplicaSearch {
             let choice = cluster.replacement(
                 of: group.record.placements[index], in: group.record.id, .share, with: to.record.id,
                 among: places)
-            if case .success(let plan) = choice { return plan }
+            if case .success(let plan) = choice,
+                from.weight == 0 || !endangersAnotherDomain(plan, group)
+            {
+                return plan
+            }
         }
         return nil
+    }
+
+    /// While a zone is drained, each group has its majority in another. Moving some majorities would make two zones
+    /// critical in place of one. A cluster with too few zones has no other way to even out.
+    private func endangersAnotherDomain(_ plan: Replacement, _ group: GroupStatus) -> Bool {
+        let domains = FailureDomains(cluster.nodes)
+        let before = domains.risks(of: [(plan.group, group.record.placements.map(\.node))])
+        return domains.risks(after: [plan], in: cluster.groups).contains { risk in
+            risk.isAvoidable && !before.contains(risk)
+                && before.contains { $0.domain.kind == risk.domain.kind }
+        }
     }
 
     private func obstacle(toMoving group: GroupStatus, from: NodeID, to: NodeStatus) -> String? {

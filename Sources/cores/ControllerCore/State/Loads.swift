@@ -132,6 +132,11 @@ public struct Loads: Sendable {
         }
     }
 
+    /// For a forecast.
+    mutating func assume(_ spread: KeySpread, of shard: ShardID) {
+        shards.update(shard) { $0.spread = spread }
+    }
+
     mutating func forget(_ group: GroupID) {
         groups.remove(group)
         owners.remove(group)

@@ -48,7 +48,8 @@ extension ClusterViews {
             madeAt: wallClock,
             summary: "evens out the cluster in \(count(plan.steps.count, "step"))"
                 + (plan.isCut ? " or more" : ""),
-            grounds: "after each step the next one is chosen by what is reported then",
+            grounds:
+                "the cluster is uneven; later steps are chosen from new reports, and may differ",
             warning: domains.risks(after: replacements, in: controller.groups).warning,
             steps: steps,
             pause: "some 10 ms for a group whose leader moves, under 50 ms for the keys of a shard "

@@ -78,7 +78,7 @@ extension Obstacle {
         case .modeOff:
             (
                 "the rule that would relieve it is off",
-                "set split.hot and rebalance to auto, or: kvctl rebalance"
+                "set split.hot and rebalance to auto"
             )
         case .awaitingApproval:
             ("a proposal waits for an operator", "kvctl ops list, then: kvctl apply OPERATION")

@@ -20,7 +20,8 @@ extension ClusterView {
     func plan(_ step: BalanceStep, to target: MoveTarget? = nil) throws(DatabaseError)
         -> RebalanceStep
     {
-        let reason = describe(step.node)
+        let isMember = groups[step.group]?.placementIndex(node: step.node.id) != nil
+        let reason = describe(step.node) + (isMember ? "" : ", and this prepares its relief")
         let target = target ?? step.target
         var planned: ShardPlan
         switch step.action {
@@ -54,7 +55,9 @@ extension ClusterView {
             throw DatabaseError(.refused, KeyspacePolicy.reason)
         }
         planned.grounds =
-            "this \(planned.moves ? "shifts" : "separates") about \(Controller.counted(UInt64(clamping: step.load.requests))) requests/s"
+            planned.moves
+            ? "this shifts about \(Controller.counted(UInt64(clamping: step.load.requests))) requests/s"
+            : "this prepares a move, and copies nothing"
         return .shard(planned, reason: reason)
     }
 
