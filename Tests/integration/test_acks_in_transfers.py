@@ -1,13 +1,11 @@
 """A planned leader change answers the writes that wait for every replica."""
 
-import contextlib
-import threading
-import time
 
 import pytest
 from conftest import _running, wait_for
 from mixed_levels import Kind, MixedLevels
 from test_node_commands import do
+from throttling import throttled
 
 
 @pytest.fixture
@@ -15,24 +13,9 @@ def cluster(tmp_path):
     yield from _running(tmp_path / "cluster")
 
 
-@contextlib.contextmanager
 def slowed(cluster, node):
     """The node answers up to 40 ms late, which is no failure."""
-    done = threading.Event()
-
-    def stutter():
-        while not done.wait(0.005):
-            cluster.pause(node)
-            time.sleep(0.04)
-            cluster.resume(node)
-
-    thread = threading.Thread(target=stutter)
-    thread.start()
-    try:
-        yield
-    finally:
-        done.set()
-        thread.join()
+    return throttled(cluster, node, stopped=0.04, running=0.005)
 
 
 @pytest.mark.extended

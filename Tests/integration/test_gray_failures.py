@@ -1,14 +1,12 @@
 """Nodes that stall or keep crashing, on real processes."""
 
-import contextlib
-import os
 import signal
-import threading
 import time
 import urllib.request
 
 import pytest
 from conftest import Cluster, run, wait_for
+from throttling import throttled
 
 pytestmark = [pytest.mark.fault, pytest.mark.gray_detection]
 
@@ -29,26 +27,6 @@ def spared(tmp_path):
 
 def node(cluster, name):
     return next(entry for entry in cluster.json("nodes")["nodes"] if entry["name"] == name)
-
-
-@contextlib.contextmanager
-def throttled(cluster, *names):
-    """Stops the processes for 150 ms of every 170 ms, much as a CPU quota would."""
-    pids, done = [cluster.pid(name) for name in names], threading.Event()
-
-    def throttle():
-        while not done.is_set():
-            for number, seconds in ((signal.SIGSTOP, 0.15), (signal.SIGCONT, 0.02)):
-                for pid in pids:
-                    os.kill(pid, number)
-                time.sleep(seconds)
-    thread = threading.Thread(target=throttle)
-    thread.start()
-    try:
-        yield
-    finally:
-        done.set()
-        thread.join()
 
 
 def restart(cluster, name, signal_number):
@@ -108,7 +86,9 @@ def test_a_node_in_a_crash_loop_gets_probation_and_is_replaced(spared):
     name = spared.group_of("t")["leader"]
     crash_until(spared, name, lambda: node(spared, name).get("probationUntil"))
     assert f"RK035 notice: {name} is on probation" in spared.kvctl("doctor").stdout
-    assert "(probation)" in spared.kvctl("nodes").stdout
+    assert "(probation until " in spared.kvctl("nodes").stdout
+    plan = spared.kvctl("transfer", spared.group_of("t")["id"], name, "--dry-run")
+    assert f"{name} is on probation" in plan.stdout + plan.stderr
 
     def metrics():
         with urllib.request.urlopen(f"http://{spared.info['controllers'][0]['admin']}/metrics", timeout=10) as page:

@@ -92,7 +92,9 @@ struct StatusReport {
             let bad = disks.compactMap { $0["state"].string }.filter { $0 != "healthy" }
             let state = palette.state(node["state"].text)
             let until = node["maintenanceUntil"].int.map { " until " + OperationReport.time($0) }
-            let probation = node["probationUntil"].int == nil ? "" : " (probation)"
+            let probation =
+                node["probationUntil"].int.map { " (probation until \(OperationReport.time($0)))" }
+                ?? ""
             table.add(
                 [
                     node["name"].text, node["id"].text,

@@ -332,6 +332,27 @@ private final class GrayCluster {
         #expect(form(3, .any) == [2, 3, 1], "for a new table")
     }
 
+    @Test func aDrainPutsZonesBeforeProbation() {
+        func target(spareZone: String, isDue: Bool = false, isOptional: Bool = false) -> UInt32? {
+            var sites = ["a", "b", "c", spareZone].enumerated().map {
+                ReplicaPlaces.Site(
+                    node: NodeID(UInt32($0 + 1)), zone: $1, disks: [ReplicaPlaces.Disk()])
+            }
+            sites[2].objection = "is on probation"
+            (sites[2].isLastResort, sites[2].isReplacementDue) = (true, isDue)
+            sites[3].isSpare = true
+            let places = ReplicaPlaces(sites, reservedPercent: 5)
+            let wish = ReplicaPlaces.Wish(
+                group: GroupID(1), preference: .share, beside: [NodeID(1), NodeID(2)])
+            return (isOptional ? places.withinShares() : places).best(for: wish).place?.node
+                .rawValue
+        }
+        #expect(target(spareZone: "a") == 3)
+        #expect(target(spareZone: "c") == 4)
+        #expect(target(spareZone: "a", isDue: true) == 4)
+        #expect(target(spareZone: "a", isOptional: true) == nil)
+    }
+
     @Test func detectionCanBeTurnedOff() throws {
         let cluster = try GrayCluster(isDetecting: false)
         cluster.stalled = [1: 880]

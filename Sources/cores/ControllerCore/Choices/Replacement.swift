@@ -36,6 +36,7 @@ extension Controller {
                 objection: node.objection(now: now)
                     ?? lag.map { "its replica of group \($0.group) lags" },
                 isLastResort: node.isLastResort && lag == nil,
+                isReplacementDue: node.probation.isReplacementDue,
                 former: leftovers.retired(on: id).map(\.group),
                 disks: (0..<Int(node.record.diskCount)).map { index in
                     guard index < node.disks.count else { return ReplicaPlaces.Disk() }

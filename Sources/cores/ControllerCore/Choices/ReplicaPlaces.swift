@@ -58,8 +58,10 @@ struct ReplicaPlaces: Sendable {
         var isSpare = false
         /// Why it takes no replica, whatever the group.
         var objection: String?
-        /// The objection is waived for a replica that would otherwise be missing.
+        /// The objection is waived for a replica that would otherwise be missing, or share a failure domain.
         var isLastResort = false
+        /// Repair would move a new replica away again.
+        var isReplacementDue = false
         /// Groups of which an earlier replica is not deleted yet.
         var former: [GroupID] = []
         var disks: [Disk]
@@ -91,11 +93,12 @@ struct ReplicaPlaces: Sendable {
 
     /// The lower, the better; in the order of the properties.
     private struct Rank: Comparable {
-        var isLastResort: Bool
+        var isReplacementDue: Bool
         /// Its disk has no room beyond the reserve.
         var isTight: Bool
         /// Its overlap with the group's other replicas.
         var neighbours: Int
+        var isLastResort: Bool
         var preference: Int
         var fullness: UInt64
         /// Replicas for its weight.
@@ -105,10 +108,12 @@ struct ReplicaPlaces: Sendable {
         var node: NodeID
 
         static func < (left: Rank, right: Rank) -> Bool {
-            if left.isLastResort != right.isLastResort { return right.isLastResort }
+            if left.isReplacementDue != right.isReplacementDue { return right.isReplacementDue }
             if left.isTight != right.isTight { return right.isTight }
-            let one = (left.neighbours, left.preference, left.fullness, left.fill)
-            let other = (right.neighbours, right.preference, right.fullness, right.fill)
+            if left.neighbours != right.neighbours { return left.neighbours < right.neighbours }
+            if left.isLastResort != right.isLastResort { return right.isLastResort }
+            let one = (left.preference, left.fullness, left.fill)
+            let other = (right.preference, right.fullness, right.fill)
             if one != other { return one < other }
             if left.diskBytes != right.diskBytes { return left.diskBytes > right.diskBytes }
             return left.node < right.node
@@ -184,9 +189,10 @@ struct ReplicaPlaces: Sendable {
             case .success(let index):
                 let disk = site.disks[index]
                 let rank = Rank(
-                    isLastResort: site.isLastResort,
+                    isReplacementDue: site.isReplacementDue,
                     isTight: !hasRoom(disk, for: wish.bytes, .beyondReserve),
                     neighbours: site.location.overlap(with: others),
+                    isLastResort: site.isLastResort,
                     preference: preference(for: site, wish), fullness: disk.fullness,
                     fill: site.replicas * 1_000 / max(1, Int(site.weight)),
                     diskBytes: disk.totalBytes, node: id)
@@ -227,6 +233,9 @@ struct ReplicaPlaces: Sendable {
         let replicas = usual.reduce(0) { $0 + $1.replicas }
         let weight = usual.reduce(0) { $0 + Int($1.weight) }
         var places = self
+        for site in sites.elements where site.isLastResort {
+            places.sites.update(site.node) { $0.isLastResort = false }
+        }
         for site in sites.elements where site.objection == nil {
             let hasShare = (site.replicas - 1) * weight >= replicas * Int(site.weight)
             guard site.isSpare || hasShare else { continue }
@@ -247,7 +256,13 @@ struct ReplicaPlaces: Sendable {
     // MARK: Filters
 
     private func objection(to site: Site, _ wish: Wish) -> String? {
-        let isNeeded = if case .standIn = wish.preference { true } else { wish.room == .any }
+        let isNeeded =
+            switch wish.preference {
+            case .standIn: true
+            // A drain or a missing replica. Balancing names its target.
+            case .share: wish.group != .none && wish.only == .none
+            case .newGroup: wish.room == .any
+            }
         if let objection = site.objection, !(site.isLastResort && isNeeded) { return objection }
         if wish.avoided.contains(site.node) { return "was tried before and failed" }
         if site.former.contains(wish.group) {

@@ -62,6 +62,16 @@ extension NodeStatus {
         return Int(disk) < diskIllnesses.count ? diskIllnesses[Int(disk)] : nil
     }
 
+    /// For an operator who moves a leader to a replica on the disk.
+    public func leadershipWarning(disk: UInt8) -> String? {
+        if let illness = illness(onDisk: disk) {
+            return
+                "\(record.name) is ill (\(illness.reason)), so the leader may be moved away again"
+        }
+        return probation.isActive
+            ? "\(record.name) is on probation after \(probation.summary)" : nil
+    }
+
     /// Whether replicas on the disk may be expected to answer in time.
     func isFit(disk: UInt8) -> Bool {
         isLive && illness(onDisk: disk) == nil && !probation.isReplacementDue

@@ -175,13 +175,15 @@ extension ClusterViews {
             nodes[0].after.operations = nodes[0].after.operations.map { $0 - min(load, $0) }
             nodes[1].after.operations? += load
         }
-        return PlanDocument(
+        var document = PlanDocument(
             request: PlanRequest(
                 plan: PlanDocument.version, verb: "transfer", arguments: arguments, basis: basis),
             madeAt: wallClock,
             summary: "moves the leader of group \(id) from \(nodeName(leader.node)) to \(node)",
             steps: ["\(nodeName(leader.node)) hands the leadership over once \(node) has its log"],
             pause: "some 10 ms", bytes: 0, seconds: 0, groups: [], nodes: nodes, skipped: [])
+        document.warning = controller.nodes[next.node]?.leadershipWarning(disk: next.disk)
+        return document
     }
 
     private func document(_ plan: Revival) -> PlanDocument {

@@ -158,7 +158,7 @@ extension ClusterViews {
             else { continue }
             add(
                 "RK024", "warning", "\(node.record.name) is ill: \(illness.reason)",
-                "see what keeps it busy; it leads nothing meanwhile, and is replaced when it stays so"
+                "see what keeps it busy; it leads only if healthy replicas cannot take over, and is replaced if it stays ill"
             )
         }
         findings += nodes.compactMap(FindingView.probation)
