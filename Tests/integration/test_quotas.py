@@ -3,6 +3,7 @@
 import re
 import time
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
@@ -62,6 +63,7 @@ def test_setting_listing_and_removing(cluster):
     for words, cause in [("set --requests 1", "exactly one"), ("set --user a --table b --requests 1", "exactly one"),
                          ("set --table later", "--requests"), ("set --table later --requests 0", "positive"),
                          ("set --table later --bytes lots", "10MiB"), ("set --table later --bytes 2TiB", "at most"),
+                         ("set --table later --bytes 1.5MiB", "whole number"),
                          ("set --table later --bytes none", "quota remove"), ("remove --user later", "no quota")]:
         result = cluster.kvctl("quota", *words.split())
         assert result.returncode != 0 and cause in result.stderr, (words, result.stderr)
@@ -131,6 +133,28 @@ def test_every_kind_of_read_is_charged_and_a_drop_keeps_the_debt(cluster, name, 
     assert metric(cluster, "used_total", name, "bytes") < len(LARGE) + 1_000
     client.execute_command("KV.DROP", name)
     assert is_refused(client, f"HSET {name} k v")
+
+
+@pytest.mark.extended
+def test_pipelines_overshoot_by_one_reply_per_connection(cluster):
+    client = cluster.redis()
+    client.hset("piped", mapping={"k": LARGE, "n": 0})
+    limit(cluster, "table", "piped", "bytes", 100_000)
+    # The initial estimate of a reply exceeds the quota. That must neither refuse nor reorder commands.
+    assert send(client, *["HINCRBY piped n 1"] * 50) == list(range(1, 51))
+    limit(cluster, "table", "piped", "bytes", 100)
+    with ThreadPoolExecutor(8) as pool:
+        batches = pool.map(lambda _: send(cluster.redis(), *["HGET piped k"] * 64), range(8))
+        served = [len(reply) for batch in batches for reply in batch if not is_refusal(reply)]
+    assert set(served) == {len(LARGE)} and len(served) <= 8
+    assert int(re.search(r"retry in (\d+) ms", str(send(client, "HGET piped k")[0]))[1]) > 500_000
+    for invalid in ("NOSUCH", "HGET piped", "KV.DROP piped"):
+        replies = send(client, "MULTI", "HGET piped k", invalid, "HGET piped k", "EXEC")
+        assert isinstance(replies[-1], redis.exceptions.ExecAbortError), replies
+    kvctl(cluster, "quota remove --table piped")
+    for verb in ("why", "story"):
+        text = " ".join(kvctl(cluster, f"{verb} table piped").stdout.split())
+        assert "limited table piped to 100 bytes/s" in text and "removed the quota of table piped" in text, text
 
 
 @pytest.mark.extended

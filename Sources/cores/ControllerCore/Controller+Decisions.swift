@@ -26,7 +26,7 @@ extension Controller {
     mutating func decide(
         _ text: String, kind: Decision.Kind = .decision, nodes: [NodeID] = [],
         group: GroupID = .none, groups: [GroupID] = [], operation: OperationID = .none,
-        shard: ShardID = .none, cause: UInt64 = 0, ago: Nanoseconds = .zero,
+        shard: ShardID = .none, table: String? = nil, cause: UInt64 = 0, ago: Nanoseconds = .zero,
         check: DecisionCheck? = nil, now: Instant, into effects: inout ControllerEffects
     ) {
         let fullText = check?.appended(to: text) ?? text
@@ -38,7 +38,7 @@ extension Controller {
         if level >= .third {
             decision.kind = kind
             decision.groups = Array(groups.prefix(Self.groupsToldMax))
-            decision.table = tableName(shard, operation)
+            decision.table = table ?? tableName(shard, operation)
             decision.cause = cause == 0 ? log.command : cause
         }
         if level >= .sixth { decision.check = check } else { decision.text = fullText }

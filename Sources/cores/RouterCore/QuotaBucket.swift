@@ -39,6 +39,11 @@ struct QuotaBucket: Sendable {
         return Nanoseconds(UInt64(Int64(clamping: (reopeningBalance - balance + rate - 1) / rate)))
     }
 
+    /// Whether charging `tokens` would leave it empty, as of the last refill.
+    func wouldBeExhausted(by tokens: UInt64) -> Bool {
+        limit > 0 && Int128(tokens) * Self.token >= balance
+    }
+
     mutating func refill(now: Instant) {
         guard now > refilledAt else { return }
         balance = min(capacity, balance + rate * Int128((now - refilledAt).count))

@@ -16,12 +16,15 @@ public struct QuotaLimiter: Sendable {
         let subject: QuotaSubject
         var requests: QuotaBucket
         var bytes: QuotaBucket
+        var expected = ExpectedResponses()
         var used = QuotaAmounts()
         var refused = QuotaAmounts()
         /// The two totals at the last report.
         var reported = (used: QuotaAmounts(), refused: QuotaAmounts())
 
         var isExhausted: Bool { requests.isExhausted || bytes.isExhausted }
+        var isFullyReserved: Bool { bytes.wouldBeExhausted(by: expected.bytes) }
+        var mayRestrict: Bool { isExhausted || isFullyReserved }
 
         subscript(resource: QuotaResource) -> QuotaBucket {
             get { resource == .requests ? requests : bytes }
@@ -39,8 +42,8 @@ public struct QuotaLimiter: Sendable {
     private var indexes: [QuotaSubject: Int] = [:]
     private var reportedAt = Instant.origin
     public private(set) var hasQuotas = false
-    /// While false, `refusal` is nil for every subject, and callers need not inspect commands.
-    public private(set) var mayRefuse = false
+    /// While false, no subject is refused or fully reserved, and callers need not inspect commands.
+    public private(set) var mayRestrict = false
 
     public init() {}
 
@@ -50,7 +53,7 @@ public struct QuotaLimiter: Sendable {
         entries = shares.map { entry(for: $0, now: now) }
         indexes = Dictionary(zip(entries.map(\.subject), 0...), uniquingKeysWith: { $1 })
         hasQuotas = !entries.isEmpty
-        mayRefuse = entries.contains(where: \.isExhausted)
+        mayRestrict = entries.contains(where: \.mayRestrict)
     }
 
     private func entry(for share: QuotaShare, now: Instant) -> Entry {
@@ -80,25 +83,39 @@ public struct QuotaLimiter: Sendable {
         guard entry.isExhausted else { return nil }
         let resource: QuotaResource = entry.requests.delay >= entry.bytes.delay ? .requests : .bytes
         entries[index].refused[resource] += 1
-        // The share may grow within a second, which would make a longer estimate wrong.
-        let delay = min(entry[resource].delay, .seconds(1))
+        let (limit, delay) = (entry[resource].limit, entry[resource].delay)
+        let unit = resource.rawValue.dropLast(limit == 1 ? 1 : 0)
         // Clients, kvctl among them, recognize the first two words.
         return DatabaseError(
             .overloaded,
-            "quota exceeded: \(subject) is limited to \(entry[resource].limit) "
-                + "\(resource.rawValue)/s; retry in \(delay.millisecondsRoundedUp) ms")
+            "quota exceeded: \(subject) is limited to \(limit) "
+                + "\(unit)/s; retry in \(delay.millisecondsRoundedUp) ms")
     }
 
+    /// Whether the responses in flight are expected to use up the subject's bytes. This is an estimate, so it
+    /// justifies delaying a command, but never refusing one.
+    public mutating func isFullyReserved(_ subject: QuotaSubject, now: Instant) -> Bool {
+        guard let index = indexes[subject] else { return false }
+        entries[index].refill(now: now)
+        return entries[index].isFullyReserved
+    }
+
+    /// Charges a request, which reserves bytes for its response, or a response if `cost.requests` is 0.
     public mutating func charge(_ cost: QuotaAmounts, to subject: QuotaSubject, now: Instant) {
         guard let index = indexes[subject] else { return }
         entries[index].used.requests += cost.requests
         entries[index].used.bytes += cost.bytes
         entries[index].requests.charge(cost.requests, now: now)
         entries[index].bytes.charge(cost.bytes, now: now)
-        if entries[index].isExhausted { mayRefuse = true }
+        if cost.requests > 0 {
+            entries[index].expected.didSend(cost)
+        } else {
+            entries[index].expected.didReceive(bytes: cost.bytes)
+        }
+        if entries[index].mayRestrict { mayRestrict = true }
     }
 
-    /// The rates since the previous call, without idle quotas.
+    /// The rates since the previous call, without idle quotas. Reservations older than that call expire.
     public mutating func takeReport(now: Instant) -> [QuotaUsage] {
         let milliseconds = max(1, (now - reportedAt).millisecondsRoundedUp)
         reportedAt = now
@@ -108,6 +125,7 @@ public struct QuotaLimiter: Sendable {
         }
         var report: [QuotaUsage] = []
         for index in entries.indices {
+            entries[index].expected.expire()
             entries[index].refill(now: now)
             let entry = entries[index]
             var usage = QuotaUsage(entry.subject)
@@ -122,7 +140,7 @@ public struct QuotaLimiter: Sendable {
             entries[index].reported = (entry.used, entry.refused)
             if usage != QuotaUsage(entry.subject) { report.append(usage) }
         }
-        mayRefuse = entries.contains(where: \.isExhausted)
+        mayRestrict = entries.contains(where: \.mayRestrict)
         return report
     }
 

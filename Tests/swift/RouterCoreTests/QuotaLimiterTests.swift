@@ -25,9 +25,27 @@ private final class LimitedRouter {
     func offer(_ count: Int, bytes: UInt64 = 10, after milliseconds: UInt64 = 0) -> Int {
         now = now + .milliseconds(milliseconds)
         return (0..<count).count { _ in
-            if limiter.mayRefuse, limiter.refusal(for: shop, now: now) != nil { return false }
+            if limiter.mayRestrict, limiter.refusal(for: shop, now: now) != nil { return false }
             limiter.charge(QuotaAmounts(requests: 1, bytes: bytes), to: shop, now: now)
             return true
+        }
+    }
+
+    /// Sends up to `count` reads, until one has to wait. Returns how many were sent.
+    func pipeline(_ count: Int) -> Int {
+        (0..<count).count { _ in
+            if limiter.mayRestrict, limiter.isFullyReserved(shop, now: now) { return false }
+            limiter.charge(QuotaAmounts(requests: 1), to: shop, now: now)
+            return true
+        }
+    }
+
+    func respond(bytes: UInt64) { limiter.charge(QuotaAmounts(bytes: bytes), to: shop, now: now) }
+
+    func read(_ count: Int, bytes: UInt64) {
+        for _ in 0..<count {
+            limiter.charge(QuotaAmounts(requests: 1), to: shop, now: now)
+            respond(bytes: bytes)
         }
     }
 
@@ -70,9 +88,40 @@ private final class LimitedRouter {
     @Test func aLargeValuePassesAndIsPaidOff() {
         router.set(requests: 100, bytes: 1_000)
         #expect(router.offer(2, bytes: 11_000) == 1)
-        #expect(router.refusal()?.message.hasSuffix("1000 bytes/s; retry in 1000 ms") == true)
+        #expect(router.refusal()?.message.hasSuffix("1000 bytes/s; retry in 10100 ms") == true)
         #expect(router.offer(1, after: 10_000) == 0)
         #expect(router.offer(1, after: 100) == 1)
+    }
+
+    @Test func reservationsFollowRecentSizesAndRefuseNothing() {
+        router.set(bytes: 100_000)
+        #expect(router.pipeline(64) == 1)
+        #expect(router.refusal() == nil)
+        router.respond(bytes: 0)
+        router.read(1_000, bytes: 0)
+        #expect(router.pipeline(64) == 64)
+        for _ in 0..<64 { router.respond(bytes: 0) }
+        router.read(1, bytes: 10_000)
+        #expect(router.pipeline(64) == 9)
+        for _ in 0..<9 { router.respond(bytes: 0) }
+        #expect(router.offer(1, bytes: 30_000) == 1)
+        #expect(router.pipeline(64) == 1)
+    }
+
+    @Test func unansweredRequestsExpireUnderTraffic() {
+        router.set(bytes: 1_000)
+        #expect(router.pipeline(2) == 1)
+        for expected in [0, 1] {
+            router.read(3, bytes: 0)
+            _ = router.report()
+            #expect(router.pipeline(2) == expected)
+        }
+    }
+
+    @Test func aLimitOnRequestsReservesNothing() {
+        router.set(requests: 1)
+        #expect(router.pipeline(2) == 2)
+        #expect(router.refusal()?.message.hasSuffix("1 request/s; retry in 1100 ms") == true)
     }
 
     @Test func onlyAChangeOfItsLimitCancelsADebt() {
@@ -106,7 +155,7 @@ private final class LimitedRouter {
         #expect(short?.refused == QuotaAmounts(requests: 60))
         _ = router.offer(0, after: 500)
         #expect(router.report().isEmpty)
-        #expect(!router.limiter.mayRefuse)
+        #expect(!router.limiter.mayRestrict)
     }
 
     @Test func extremeFiguresDoNotOverflow() {

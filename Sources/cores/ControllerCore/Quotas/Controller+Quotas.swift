@@ -10,7 +10,9 @@ extension QuotaResource {
         if text == "none" { return 0 }
         guard let limit = self == .bytes ? RuntimeSetting.byteCount(text) : UInt64(text), limit > 0
         else {
-            let form = self == .bytes ? "size such as 10MiB" : "whole number"
+            let form =
+                self == .bytes
+                ? "whole number with an optional unit, such as 10MiB or 1536KiB" : "whole number"
             throw DatabaseError(
                 .invalidRequest,
                 "the limit on \(rawValue) is a positive \(form), or none; not '\(text.prefix(64))'")
@@ -44,13 +46,16 @@ extension Controller {
         if let quota = try quotas.accept(change) {
             transaction.put(key) { quota.encode(into: &$0) }
             let limits = QuotaResource.allCases.filter { quota.limits[$0] > 0 }
-                .map { "\(quota.limits[$0]) \($0.rawValue)/s" }
+                .map {
+                    "\(quota.limits[$0]) \($0.rawValue.dropLast(quota.limits[$0] == 1 ? 1 : 0))/s"
+                }
             text = "the operator limited \(change.subject) to \(limits.joined(separator: " and "))"
         } else {
             transaction.changes.append(.delete(key: key))
             text = "the operator removed the quota of \(change.subject)"
         }
-        decide(text, now: now, into: &effects)
+        let table = change.subject.kind == .table ? change.subject.name : nil
+        decide(text, table: table, now: now, into: &effects)
         store(transaction, then: .quotas(quotas.accepted, request), into: &effects)
     }
 }

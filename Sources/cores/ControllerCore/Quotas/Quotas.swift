@@ -46,9 +46,11 @@ public struct Quotas: Sendable {
             throw DatabaseError(
                 .refused, "a quota needs at least one limit; to lift both, use kvctl quota remove")
         }
-        guard max(limits.requests, limits.bytes) <= QuotaAmounts.max else {
+        for resource in QuotaResource.allCases where limits[resource] > QuotaAmounts.max {
+            let maximum = "\(QuotaAmounts.max)" + (resource == .bytes ? " (1TiB)" : "")
             throw DatabaseError(
-                .invalidRequest, "a limit is at most \(QuotaAmounts.max) (1TiB) per second")
+                .invalidRequest,
+                "the limit on \(resource.rawValue) is at most \(maximum) per second")
         }
         let quota = Quota(subject, limits)
         if let index {

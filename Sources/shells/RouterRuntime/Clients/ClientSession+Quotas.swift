@@ -24,45 +24,54 @@ extension CommandSpec {
 extension ClientSession {
     // MARK: Admission
 
-    /// True after an error reply. A transaction is admitted or discarded as a whole, at EXEC.
-    func refusesOverQuota(_ command: ParsedCommand) -> Bool {
-        var refusal: DatabaseError?
+    /// False if the command was refused or postponed. A transaction is admitted or discarded as a whole, at EXEC.
+    func passesQuotas(_ command: ParsedCommand) -> Bool {
+        var subjects: [QuotaSubject] = []
         if transaction == nil {
-            refusal = quotaRefusal(of: command)
-        } else if command.count == 1, command.argument(0, is: "EXEC") {
-            CommandReader.read(transaction!.commands) { refusal = refusal ?? quotaRefusal(of: $0) }
-            if refusal != nil { forgetTransaction() }
+            subjects = quotaSubjects(of: command)
+        } else if command.count == 1, command.argument(0, is: "EXEC"), !transaction!.isRefused {
+            CommandReader.read(transaction!.commands) { subjects += quotaSubjects(of: $0) }
         }
-        guard let refusal else { return false }
-        reply(refusal)
-        return true
+        for subject in subjects {
+            guard let refusal = router.quotas.refusal(for: subject, now: router.now) else {
+                continue
+            }
+            if transaction != nil { forgetTransaction() }
+            reply(refusal)
+            return false
+        }
+        // A connection waits only for its own replies, so a stalled shard cannot block other clients.
+        guard !ring.isEmpty,
+            subjects.contains(where: { router.quotas.isFullyReserved($0, now: router.now) })
+        else { return true }
+        isAwaitingAdmission = true
+        postpone(command, .waitingForEarlier)
+        return false
     }
 
-    /// Nil also for a malformed or forbidden command, which gets its own, permanent error.
-    private func quotaRefusal(of command: ParsedCommand) -> DatabaseError? {
+    /// Empty for a malformed or forbidden command, which gets its own, permanent error.
+    private func quotaSubjects(of command: ParsedCommand) -> [QuotaSubject] {
         guard let account, let spec = CommandTable.find(command), spec.isSubjectToQuotas,
             spec.accepts(command.count)
-        else { return nil }
+        else { return [] }
         let positions = spec.keyPositions(in: command.count) ?? []
         guard
             isFree
                 || positions.enumerated().allSatisfy({
                     account.rights.cover(spec.rights(onName: $0), on: command[$1])
                 })
-        else { return nil }
-        func refusal(_ kind: QuotaSubject.Kind, _ name: String) -> DatabaseError? {
-            router.quotas.refusal(for: QuotaSubject(kind, name), now: router.now)
-        }
-        if let error = refusal(.user, account.name) { return error }
+        else { return [] }
+        var subjects = [QuotaSubject(.user, account.name)]
         // SCAN and its like name no key.
         var usesPlainKeys = positions.isEmpty
         for position in positions {
             if !isTable(command[position]) { usesPlainKeys = true }
             // Also without such a table: a write would recreate a dropped one.
             guard Limits.isValidTableName(command[position]) else { continue }
-            if let error = refusal(.table, command.text(position)) { return error }
+            subjects.append(QuotaSubject(.table, command.text(position)))
         }
-        return usesPlainKeys ? refusal(.table, Table.ofNames) : nil
+        if usesPlainKeys { subjects.append(QuotaSubject(.table, Table.ofNames)) }
+        return subjects
     }
 
     // MARK: Charging
@@ -86,7 +95,6 @@ extension ClientSession {
     }
 
     private func chargeQuotas(_ requests: UInt64, _ bytes: Int, _ table: TableID) {
-        guard requests > 0 || bytes > 0 else { return }
         let cost = QuotaAmounts(requests: requests, bytes: UInt64(bytes))
         router.quotas.charge(cost, to: QuotaSubject(.user, userName), now: router.now)
         guard let name = router.core.map.tables[table]?.name else { return }

@@ -164,6 +164,8 @@ final class ClientSession {
     private var stash = RESPWriter()
     /// A whole command, encoded, that is executed first when the session goes on.
     private(set) var deferred: Bytes = []
+    /// Quotas have yet to admit `deferred`.
+    var isAwaitingAdmission = false
     /// The table that it waited for last, and how often.
     private var awaitedTable: Bytes = []
     private var deferredAttempts = 0
@@ -228,8 +230,8 @@ final class ClientSession {
 
     // MARK: Commands in
 
-    /// `isDeferred`: it was taken before, and quotas have admitted it.
-    private func take(_ command: ClientCommand, isDeferred: Bool = false) -> Bool {
+    /// `isAdmitted`: it was taken before, and quotas have admitted it.
+    private func take(_ command: ClientCommand, isAdmitted: Bool = false) -> Bool {
         if allowance?.admitCommand() == false { return false }
         if replies == .skipNext { replies = .skipping }
         switch command {
@@ -238,7 +240,7 @@ final class ClientSession {
             commandCount += 1
             failedWatches.observe(command, isQueued: transaction != nil)
             if refusesUnread(command) { break }
-            if router.quotas.mayRefuse, !isDeferred, refusesOverQuota(command) { break }
+            if router.quotas.mayRestrict, !isAdmitted, !passesQuotas(command) { break }
             if !kept.isEmpty || lastAlone != nil, overtakesKept(command) {
                 postpone(command, .waitingForEarlier)
             } else {
@@ -485,9 +487,11 @@ final class ClientSession {
             if !deferred.isEmpty {
                 var again: Bytes = []
                 swap(&again, &deferred)
+                let isAdmitted = !isAwaitingAdmission
+                isAwaitingAdmission = false
                 try again.withRawBytes { bytes throws(DatabaseError) in
                     var single = CommandReader()
-                    try single.receive(bytes) { take($0, isDeferred: true) }
+                    try single.receive(bytes) { take($0, isAdmitted: isAdmitted) }
                 }
                 isMapConfirmed = false
                 isHashFound = false
