@@ -129,6 +129,17 @@ import Testing
         #expect(cluster.obstacle == .refused("group 1 is busy with another operation"))
     }
 
+    @Test func anEstimateThatOutlastsItsLoadStartsNothing() {
+        let cluster = ModelCluster(
+            nodes: 3, groups: [[1, 2, 3], [2, 3, 1], [3, 1, 2]], shards: 3, loaded: 3)
+        cluster.traffic = { $0 < 20 ? [Traffic(rate: 900)] : [] }
+        cluster.run(20)
+        cluster.snapshot.groups[1].leader = NodeID(1)
+        cluster.snapshot.groups[2].leader = NodeID(1)
+        cluster.run(30)
+        #expect(cluster.steps.isEmpty)
+    }
+
     @Test func aPreviewCutsOneShardFromTheTop() {
         cluster.snapshot.policy.relief = .off
         cluster.run(15, busy)

@@ -6,7 +6,7 @@ struct ShardWatch: Sendable {
     /// Under a stationary load the greatest sampled key hardly ever rises this often in a row.
     private static let risesMin = 3
     /// A node evaluates the samples of each shard at least this often.
-    private static let pauseMax = Nanoseconds.seconds(9)
+    private static let pauseMax = Nanoseconds.seconds(12)
     /// Key samples cover at most this long.
     private static let samplingTime = Nanoseconds.seconds(20)
 
@@ -63,7 +63,10 @@ struct ShardWatch: Sendable {
     func tailShare(of shard: LoadedShard, _ keys: KeyProfile) -> Int? {
         // A follower does three fifths of a leader's work for a write, and none for a read.
         let writes = min(1_000, shard.load.follower.scaled(5_000, of: 3 * shard.load.leader))
-        if let entry = entries[shard.id], entry.rises >= Self.risesMin,
+        // Writes beyond the last record that was counted are a further sign.
+        let beyond = keys.cuts.first { $0.bytesBelow >= 1_000 }.map { 1_000 - $0.loadBelow } ?? 0
+        let signs = beyond >= 100 && writes >= beyond / 2 ? 1 : 0
+        if let entry = entries[shard.id], entry.rises + signs >= Self.risesMin,
             let firstNew = keys.cuts.first(where: { compareBytes($0.key, entry.anchor) > 0 }),
             firstNew.loadBelow <= 900
         {

@@ -125,6 +125,15 @@ struct Layout: Sendable {
             1_000, of: max(target - leaderTarget, target / 20))
     }
 
+    /// Whether the latest reports bear out the node's estimate, which can outlast a load that has ended.
+    func isConfirmed(_ node: Int) -> Bool {
+        let reported = nodes[node].groups.reduce(0) { sum, index in
+            let load = groups[index].facts.load ?? .zero
+            return sum + (groups[index].leader == node ? load.leader : load.follower)
+        }
+        return reported >= nodes[node].cost.scaled(700)
+    }
+
     func accepts(_ node: Int, bytes: Int) -> Bool {
         let facts = nodes[node].facts
         return facts.mayLead && facts.mayReceive && facts.room >= bytes

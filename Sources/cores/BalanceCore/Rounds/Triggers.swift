@@ -70,7 +70,7 @@ struct Triggers: Sendable {
         let relief =
             policy.reliefSustain ?? Self.reliefSustain + .seconds(UInt64(min(15, bytes >> 30)))
         return layout.eligible.filter { node in
-            guard let since = nodes[layout.id(node)] else { return false }
+            guard let since = nodes[layout.id(node)], layout.isConfirmed(node) else { return false }
             let (start, sustain) =
                 switch urgency {
                 case .light: (since.uneven, Self.transferSustain)
