@@ -169,7 +169,14 @@ extension Controller {
             let skipped = plan.skipped.map { "\(name($0.node)): \($0.reason)" }
             text += "; skipped " + skipped.joined(separator: ", ")
         }
-        if let warning = FailureDomains(nodes).risks(after: [plan], in: groups).warning {
+        // Only replicas that share a domain are worth a walk over all nodes.
+        let kept = groups[plan.group]?.record.placements.map(\.node).filter { $0 != plan.old.node }
+        let located = ((kept ?? []) + [plan.node]).compactMap { nodes[$0]?.record }.map(
+            Location.init(of:))
+        let isShared = located.indices.contains {
+            located[$0].overlap(with: Array(located[..<$0])) > 0
+        }
+        if isShared, let warning = FailureDomains(nodes).risks(after: [plan], in: groups).warning {
             text += "; " + warning
         }
         return text
