@@ -184,7 +184,8 @@ class Machine:
         with open(self.log(log or Path(str(arguments[0])).name), "ab") as output:
             return subprocess.Popen(
                 self.command(*arguments), stdin=subprocess.DEVNULL, stdout=output, stderr=output,
-                env=self._environment())
+                # Linux shares the CPU among sessions.
+                env=self._environment(), start_new_session=True)
 
     def processes(self) -> list[int]:
         """Everything that runs here."""
