@@ -3,8 +3,8 @@
 import KVBase
 
 struct Veto {
-    /// In thousandths of the target.
-    private static let replicaLimit = 900
+    /// In thousandths of the target. Well below a balanced node, or noise would let a step through sooner or later.
+    private static let limit = 900
 
     let layout: Layout
     /// While a round acts or measures, no load may move behind its back.
@@ -23,7 +23,7 @@ struct Veto {
         // If the leader's replica goes, any member may be elected.
         let leaders: [Int?] = group.leader == from ? members : [group.leader]
         return leaders.allSatisfy {
-            allows(Shift(group.load, from: group, to: members, leader: $0), isReplica: true)
+            allows(Shift(group.load, from: group, to: members, leader: $0))
         }
     }
 
@@ -39,12 +39,10 @@ struct Veto {
         layout.index(of: id).map { layout.groups[$0] }
     }
 
-    private func allows(_ shift: Shift, isReplica: Bool = false) -> Bool {
+    private func allows(_ shift: Shift) -> Bool {
         if shift.changes.allSatisfy({ $0.cost <= negligible }) { return true }
         guard !isRoundOpen else { return false }
-        // The limit for replicas lies well below a balanced node, or noise would let one through sooner or later.
-        let limit = isReplica ? Self.replicaLimit : Thresholds.stop
-        return shift.peak(in: layout) <= layout.target.scaled(limit)
+        return shift.peak(in: layout) <= layout.target.scaled(Self.limit)
             || shift.changes.contains {
                 layout.level($0.node) > layout.target.scaled(Thresholds.start)
                     && shift.relieves($0.node, by: negligible, in: layout)
