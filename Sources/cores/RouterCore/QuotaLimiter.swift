@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// Shares do not expire: without a controller, the last ones stay in force.
+/// Shares do not expire: without a controller, the last ones still apply.
 public struct QuotaLimiter: Sendable {
     /// Totals since the router learned of the quota.
     public struct Statistics: Sendable {
