@@ -106,6 +106,8 @@ final class FillSource {
         }
         guard checkpointAt <= now else { return }
         checkpointAt = .distantFuture
+        // Its file, however small, could start a compaction on every replica while the group lacks one.
+        disk.expectSlices(in: store.engine)
         disk.checkpoint(store.engine) {}
     }
 }
