@@ -56,7 +56,7 @@ final class FillSimulation {
     private var keptViews: [StoreView?] = [nil, nil, nil]
     private var source = 0
 
-    private var pipeline = FillPipeline<CollectedRecords.Record>(now: .origin)
+    private var plan = FillPlan<CollectedRecords.Record>(now: .origin)
     private var storedRecords: [Bytes: Bytes] = [:]
     private var storedProgress = FillProgress()
 
@@ -81,8 +81,8 @@ final class FillSimulation {
             for _ in 0..<random.below(entriesMax + 1) { try appendEntry() }
             try runSource(Int(random.below(3)), hasFaults)
             if hasFaults, random.chance(1, in: 3) { source = Int(random.below(3)) }
-            if pipeline.wantsPull, random.chance(2, in: 3) { try pull(floor: floor) }
-            if random.chance(1, in: 20) { pipeline.closeSlice() }
+            if plan.wantsPull, random.chance(2, in: 3) { try pull(floor: floor) }
+            if random.chance(1, in: 20) { plan.closeSlice() }
             let isCrashing = hasFaults && random.chance(1, in: 8)
             if let outcome = try performStep(isCrashing: isCrashing) { return outcome }
             if isCrashing { restartTarget() }
@@ -191,7 +191,7 @@ final class FillSimulation {
 
     private func pull(floor: LogIndex) throws {
         let query = try FillQuery.decode(
-            pipeline.query(for: ReplicaID(4), floor: floor, now: now).encoded())
+            plan.query(for: ReplicaID(4), floor: floor, now: now).encoded())
         try startJournal(source)
         let view = try StoreView.answering(
             query, from: sources[source].store, kept: keptViews[source])
@@ -204,14 +204,14 @@ final class FillSimulation {
             return
         }
         if query.progress.round != nil { resumedRounds += 1 }
-        pipeline.receive(
+        plan.receive(
             answer, blocks: sink.records, byteCount: sink.byteCount,
             sliceBytes: Int(random.below(400)), now: now)
     }
 
     private func performStep(isCrashing: Bool) throws -> Outcome? {
-        guard let step = pipeline.steps.first else { return nil }
-        let next = pipeline.steps.dropFirst().first
+        guard let step = plan.steps.first else { return nil }
+        let next = plan.steps.dropFirst().first
         switch step {
         case .store(let progress):
             let isBeforeChanges =
@@ -236,10 +236,10 @@ final class FillSimulation {
         case .install(let state, let sweeps):
             guard !isCrashing else { return nil }
             guard random.chance(1, in: 4) else { return try compare(state, sweeps) }
-            pipeline.reopen()
+            plan.reopen()
             return nil
         }
-        pipeline.didFinishStep()
+        plan.didFinishStep()
         return nil
     }
 
@@ -247,8 +247,8 @@ final class FillSimulation {
         crashes += 1
         // Recovery clears a store that no progress names.
         if !storedProgress.hasBegun { storedRecords = [:] }
-        pipeline = FillPipeline(resuming: storedProgress, now: now)
-        if canary == .noClearingAfterCrash, !pipeline.steps.isEmpty { pipeline.didFinishStep() }
+        plan = FillPlan(resuming: storedProgress, now: now)
+        if canary == .noClearingAfterCrash, !plan.steps.isEmpty { plan.didFinishStep() }
     }
 
     // MARK: The check

@@ -42,7 +42,7 @@ struct FillTests {
     private func pull(
         from source: StoreFixture, after progress: FillProgress = FillProgress(), bytesMax: Int = 1
     ) throws -> FillAnswer {
-        let query = FillPipeline<Int>(resuming: progress, now: .origin)
+        let query = FillPlan<Int>(resuming: progress, now: .origin)
             .query(for: ReplicaID(2), floor: .none, now: .origin)
         return try FillReader(
             StoreView(of: source.store), into: CollectedRecords(bytesMax: bytesMax)
@@ -60,18 +60,18 @@ struct FillTests {
     @Test func aSmallGroupTakesOnePullAndStoresNoProgress() throws {
         let answer = try pull(from: source(), bytesMax: 1 << 20)
         #expect(answer.state?.applied.index == LogIndex(11))
-        var pipeline = FillPipeline<Int>(now: .origin)
-        pipeline.receive(answer, blocks: [1], byteCount: 1, sliceBytes: 100, now: .origin)
-        #expect(pipeline.steps.count == 2 && !pipeline.wantsPull)
+        var plan = FillPlan<Int>(now: .origin)
+        plan.receive(answer, blocks: [1], byteCount: 1, sliceBytes: 100, now: .origin)
+        #expect(plan.steps.count == 2 && !plan.wantsPull)
     }
 
     @Test func pullsRunAtMostTwoSlicesAheadOfTheStoredProgress() throws {
         let source = try source()
-        var pipeline = FillPipeline<Int>(now: .origin)
+        var plan = FillPlan<Int>(now: .origin)
         var pulls = 0
-        while pipeline.wantsPull {
-            let answer = try pull(from: source, after: pipeline.pulled)
-            pipeline.receive(answer, blocks: [1], byteCount: 1, sliceBytes: 3, now: .origin)
+        while plan.wantsPull {
+            let answer = try pull(from: source, after: plan.pulled)
+            plan.receive(answer, blocks: [1], byteCount: 1, sliceBytes: 3, now: .origin)
             pulls += 1
         }
         #expect(pulls == 6)

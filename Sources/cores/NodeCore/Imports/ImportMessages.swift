@@ -57,7 +57,7 @@ public struct SliceQuery: Hashable, Sendable {
 }
 
 /// Describes the records of one pull, or of consecutive ones.
-public struct SliceSummary: Hashable, Sendable {
+public struct SliceSummary: Hashable, Sendable, PullSummary {
     /// No record before this position is missing.
     public var end: CopyPosition
     /// Of keys and stored values.

@@ -70,8 +70,6 @@ public struct ShardImport<Block: Sendable>: Sendable {
         case notifyLeader(ImportNotice)
     }
 
-    /// Slices beyond the cursor: the most that a restart repeats.
-    private static var window: Int { 2 }
     private static var leaseTime: Nanoseconds { .milliseconds(800) }
     private static var leaseInterval: Nanoseconds { .milliseconds(200) }
 
@@ -83,7 +81,11 @@ public struct ShardImport<Block: Sendable>: Sendable {
     private let floor: Sequencer
     private let loggedBytesMax: Int
     private var since: Sequencer
-    private var pipeline: SlicePipeline<Block>
+    /// The pipeline continues at its end.
+    public private(set) var ingested: Range<CopyPosition>
+    /// The ingested slices that the cursor has not passed.
+    private var durable: [SliceSummary] = []
+    private var pipeline = SlicePipeline<SliceSummary, Block>()
     /// Slices go below the engine's recent writes. So the activation's range deletion, and older records of a
     /// reversed move, must be in the base store first, and must never be replayed.
     private var checkpoint = Checkpoint.needed
@@ -113,10 +115,14 @@ public struct ShardImport<Block: Sendable>: Sendable {
         if case .importing(_, let given, _) = owned.phase { floor = given } else { floor = .zero }
         self.since = since
         self.loggedBytesMax = loggedBytesMax
-        pipeline = SlicePipeline(at: owned.cursor)
+        ingested = owned.cursor..<owned.cursor
     }
 
-    public var ingested: Range<CopyPosition> { pipeline.ingested }
+    /// Where the next pull begins.
+    private var pulled: CopyPosition { pipeline.newest?.end ?? ingested.upperBound }
+
+    /// Of the durable and the closed slices, in order.
+    private var ends: [CopyPosition] { durable.map(\.end) + pipeline.closed.map(\.summary.end) }
 
     /// Whether the entry may be appended. `cursor`: as applied here.
     public func covers(_ range: IngestedRange, cursor: CopyPosition) -> Bool {
@@ -127,7 +133,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
     // MARK: Events
 
     public mutating func didPull(_ blocks: [Block], _ summary: SliceSummary) {
-        precondition(isPulling && summary.end > pipeline.pulled)
+        precondition(isPulling && summary.end > pulled)
         (isPulling, isExhausted) = (false, false)
         pipeline.append(blocks, summary)
     }
@@ -149,7 +155,9 @@ public struct ShardImport<Block: Sendable>: Sendable {
 
     public mutating func didIngest() {
         (isIngesting, owesReport) = (false, true)
-        pipeline.didIngestFirst()
+        let slice = pipeline.didWriteFirst()
+        durable.append(slice)
+        ingested = ingested.lowerBound..<slice.end
     }
 
     public mutating func didFailToIngest(retryAt time: Instant) {
@@ -174,12 +182,12 @@ public struct ShardImport<Block: Sendable>: Sendable {
 
     public mutating func poll(_ context: ImportContext) -> [Action] {
         var actions: [Action] = []
-        pipeline.forget(through: context.cursor)
+        durable.removeAll { $0.end <= context.cursor }
         switch context.role {
         case .leader(let node, let membership, let isPaused, let mayPropose):
             assume(isLeader: true, &actions)
             continueFrom(context.cursor, &actions)
-            if isExhausted, pipeline.ends.isEmpty, !isProposing {
+            if isExhausted, ends.isEmpty, !isProposing {
                 cancel(&actions)
                 (isExhausted, logsRemainder, usesSlices) = (false, true, false)
             }
@@ -194,7 +202,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
                 if mayPropose { advance(context, as: node, in: membership, &actions) }
             }
             let awaitsLog = !usesSlices && (isProposing || isFull(context))
-            if pipeline.ends.count < Self.window, !awaitsLog { pull(to: .end, context, &actions) }
+            if ends.count < sliceWindow, !awaitsLog { pull(to: .end, context, &actions) }
         case .follower(let awaited, let term):
             assume(isLeader: false, &actions)
             if let awaited, !covers(awaited, cursor: context.cursor) {
@@ -220,15 +228,15 @@ public struct ShardImport<Block: Sendable>: Sendable {
 
     /// Starts again at `position`, unless the pipeline reaches it.
     private mutating func continueFrom(_ position: CopyPosition, _ actions: inout [Action]) {
-        guard position < ingested.lowerBound || position > pipeline.pulled else { return }
+        guard position < ingested.lowerBound || position > pulled else { return }
         cancel(&actions)
-        pipeline = SlicePipeline(at: position)
+        (ingested, durable) = (position..<position, [])
     }
 
     private mutating func cancel(_ actions: inout [Action]) {
         if isPulling || isIngesting { actions.append(.cancel) }
         (isPulling, isIngesting) = (false, false)
-        pipeline.discardUnwritten()
+        pipeline = SlicePipeline()
     }
 
     private func isFull(_ context: ImportContext) -> Bool {
@@ -240,9 +248,8 @@ public struct ShardImport<Block: Sendable>: Sendable {
         to end: CopyPosition, loggedIn term: Term = .none, _ context: ImportContext,
         _ actions: inout [Action]
     ) {
-        guard !isPulling, context.hasRoom, context.now >= pullAt,
-            pipeline.closed.count < Self.window,
-            pipeline.pulled < end, let from = pipeline.pulled.key
+        guard !isPulling, context.hasRoom, context.now >= pullAt, pipeline.hasRoom,
+            pulled < end, let from = pulled.key
         else { return }
         isPulling = true
         actions.append(
@@ -295,7 +302,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
 
     private mutating func renewLease(_ context: ImportContext, _ actions: inout [Action]) {
         if quorum == nil { quorum = ImportQuorum(now: context.now) }
-        let goal = isRestore ? ingested.upperBound : pipeline.ends.first ?? context.cursor
+        let goal = isRestore ? ingested.upperBound : ends.first ?? context.cursor
         let terms = ImportLease(cursor: context.cursor, goal: goal, since: since)
         if let lease, lease.terms == terms, context.now - lease.at < Self.leaseInterval { return }
         lease = (terms, context.now)
@@ -306,7 +313,7 @@ public struct ShardImport<Block: Sendable>: Sendable {
         _ context: ImportContext, as node: NodeID, in membership: Membership,
         _ actions: inout [Action]
     ) {
-        guard !isProposing, let slice = pipeline.durable.first, let from = context.cursor.key,
+        guard !isProposing, let slice = durable.first, let from = context.cursor.key,
             quorum?.allowsAdvance(to: slice.end, in: membership, leader: node, now: context.now)
                 == true
         else { return }
@@ -327,12 +334,12 @@ public struct ShardImport<Block: Sendable>: Sendable {
     ) {
         usesSlices = true
         continueFrom(max(CopyPosition(range.from), context.cursor), &actions)
-        if isFull(context) || pipeline.pulled >= range.to { pipeline.close() }
+        if isFull(context) || pulled >= range.to { pipeline.close() }
         pull(to: range.to, loggedIn: term, context, &actions)
     }
 
     private mutating func follow(_ context: ImportContext, _ actions: inout [Action]) {
-        if context.cursor > pipeline.pulled { continueFrom(context.cursor, &actions) }
+        if context.cursor > pulled { continueFrom(context.cursor, &actions) }
         guard let lease, context.now - lease.at < Self.leaseTime else {
             // A pause may be long, so the open slice does not stay in memory.
             return usesSlices ? pipeline.close() : cancel(&actions)
@@ -341,13 +348,13 @@ public struct ShardImport<Block: Sendable>: Sendable {
         let terms = lease.terms
         let end = isRestore ? terms.goal : .end
         // The leader's slices may be larger than two of this replica's.
-        let isWindowFull = pipeline.ends.count { $0 > terms.cursor } >= Self.window
-        if isFull(context) || pipeline.pulled >= (isWindowFull ? terms.goal : end) {
+        let isWindowFull = ends.count { $0 > terms.cursor } >= sliceWindow
+        if isFull(context) || pulled >= (isWindowFull ? terms.goal : end) {
             pipeline.close()
         }
         // Below the leader's cursor, only the log tells what is missing here.
-        guard pipeline.pulled >= terms.cursor else { return }
-        let ahead = pipeline.ends.count { $0 > terms.cursor }
-        pull(to: ahead < Self.window ? end : terms.goal, context, &actions)
+        guard pulled >= terms.cursor else { return }
+        let ahead = ends.count { $0 > terms.cursor }
+        pull(to: ahead < sliceWindow ? end : terms.goal, context, &actions)
     }
 }

@@ -1,4 +1,4 @@
-// Carries out a `FillPipeline`: pulls records and ingests them into a new store.
+// Carries out a `FillPlan`: pulls records and ingests them into a new store.
 
 import KVBase
 import Metrics
@@ -31,7 +31,7 @@ final class FillCopy {
 
     let store: StoreID
     let file: FillProgressFile
-    private(set) var pipeline: FillPipeline<RecordBlock>
+    private(set) var plan: FillPlan<RecordBlock>
     private unowned let replica: GroupReplica
     /// Asked before each pull. Nil pauses the copy until `proceed`.
     private let allowance: () -> Allowance?
@@ -58,7 +58,7 @@ final class FillCopy {
         resumedWithout = progress.missing
         file = FillProgressFile(
             replica.group, replica.id, disk: replica.disk.path, engine: replica.store.engineKind)
-        pipeline = FillPipeline(resuming: progress, now: replica.node.now)
+        plan = FillPlan(resuming: progress, now: replica.node.now)
     }
 
     /// Final. Nothing calls back afterwards.
@@ -72,10 +72,10 @@ final class FillCopy {
     /// Starts what can be started. Whatever has failed is retried by the next call.
     func proceed() {
         guard !isStopped else { return }
-        if request == nil, pull == nil, pipeline.wantsPull {
+        if request == nil, pull == nil, plan.wantsPull {
             if allowance() == nil {
-                pipeline.closeSlice()
-            } else if pipeline.expectsChanges {
+                plan.closeSlice()
+            } else if plan.expectsChanges {
                 startPull(bytesMax: Self.changesBytesMax)
             } else {
                 request = replica.disk.scheduler.request(.repair) { [weak self] grant in
@@ -84,7 +84,7 @@ final class FillCopy {
                 }
             }
         }
-        if step == nil, let next = pipeline.steps.first { start(next) }
+        if step == nil, let next = plan.steps.first { start(next) }
     }
 
     private func end(_ outcome: Outcome) {
@@ -96,15 +96,15 @@ final class FillCopy {
 
     private func startPull(bytesMax: Int) {
         let began = replica.node.now
-        guard let allowed = allowance() else { return pipeline.closeSlice() }
+        guard let allowed = allowance() else { return plan.closeSlice() }
         if exchange(&term, with: allowed.term) != allowed.term { sources = FillSources() }
         guard
             let source = sources.choose(
-                from: allowed.sources, staysWithLast: pipeline.pulled.isSettling,
+                from: allowed.sources, staysWithLast: plan.pulled.isSettling,
                 avoidsLeader: allowed.avoidsLeader, now: began)
-        else { return pipeline.closeSlice() }
+        else { return plan.closeSlice() }
         let share = max(RecordBlock.bytesTarget, SliceSize.bytesMax / allowed.fillCount)
-        let query = pipeline.query(for: replica.id, floor: allowed.floor, now: began)
+        let query = plan.query(for: replica.id, floor: allowed.floor, now: began)
         pull = replica.node.transfers.pull(
             .replica, of: replica.group, query: query.encoded(), bytesMax: min(bytesMax, share),
             from: source, into: replica.disk
@@ -120,7 +120,7 @@ final class FillCopy {
                 sources.didFail(source, after: now - began, now: now)
             }
             if kind == .cannotContinue, source == allowed.sources.last,
-                sources.leaderCannotContinue(copiedBytes: pipeline.pulled.bytes, now: now)
+                sources.leaderCannotContinue(copiedBytes: plan.pulled.bytes, now: now)
             {
                 return end(.failed(reason: "no replica knows what has changed since it began"))
             }
@@ -148,7 +148,7 @@ final class FillCopy {
                 isScan
                 ? SliceSize.bytes(rate: scheduler.rate(of: .repair), copied: answer.progress.bytes)
                 : Self.changesBytesMax
-            pipeline.receive(
+            plan.receive(
                 answer, blocks: pulled.blocks, byteCount: bytes,
                 sliceBytes: min(sliceBytes, sliceBytesMax), now: node.now)
             return answer.kind
@@ -167,7 +167,7 @@ final class FillCopy {
 
     // MARK: Writing
 
-    private func start(_ next: FillPipeline<RecordBlock>.Step) {
+    private func start(_ next: FillPlan<RecordBlock>.Step) {
         let (store, file, disk) = (store, file, replica.disk)
         switch next {
         case .store(let progress):
@@ -198,7 +198,7 @@ final class FillCopy {
             guard let allowed = allowance() else { return }
             // A leader may have let go of the entries that follow, or lead a revived group.
             guard allowed.term == term, state.applied.index >= allowed.floor else {
-                pipeline.reopen()
+                plan.reopen()
                 return proceed()
             }
             let ranges = sweeps.ranges.map { $0.inStore(store) }
@@ -212,7 +212,7 @@ final class FillCopy {
             if error.fault == nil { end(.failed(reason: error.message)) }
             return
         }
-        pipeline.didFinishStep()
+        plan.didFinishStep()
         proceed()
     }
 }

@@ -37,7 +37,7 @@ final class FillSpace {
         if wasShort { room.oldBytes = measureOldRecords() } else { measurement = nil }
         let stored = replica.store.engine.estimatedBytes(in: [StorageLayout.records(copy.store)])
         admission.review(
-            lease, room: room, copiedBytes: stored?.first ?? copy.pipeline.pulled.bytes,
+            lease, room: room, copiedBytes: stored?.first ?? copy.plan.pulled.bytes,
             otherClaims: claims.reduce(0, +), now: node.now)
         if let shortage, !wasShort {
             node.log.warning(

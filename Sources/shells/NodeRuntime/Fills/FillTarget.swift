@@ -96,7 +96,7 @@ final class FillTarget {
                 "receiving a snapshot",
                 [
                     LogField("group", replica.group), LogField("index", lease.floor),
-                    LogField("resumed_bytes", copy.pipeline.stored.bytes),
+                    LogField("resumed_bytes", copy.plan.stored.bytes),
                 ])
         }
         copy.proceed()
@@ -104,13 +104,13 @@ final class FillTarget {
 
     private func report() {
         guard let (lease, leader, _) = order.current else { return }
-        let pulled = copy?.pipeline.pulled ?? FillProgress()
+        let pulled = copy?.plan.pulled ?? FillProgress()
         send(
             .progress(lease: lease.id, view: pulled.newestView.index, bytes: pulled.bytes),
             to: leader)
         guard let copy, pulled.hasBegun || allowance != nil else { return }
         for node in lease.followers + [leader] {
-            send(.keepJournal(after: copy.pipeline.stored.position), to: node)
+            send(.keepJournal(after: copy.plan.stored.position), to: node)
         }
     }
 
@@ -145,7 +145,7 @@ final class FillTarget {
         guard !replica.isInstallingSnapshot else { return }
         order.expire(usable: usable, isLeader: replica.isLeader, now: now)
         guard case .copying = phase, let copy else { return }
-        let view = copy.pipeline.pulled.newestView
+        let view = copy.plan.pulled.newestView
         if order.needsCopy(at: view, applied: replica.store.state.applied) {
             copy.proceed()
         } else {

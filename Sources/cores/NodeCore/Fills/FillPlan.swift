@@ -3,9 +3,9 @@
 import KVBase
 import ReplicationCore
 
-/// One pull at a time runs beside one step at a time. After a crash between any two steps, a new pipeline continues
+/// One pull at a time runs beside one step at a time. After a crash between any two steps, a new plan continues
 /// from the progress that was stored last.
-public struct FillPipeline<Block> {
+public struct FillPlan<Block> {
     public enum Step {
         case store(FillProgress)
         /// Durably. `cleared` is deleted first.
@@ -14,20 +14,27 @@ public struct FillPipeline<Block> {
     }
 
     /// Consecutive answers whose keys ascend.
-    private struct OpenSlice {
+    private struct Answers: PullSummary {
         var kind: FillAnswer.Kind
         var before: FillProgress
+        var after: FillProgress
         var cleared: KeyRangeSet
-        var blocks: [Block] = []
         var byteCount = 0
+        /// Comes with the last answer of the fill.
+        var state: GroupState?
+
+        mutating func append(_ next: Answers) {
+            (after, state) = (next.after, next.state)
+            byteCount += next.byteCount
+        }
     }
 
     /// Includes answers that are not durable yet.
     public private(set) var pulled: FillProgress
     public private(set) var stored: FillProgress
-    /// The first one is under way or next.
+    /// What remains to write the oldest slice. The first one is under way or next.
     public private(set) var steps: [Step] = []
-    private var open: OpenSlice?
+    private var slices = SlicePipeline<Answers, Block>()
     private var isComplete = false
     /// The scan gets an eighth of what changes took before the next round, so that it ends.
     private var scanBytesOwed = 0
@@ -39,17 +46,17 @@ public struct FillPipeline<Block> {
         (began, lastRound) = (now, now)
         // A slice may have been ingested after the progress was stored, with records that were deleted since.
         if progress.hasBegun, !progress.missing.isEmpty {
+            slices.append(
+                [],
+                Answers(kind: .scan, before: progress, after: progress, cleared: progress.missing))
+            slices.close()
             steps = [.ingest(cleared: progress.missing, blocks: [])]
         }
     }
 
     // MARK: Pulling
 
-    /// Keeps what a crash can lose, and memory, to about two slices.
-    public var wantsPull: Bool {
-        let unstored = steps.count { if case .store = $0 { true } else { false } }
-        return !isComplete && unstored < 2
-    }
+    public var wantsPull: Bool { !isComplete && slices.hasRoom }
 
     /// Changes are not paced: a group that is written faster than the pace would never be copied.
     public var expectsChanges: Bool { pulled.round != nil || pulled.missing.isEmpty }
@@ -72,36 +79,52 @@ public struct FillPipeline<Block> {
         let cleared = answer.progress.missing.subtracting(pulled.missing)
         // A round without changes does not interrupt a slice of the scan.
         let isEmpty = blocks.isEmpty && cleared.isEmpty
-        if !cleared.isEmpty || (open?.kind != answer.kind && !isEmpty) { closeSlice() }
-        var slice = open ?? OpenSlice(kind: answer.kind, before: pulled, cleared: cleared)
-        slice.blocks += blocks
-        slice.byteCount += byteCount
-        (open, pulled, isComplete) = (slice, answer.progress, answer.state != nil)
-        let endsRound = slice.kind == .changes && pulled.round == nil
-        if isComplete || endsRound || slice.byteCount >= sliceBytes { closeSlice() }
-        if let state = answer.state { steps.append(.install(state, sweeps: pulled.tombstones)) }
+        if !cleared.isEmpty || (slices.open?.summary.kind != answer.kind && !isEmpty) {
+            closeSlice()
+        }
+        slices.append(
+            blocks,
+            Answers(
+                kind: answer.kind, before: pulled, after: answer.progress, cleared: cleared,
+                byteCount: byteCount, state: answer.state))
+        (pulled, isComplete) = (answer.progress, answer.state != nil)
+        guard let open = slices.open?.summary else { return }
+        let endsRound = open.kind == .changes && pulled.round == nil
+        if isComplete || endsRound || open.byteCount >= sliceBytes { closeSlice() }
     }
 
     /// For a pause too, so that what was pulled becomes durable.
     public mutating func closeSlice() {
-        guard let slice = open.take() else { return }
-        if !slice.blocks.isEmpty || !slice.cleared.isEmpty {
-            if slice.kind == .changes {
-                // The slice alters what counts as copied. After a crash, no older view may complete the fill, and the
-                // cleared ranges must be missing.
-                var intent = pulled
-                (intent.position, intent.round) = (slice.before.position, slice.before.round)
-                steps.append(.store(intent))
-            }
-            steps.append(.ingest(cleared: slice.cleared, blocks: slice.blocks))
-        }
-        if !isComplete { steps.append(.store(pulled)) }
+        slices.close()
+        planSteps()
     }
 
     // MARK: Writing
 
+    private mutating func planSteps() {
+        guard steps.isEmpty, let slice = slices.closed.first else { return }
+        let answers = slice.summary
+        if !slice.blocks.isEmpty || !answers.cleared.isEmpty {
+            if answers.kind == .changes {
+                // The slice alters what counts as copied. After a crash, no older view may complete the fill, and the
+                // cleared ranges must be missing.
+                var intent = answers.after
+                (intent.position, intent.round) = (answers.before.position, answers.before.round)
+                steps.append(.store(intent))
+            }
+            steps.append(.ingest(cleared: answers.cleared, blocks: slice.blocks))
+        }
+        if let state = answers.state {
+            steps.append(.install(state, sweeps: answers.after.tombstones))
+        } else {
+            steps.append(.store(answers.after))
+        }
+    }
+
     public mutating func didFinishStep() {
         if case .store(let progress) = steps.removeFirst() { stored = progress }
+        if steps.isEmpty { slices.didWriteFirst() }
+        planSteps()
     }
 
     /// Goes on pulling instead of installing. Precondition: that is the next step.

@@ -1,0 +1,42 @@
+// The records of a bulk transfer on their way from pulls to the engine.
+
+/// Slices beyond the durable progress. It bounds memory, and what a restart repeats.
+let sliceWindow = 2
+
+/// Describes one pull, or consecutive ones.
+protocol PullSummary: Sendable {
+    mutating func append(_ next: Self)
+}
+
+/// Pulls collect in the open slice. Closed slices are written one at a time, in order, while pulls continue.
+struct SlicePipeline<Summary: PullSummary, Block> {
+    struct Slice {
+        var summary: Summary
+        var blocks: [Block]
+    }
+
+    private(set) var closed: [Slice] = []
+    private(set) var open: Slice?
+
+    var hasRoom: Bool { closed.count < sliceWindow }
+    var newest: Summary? { (open ?? closed.last)?.summary }
+
+    mutating func append(_ blocks: [Block], _ summary: Summary) {
+        if open == nil {
+            open = Slice(summary: summary, blocks: blocks)
+        } else {
+            open?.summary.append(summary)
+            open?.blocks += blocks
+        }
+    }
+
+    mutating func close() {
+        if let slice = open.take() { closed.append(slice) }
+    }
+
+    @discardableResult
+    mutating func didWriteFirst() -> Summary { closed.removeFirst().summary }
+}
+
+extension SlicePipeline: Sendable where Block: Sendable {}
+extension SlicePipeline.Slice: Sendable where Block: Sendable {}
