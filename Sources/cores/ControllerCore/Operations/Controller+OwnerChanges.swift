@@ -15,7 +15,11 @@ extension Controller {
     ) {
         let record = status.record
         if record.step != .retracting, record.step != .swapping {
-            if operations.isHeldBack(record) { return operations.rest(record.id, now: now) }
+            if operations.isHeldBack(record) {
+                // Any member may become the keeper of a shard.
+                let live = group.stored.places.map(\.node).filter { nodes[$0]?.isLive == true }
+                return hold(status, at: live, now: now)
+            }
             if record.origin == RuleName.repair.rawValue,
                 let reason = needlessness(of: record, in: group)
             {

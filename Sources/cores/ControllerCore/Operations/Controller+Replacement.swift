@@ -56,7 +56,7 @@ extension Controller {
         }
         // A swap cannot be taken back, and repair waits for it: it does not rest.
         if record.step != .retracting, record.step != .swapping, operations.isHeldBack(record) {
-            return hold(status, leader: view?.node, now: now)
+            return hold(status, at: view.map { [$0.node] } ?? [], now: now)
         }
         if record.step != .retracting, record.step != .swapping, view != nil,
             record.origin == RuleName.repair.rawValue,
@@ -127,14 +127,17 @@ extension Controller {
     }
 
     /// Stops the copy of a paused replacement, and the clocks that would give its node up.
-    private mutating func hold(_ status: OperationStatus, leader: NodeID?, now: Instant) {
+    /// `drivers`: the nodes that may be driving the copy.
+    mutating func hold(_ status: OperationStatus, at drivers: [NodeID], now: Instant) {
         let record = status.record
         operations.rest(record.id, now: now)
         operations.update(record.id) { $0.newReplica = NewReplicaWatch() }
-        guard level >= .sixth, record.step != .creating, let leader,
+        guard level >= .sixth, record.step != .creating, !drivers.isEmpty,
             now >= status.progress.holdAgainAt
         else { return }
-        _ = outbox.command(leader, .holdFill(record.group, record.new.replica), .hold)
+        for node in drivers {
+            _ = outbox.command(node, .holdFill(record.group, record.new.replica), .hold)
+        }
         let again = now + settings.commandTimeout
         operations.update(record.id) { $0.progress.holdAgainAt = again }
     }

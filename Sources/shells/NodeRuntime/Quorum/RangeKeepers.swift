@@ -19,6 +19,8 @@ final class RangeKeepers {
         var request: IORequest?
         /// Kept until the keeper sends something that is charged.
         var hasGrant = false
+        /// The replacement of an owner is paused. The keeper has no other job meanwhile.
+        var isPaused = false
         /// Where the newest delete is looked up, which not every tick does.
         var newestDelete = Sequencer.zero
     }
@@ -165,6 +167,7 @@ final class RangeKeepers {
         }
         kept.update(shard) { one in
             one.keeper.place(held.placement)
+            one.isPaused = held.placement.newcomer.map(replica.fills.isHeld) ?? false
             one.keeper.miss(away, now: node.now)
             one.keeper.pageBytes = IOGrant(rate: one.scheduler.rate(of: .move)).chunkBytes
             one.newestDelete = ranges.newestDelete(in: shard)
@@ -177,7 +180,7 @@ final class RangeKeepers {
     ) {
         var effects: [RangeKeeper.Effect] = []
         kept.update(shard) { one in
-            let mayCopy = one.hasGrant || one.scheduler.isReady(.move)
+            let mayCopy = !one.isPaused && (one.hasGrant || one.scheduler.isReady(.move))
             one.keeper.restsUntil = mayCopy ? .origin : .distantFuture
             body(&one.keeper, &effects)
         }
@@ -209,7 +212,8 @@ final class RangeKeepers {
     }
 
     private func requestGrant(for shard: ShardID, at node: NodeServer) {
-        guard let waiting = kept[shard], waiting.request?.isWaiting != true else { return }
+        guard let waiting = kept[shard], !waiting.isPaused, waiting.request?.isWaiting != true
+        else { return }
         let request = waiting.scheduler.request(.move) { [unowned self, unowned node] _ in
             kept.update(shard) { $0.hasGrant = true }
             guard let one = kept[shard] else { return }
