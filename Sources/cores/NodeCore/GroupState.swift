@@ -72,6 +72,11 @@ public struct GroupState: Sendable {
         case .shard(let command): effect = try apply(command, sequencer: sequencer)
         case .ingested(let range): effect = try apply(range.advance, sequencer: sequencer)
         case .resync: break
+        case .sourceRevived(let id, let epoch):
+            guard shards.importing(id, epoch)?.cursor ?? .end != .end else {
+                throw DatabaseError(
+                    .staleEpoch, "shard \(id) is not being copied at epoch \(epoch)")
+            }
         }
         return effect
     }

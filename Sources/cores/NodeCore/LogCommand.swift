@@ -13,6 +13,8 @@ public enum LogCommand: Hashable, Sendable {
     case ingested(IngestedRange)
     /// All other replicas replace their records by those of this one.
     case resync(reference: ReplicaID)
+    /// The source of this import was revived, so the replicas may differ when the copy is complete.
+    case sourceRevived(ShardID, Epoch)
 
     /// Codes in `OperationForm`, behind those of clients.
     enum Code: UInt8 {
@@ -21,6 +23,7 @@ public enum LogCommand: Hashable, Sendable {
         case shard = 18
         case ingested = 21
         case resync = 22
+        case sourceRevived = 23
     }
 
     /// `count`: without the header.
@@ -69,6 +72,9 @@ public enum LogCommand: Hashable, Sendable {
             try Self.require(.sixth, at: level)
             (code, id, epoch) = (.resync, .none, .none)
             value.write(reference)
+        case .sourceRevived(let shard, let importing):
+            try Self.require(.sixth, at: level)
+            (code, id, epoch) = (.sourceRevived, shard, importing)
         }
         try Self.check(value.count, at: level)
         var writer = ByteWriter(reserving: OperationForm.headerByteCount + value.count)
@@ -90,6 +96,7 @@ public enum LogCommand: Hashable, Sendable {
         case .dropShard: self = .dropShard(try OwnedShard(from: &reader).shard)
         case .ingested: self = .ingested(try IngestedRange(from: &reader))
         case .resync: self = .resync(reference: try reader.read())
+        case .sourceRevived: self = .sourceRevived(form.shard, form.epoch)
         case .shard: self = .shard(try ShardCommand(from: &reader))
         }
     }

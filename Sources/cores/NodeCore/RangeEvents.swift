@@ -28,7 +28,7 @@ extension RangeEvent {
         case .shard(.activate(_, _, let source, let floor)):
             kind = .activated(from: source, floor: floor)
         case .shard(.adopt): kind = .adopted
-        case .shard, .ingested, .resync: return nil
+        case .shard, .ingested, .resync, .sourceRevived: return nil
         }
         self.init(
             index: index, sequencer: sequencer, table: held.shard.table, range: held.shard.range,
@@ -64,7 +64,7 @@ extension LogCommand {
         case .createShard, .dropShard, .shard(.fence), .shard(.activate), .shard(.release),
             .shard(.adopt):
             true
-        case .shard, .ingested, .resync: false
+        case .shard, .ingested, .resync, .sourceRevived: false
         }
     }
 
@@ -75,6 +75,7 @@ extension LogCommand {
         case .dropShard(let shard): shard.id
         case .shard(let command): command.shard
         case .ingested(let range): range.shard
+        case .sourceRevived(let id, _): id
         case .resync: .none
         }
     }

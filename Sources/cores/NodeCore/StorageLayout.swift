@@ -84,6 +84,8 @@ public enum StorageLayout {
     public static func garbageKey(_ store: StoreID) -> Bytes { stateKey(store, "g") }
     /// Present while the records may differ from those of the other replicas (Resync.swift).
     public static func suspectKey(_ store: StoreID) -> Bytes { stateKey(store, "d") }
+    /// `ImportHints.stored`, unless that is empty.
+    public static func importHintsKey(_ store: StoreID) -> Bytes { stateKey(store, "i") }
 
     /// The position of the snapshot that the store was received with, the first one for a store that began
     /// empty. Stores that 0.1 made have none until a later version starts with them.

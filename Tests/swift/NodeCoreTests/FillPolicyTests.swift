@@ -165,6 +165,16 @@ struct FillPolicyTests {
         #expect(order.current == nil)
     }
 
+    @Test(arguments: [false, true], [UInt64(4), 5])
+    func aResyncThatDoesNotFitYieldsToWrites(hasMajority: Bool, applied: UInt64) {
+        var (order, lease) = (FillOrder(), FillLease())
+        (lease.floor, lease.hasMajority) = (LogIndex(5), hasMajority)
+        _ = order.receive(lease, from: NodeID(1), usable: nil, now: at(1))
+        let isPostponed = order.postponeResync(applied: LogIndex(applied), now: at(1))
+        #expect(isPostponed == (!hasMajority && applied == 5))
+        #expect(order.resyncDue == at(isPostponed ? 61 : 0))
+    }
+
     @Test func aFailedSourceIsAvoidedWhileThereAreOthers() {
         let nodes = [NodeID(1), NodeID(2)]
         var sources = FillSources()

@@ -23,6 +23,12 @@ private func importing() throws -> GroupState {
     return state
 }
 
+private func restarted(_ hints: ImportHints) throws -> ImportHints {
+    try ByteReader.decode(hints.stored) { (reader) throws(DatabaseError) in
+        try ImportHints(from: &reader)
+    }
+}
+
 /// A replica whose I/O completes at once. The source has one record of 10 bytes at each key below `records`.
 private struct Importer {
     var core = ShardImport<UInt8>(
@@ -42,6 +48,7 @@ private struct Importer {
     var logged: [UInt8] = []
     var proposals = 0
     var lease: ImportNotice?
+    var lastQuery: SliceQuery?
 
     mutating func lead(isPaused: Bool = false) {
         let voters = (UInt32(1)...3).map { Member(replica: ReplicaID($0), node: NodeID($0)) }
@@ -68,6 +75,7 @@ private struct Importer {
             core.didExhaustSources()
             core.didFailToPull(retryAt: now)
         case .pull(let query):
+            lastQuery = query
             let next = query.from[0] + 1
             var summary = SliceSummary(end: next < records ? at(next) : .end)
             query.from.withUnsafeBytes { summary.count($0, valueBytes: 9, isTombstone: false) }
@@ -109,6 +117,32 @@ struct ShardImportTests {
         #expect(leader.logged == [1, 2, 3])
         leader.run(.follower(awaits: advance(3, 5), term: Term(2)))
         #expect(leader.ingested == [0], "a follower takes only slices")
+    }
+
+    @Test(arguments: [false, true]) func aPullForTheLogNoticesARevival(isKnown: Bool) throws {
+        var leader = Importer(refusesSlicesFrom: 0)
+        if isKnown { leader.core.didSeeRevivedSource() }
+        leader.lead()
+        let query = try SliceQuery(decoding: #require(leader.lastQuery).encoded())
+        #expect(query.isForLog)
+        #expect((query.floor == Sequencer.zero) == isKnown)
+    }
+
+    @Test(arguments: [false, true]) func aLoggedRevivalOutlastsRestarts(isDropped: Bool) throws {
+        var (state, hints) = (try importing(), ImportHints())
+        func completes(_ command: LogCommand) throws -> Bool {
+            hints = try restarted(hints)
+            return hints.trackRevival(command, effect: try state.apply(command, sequencer: .zero))
+        }
+        let mark = LogCommand.sourceRevived(shard.id, shard.epoch)
+        let last: LogCommand =
+            isDropped
+            ? .dropShard(shard) : .shard(.advance(shard.id, shard.epoch, from: [5], to: nil))
+        let verdicts = try [mark, mark, .ingested(advance(0, 5)), last].map(completes)
+        #expect(verdicts == [false, false, false, !isDropped])
+        #expect(hints.stored.isEmpty)
+        #expect(throws: DatabaseError.self) { try completes(mark) }
+        #expect(throws: DatabaseError.self) { try mark.encoded(for: GroupID(2), at: .fifth) }
     }
 
     @Test func sourcesAreTriedFromNearToFar() {
@@ -226,18 +260,22 @@ struct ShardImportTests {
             hints.didChange(shard.id, from: before, to: state.shards[shard.id])
         }
         func allows(
-            _ known: ImportHints, since: Sequencer, floor: Sequencer? = nil, term: Term = .none
+            _ known: ImportHints, since: Sequencer, isForLog: Bool = false, term: Term = .none
         ) -> Bool {
             let query = SliceQuery(
                 shard: shard.id, epoch: Epoch(3), from: [0], to: .end, since: since, loggedIn: term,
-                floor: floor ?? second)
+                floor: second, isForLog: isForLog)
             return (try? known.checkSince(of: query, in: state)) != nil
         }
+        #expect(hints.stored.isEmpty, "below level 6")
+        #expect(allows(hints, since: first))
+        hints.startStoring()
+        hints = try restarted(hints)
         #expect(allows(hints, since: first))
         #expect(!allows(hints, since: second))
         #expect(!allows(ImportHints(), since: first))
         #expect(!allows(hints, since: .zero), "the asker may have been revived")
-        #expect(allows(ImportHints(), since: .zero, floor: .zero))
+        #expect(allows(ImportHints(), since: .zero, isForLog: true))
         #expect(allows(ImportHints(), since: .zero, term: Term(1)))
     }
 

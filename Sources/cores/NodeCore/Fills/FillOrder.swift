@@ -4,6 +4,10 @@ import KVBase
 import ReplicationCore
 
 public struct FillOrder: Sendable {
+    private static let resyncRetry = Nanoseconds.seconds(60)
+
+    /// A suspect replica asks for no fill before then.
+    public private(set) var resyncDue = Instant.origin
     /// Without one the copy is dormant, and the replica goes on with its old records.
     public private(set) var current: (lease: FillLease, leader: NodeID, heard: Instant)?
     /// Repetitions of that lease may still be on their way.
@@ -25,6 +29,16 @@ public struct FillOrder: Sendable {
 
     public mutating func finish(at position: LogPosition) {
         if let order = current.take() { finished = (order.lease.id, position) }
+    }
+
+    /// For a suspect replica whose copy does not fit. True if it is to return to the log for a while: its group commits
+    /// nothing without it, not even the deletes that would make room.
+    public mutating func postponeResync(applied: LogIndex, now: Instant) -> Bool {
+        guard let lease = current?.lease, !lease.hasMajority, applied >= lease.floor else {
+            return false
+        }
+        resyncDue = now + Self.resyncRetry
+        return true
     }
 
     public mutating func drop() { current = nil }

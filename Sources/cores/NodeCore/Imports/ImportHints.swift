@@ -1,10 +1,10 @@
-// Facts about imports that save work, and that the replicated state does not keep.
+// Facts about imports that the replicated state does not keep.
 
 import KVBase
 import ReplicationCore
 import ShardCore
 
-/// Gathered while applying the log, in memory only. After a restart or a snapshot the work is done in full.
+/// Gathered while applying the log, and stored with it from level 6 on. A snapshot does not carry them.
 public struct ImportHints: Sendable {
     private enum Hint: Hashable {
         /// The range was cleared at the activation, and no tombstone has been written since.
@@ -15,10 +15,80 @@ public struct ImportHints: Sendable {
         case importedThrough(Sequencer)
     }
 
-    /// For look-up only.
+    private enum Tag: UInt8 {
+        case wholeThrough = 0
+        case importedThrough = 1
+        case sourceRevived = 2
+    }
+
+    /// Sorted before it is walked.
     private var hints: [ShardID: Hint] = [:]
+    /// Incomplete copies for which `sourceRevived` was applied.
+    private var revived: [ShardID] = []
+    private var isStored = false
 
     public init() {}
+
+    // MARK: Storage
+
+    /// Level 6 is in force.
+    public mutating func startStoring() { isStored = true }
+
+    /// Changes only with the group's state. So it leaves out `noTombstones`, which any write can end.
+    public var stored: Bytes {
+        guard isStored else { return [] }
+        var writer = ByteWriter()
+        func write(_ id: ShardID, _ tag: Tag, _ floor: Sequencer) {
+            writer.write(id)
+            writer.write(tag.rawValue)
+            writer.write(floor)
+        }
+        for id in hints.filter({ $0.value != .noTombstones }).keys.sorted() {
+            if case .wholeThrough(let floor) = hints[id] { write(id, .wholeThrough, floor) }
+            if case .importedThrough(let floor) = hints[id] { write(id, .importedThrough, floor) }
+        }
+        for id in revived { write(id, .sourceRevived, .zero) }
+        return writer.take()
+    }
+
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        isStored = true
+        while !reader.isAtEnd {
+            let id: ShardID = try reader.read()
+            let (tag, floor) = (try reader.readUInt8(), try reader.readSequencer())
+            switch Tag(rawValue: tag) {
+            case .wholeThrough: hints[id] = .wholeThrough(floor)
+            case .importedThrough: hints[id] = .importedThrough(floor)
+            case .sourceRevived: revived.append(id)
+            case nil: throw DatabaseError(.malformed, "unknown import hint \(tag)")
+            }
+        }
+    }
+
+    // MARK: Revived sources
+
+    public func hasRevivedSource(_ id: ShardID) -> Bool { revived.contains(id) }
+
+    /// Takes each applied command in order. Returns whether it completes a copy from a revived source.
+    public mutating func trackRevival(_ command: LogCommand, effect: CommandEffect) -> Bool {
+        let id = command.shardID
+        var isComplete = false
+        switch command {
+        case .sourceRevived where !hasRevivedSource(id):
+            revived.append(id)
+            startStoring()
+        case .shard(.advance(_, _, _, let end)): isComplete = end == nil
+        case .ingested(let range): isComplete = range.to == .end
+        default: break
+        }
+        // A fence keeps the mark, because the records count again if the move is reversed twice.
+        guard hasRevivedSource(id), isComplete || effect.garbage != nil || effect.finished != nil
+        else { return false }
+        revived.removeAll { $0 == id }
+        return isComplete
+    }
+
+    // MARK: Work that can be left out
 
     /// A command has turned the shard `before` into `after`.
     public mutating func didChange(_ id: ShardID, from before: OwnedShard?, to after: OwnedShard?) {

@@ -17,13 +17,12 @@ public struct SliceQuery: Hashable, Sendable {
     /// Unless zero, only a former owner that was fenced with this floor may answer. One that was revived and fenced
     /// again may have other records, and all slices of a range must be equal.
     public var floor: Sequencer
-
     /// The leader logs the answer, so it need not equal any other.
-    public var isForLog: Bool { floor == .zero }
+    public var isForLog: Bool
 
     public init(
         shard: ShardID, epoch: Epoch, from: Bytes, to: CopyPosition, since: Sequencer = .zero,
-        loggedIn: Term = .none, floor: Sequencer = .zero
+        loggedIn: Term = .none, floor: Sequencer = .zero, isForLog: Bool = false
     ) {
         self.shard = shard
         self.epoch = epoch
@@ -32,6 +31,7 @@ public struct SliceQuery: Hashable, Sendable {
         self.since = since
         self.loggedIn = loggedIn
         self.floor = floor
+        self.isForLog = isForLog
     }
 
     public func encoded() -> Bytes {
@@ -43,6 +43,7 @@ public struct SliceQuery: Hashable, Sendable {
         writer.write(since)
         writer.write(loggedIn)
         writer.write(floor)
+        writer.write(isForLog)
         return writer.take()
     }
 
@@ -51,7 +52,8 @@ public struct SliceQuery: Hashable, Sendable {
             SliceQuery(
                 shard: try reader.read(), epoch: try reader.read(), from: try reader.readBytes(),
                 to: CopyPosition(try reader.readOptionalBytes()), since: try reader.readSequencer(),
-                loggedIn: try reader.read(), floor: try reader.readSequencer())
+                loggedIn: try reader.read(), floor: try reader.readSequencer(),
+                isForLog: try reader.readBool())
         }
     }
 }

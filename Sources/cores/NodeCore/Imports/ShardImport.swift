@@ -95,6 +95,8 @@ public struct ShardImport<Block: Sendable>: Sendable {
     private var isExhausted = false
     /// The leader alone pulls the remainder, and logs it whatever its size.
     private var logsRemainder = false
+    /// Until then even pulls for the log name the floor, so that no revival goes unnoticed.
+    private var isSourceRevived = false
     private var isPulling = false
     private var isIngesting = false
     private var isProposing = false
@@ -150,6 +152,8 @@ public struct ShardImport<Block: Sendable>: Sendable {
         isExhausted = true
         pipeline.close()
     }
+
+    public mutating func didSeeRevivedSource() { isSourceRevived = true }
 
     public mutating func didCheckpoint() { checkpoint = .done }
 
@@ -257,7 +261,8 @@ public struct ShardImport<Block: Sendable>: Sendable {
                 SliceQuery(
                     shard: shard, epoch: epoch, from: from, to: end,
                     since: logsRemainder ? .zero : since, loggedIn: term,
-                    floor: logsRemainder ? .zero : floor)))
+                    floor: logsRemainder && isSourceRevived ? .zero : floor, isForLog: logsRemainder
+                )))
     }
 
     private mutating func write(_ context: ImportContext, _ actions: inout [Action]) {

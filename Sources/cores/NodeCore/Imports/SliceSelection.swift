@@ -31,7 +31,7 @@ public struct SliceSelection: Sendable {
         let from = CopyPosition(query.from)
         switch held.phase {
         case .fenced(_, let floor, let isWhole) where held.shard.epoch.next() == query.epoch:
-            guard query.isForLog || query.floor == floor else {
+            guard query.floor == .zero || query.floor == floor else {
                 throw DatabaseError(.staleEpoch, "shard \(query.shard) was fenced again")
             }
             // The importer of a whole shard starts empty, so there is nothing to delete.

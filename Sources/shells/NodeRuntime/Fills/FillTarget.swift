@@ -37,6 +37,7 @@ final class FillTarget {
 
     var isIdle: Bool { copy == nil && order.current == nil }
     var orderedIn: Term? { order.current?.lease.term }
+    var resyncDue: Instant { order.resyncDue }
     var store: StoreID? { copy?.store }
 
     /// Also for a copy that an earlier process left.
@@ -90,6 +91,13 @@ final class FillTarget {
         if copy == nil { begin(into: replica.disk.allocateStore(), from: FillProgress()) }
         guard case .copying = phase, let copy else { return }
         space.review(lease, for: copy)
+        let applied = replica.store.state.applied
+        if replica.store.isSuspect, space.shortage != nil,
+            order.postponeResync(applied: applied.index, now: replica.node.now)
+        {
+            finish(at: applied)
+            return discard(because: "it does not fit, and the group needs this replica to commit")
+        }
         if !hasLoggedStart, allowance != nil {
             hasLoggedStart = true
             replica.node.log.notice(

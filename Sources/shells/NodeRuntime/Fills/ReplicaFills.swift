@@ -161,7 +161,7 @@ final class ReplicaFills: TransferParty {
         target.tick(now)
         source.tick(now)
         resync.tick()
-        if replica.store.isSuspect, !replica.isLeader {
+        if replica.store.isSuspect, !replica.isLeader, now >= target.resyncDue {
             send(.resync, about: replica.id, to: replica.nodeOf(replica.core.leader))
         }
         if isIdle { timer.take()?.cancel() }

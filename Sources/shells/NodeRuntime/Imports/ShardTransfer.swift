@@ -98,6 +98,7 @@ final class ShardTransfer {
 
     private func didPull(_ pulled: ShardBlocks?) {
         guard let pulled else {
+            if sawRevivedSource { core.didSeeRevivedSource() }
             if puller.sources.refuseSlices(at: replica.node.now) { core.didExhaustSources() }
             return core.didFailToPull(retryAt: replica.node.now + Self.pullRetry)
         }
@@ -121,6 +122,13 @@ final class ShardTransfer {
     private func propose(_ blocks: [RecordBlock], _ command: LogCommand, _ summary: SliceSummary) {
         do throws(DatabaseError) {
             let bytes = try command.encoded(for: replica.group, at: replica.node.level)
+            if sawRevivedSource, !replica.store.contents.importHints.hasRevivedSource(core.shard) {
+                let mark = try LogCommand.sourceRevived(core.shard, core.epoch)
+                    .encoded(for: replica.group, at: replica.node.level)
+                try mark.withRawBytes { (mark) throws(DatabaseError) in
+                    try replica.enqueue(mark, keyHash: nil, waiter: .noOne)
+                }
+            }
             for block in blocks {
                 for record in try ShardBlocks.records(of: block) {
                     try replica.enqueueImport(record, owned)

@@ -82,7 +82,11 @@ final class ShardTransfers: TransferParty {
     func willCommit(_ state: GroupState) {
         let changes = replica.store.changes
         var isSuspect = changes.contents.isSuspect
+        if replica.node.level >= .sixth { changes.contents.importHints.startStoring() }
         for applied in changes.commands {
+            if changes.contents.importHints.trackRevival(applied.command, effect: applied.effect) {
+                isSuspect = true
+            }
             // Nothing is ingested below level 6.
             if case .shard = applied.command, replica.node.level < .sixth { continue }
             isSuspect =
@@ -94,6 +98,7 @@ final class ShardTransfers: TransferParty {
             if let cursor { transfer.settleProposal(cursor: cursor) }
             transfer.cancel()
             transfers[shard] = nil
+            // A leader that had all slices before the revival logs no `sourceRevived`.
             // Nobody serves a fenced copy unless it is adopted, and a dropped one is gone.
             if cursor != nil, transfer.sawRevivedSource { isSuspect = true }
         }

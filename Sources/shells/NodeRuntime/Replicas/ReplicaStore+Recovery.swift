@@ -35,6 +35,11 @@ extension ReplicaStore {
                 try reader.readRanges()
             }
         }
+        if let hints = try engine.value(of: StorageLayout.importHintsKey(id)) {
+            contents.importHints = try ByteReader.decode(hints) { (reader) throws(DatabaseError) in
+                try ImportHints(from: &reader)
+            }
+        }
         contents.isSuspect = try engine.value(of: StorageLayout.suspectKey(id)) != nil
         self.init(
             group, replica, contents, in: engine, engineKind, changes: changes,

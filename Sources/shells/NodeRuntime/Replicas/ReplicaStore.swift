@@ -131,6 +131,12 @@ final class ReplicaStore {
             } else if contents.isSuspect {
                 changes.batch.delete(StorageLayout.suspectKey(next.id))
             }
+            let hints = next.importHints.stored
+            if !hints.isEmpty {
+                changes.batch.put(StorageLayout.importHintsKey(next.id), hints)
+            } else if !contents.importHints.stored.isEmpty {
+                changes.batch.delete(StorageLayout.importHintsKey(next.id))
+            }
         } else if changes.movedCursor {
             put(StorageLayout.cursorsKey(next.id)) { next.state.encodeCursors(into: &$0) }
         }
