@@ -74,6 +74,13 @@ public struct IngestedRange: Hashable, Sendable {
         applied >= basis && state.shards.importing(shard, epoch)?.cursor ?? .end == .end
     }
 
+    /// Whether a follower with `state` has the records, or needs none. `running`: its import of the shard.
+    public func mayBeAppended<Block>(in state: GroupState, _ running: ShardImport<Block>?) -> Bool {
+        if isObsolete(in: state, applied: state.applied.index) { return true }
+        guard let cursor = state.shards.importing(shard, epoch)?.cursor else { return false }
+        return running?.covers(self, cursor: cursor) ?? (to <= cursor)
+    }
+
     func encode(into writer: inout ByteWriter) {
         writer.write(shard)
         writer.write(epoch)

@@ -67,12 +67,7 @@ final class ShardTransfers: TransferParty {
     private func isIngested(_ range: IngestedRange) -> Bool {
         // The log may outlive the store that is being replaced.
         guard !replica.isInstallingSnapshot, store == replica.store.id else { return false }
-        let state = replica.store.state
-        if range.isObsolete(in: state, applied: state.applied.index) { return true }
-        guard let cursor = state.shards.importing(range.shard, range.epoch)?.cursor else {
-            return false
-        }
-        return transfers[range.shard]?.core.covers(range, cursor: cursor) ?? (range.to <= cursor)
+        return range.mayBeAppended(in: replica.store.state, transfers[range.shard]?.core)
     }
 
     // MARK: The replica
