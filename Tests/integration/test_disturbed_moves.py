@@ -179,10 +179,11 @@ def test_a_source_is_revived_without_its_fence(cluster, command, step):
 @with_cluster("--nodes", "6", "--spares", "0", "--groups", "1",
               environment=SLOW | {"KVCONTROLLERD_NODE_DOWN_AFTER": "2s"})
 @pytest.mark.real_timers
-@pytest.mark.parametrize("absent", [False, True], ids=["restarted", "absent"])
-def test_replicas_end_equal_if_one_had_copied_what_the_source_lost(cluster, absent):
+@pytest.mark.parametrize(("fault", "engine"), [("restarted", "lsm"), ("absent", "lsm"), ("kills", "lsm"), ("kills", "btree")])
+def test_replicas_end_equal_if_one_had_copied_what_the_source_lost(cluster, fault, engine):
+    absent = fault == "absent"
     succeed(cluster, "config", "set", "repair", "off")
-    succeed(cluster, "table", "create", "table")
+    succeed(cluster, "table", "create", "table", "--engine", engine)
     old = write(cluster, 8 * MIB)
     cluster.wait_until_equal()
     survivor, *lost = members(cluster, shards(cluster)[0]["group"])
@@ -204,11 +205,17 @@ def test_replicas_end_equal_if_one_had_copied_what_the_source_lost(cluster, abse
     if absent:
         wait_for(lambda: shown(cluster, operation)["step"] != "copying", 60, "the end of the copy")
         cluster.kvctl("playground", "start", ahead, "--timeout", "1s")
+    if fault == "kills":
+        for event in ("the rest of a shard is copied through the log", "receiving a snapshot"):
+            wait_for(lambda event=event: any(logged(cluster, node, event) for node in [ahead, *behind]), 60, event)
+            cluster.kill(ahead, *behind)
+            for node in [ahead, *behind]:
+                cluster.kvctl("playground", "start", node, "--timeout", "1s")
     client, counts = cluster.redis(timeout=60), []
 
     def has_stopped():
-        # One case has writes during the resync, the other an idle log.
-        if not absent:
+        # One case has writes during the resync, the others an idle log.
+        if fault == "restarted":
             counts.extend(client.hincrby("table", "count") for _ in range(50))
         entry = shown(cluster, operation)
         return entry if entry["finished"] or entry["paused"] else None
