@@ -163,8 +163,11 @@ final class TransferHandle: @unchecked Sendable {
             codes += [
                 rk_curl_set_blob(handle, CURLOPT_CAINFO_BLOB, pem, pem.count),
                 rk_curl_set_text(handle, CURLOPT_CAINFO, nil),
-                rk_curl_set_text(handle, CURLOPT_CAPATH, nil),
             ]
+        }
+        if security.authorityFile != nil || security.authorities != nil {
+            // libcurl would trust the system's CA directory as well.
+            codes.append(rk_curl_set_text(handle, CURLOPT_CAPATH, nil))
         }
         return codes
     }
