@@ -1,7 +1,6 @@
 // Estimates the bytes that requests in flight will still cost a quota.
 
 import KVBase
-import ShardCore
 
 /// Requests expire, so one that is never answered, as when its client disconnects, cannot hold its reservation.
 struct ExpectedResponses: Sendable {
@@ -13,10 +12,10 @@ struct ExpectedResponses: Sendable {
 
     var bytes: UInt64 { UInt64(clamping: UInt128(recent + older) * UInt128(bytesEach)) }
 
-    mutating func didSend(_ cost: QuotaAmounts) {
-        recent += cost.requests
+    mutating func didSend(bytes: UInt64) {
+        recent += 1
         // What is written may be read next.
-        bytesEach = max(bytesEach, cost.bytes)
+        bytesEach = max(bytesEach, bytes)
     }
 
     mutating func didReceive(bytes: UInt64) {

@@ -3,8 +3,23 @@
 import KVBase
 import ShardCore
 
+public enum QuotaCharge: Hashable, Sendable {
+    /// It also reserves bytes for its response.
+    case request(bytes: Int)
+    /// A key after the first of a multi-key request. It counts as a request, but has no response of its own.
+    case additionalKey
+    case response(bytes: Int)
+}
+
 /// Shares do not expire: without a controller, the last ones still apply.
 public struct QuotaLimiter: Sendable {
+    public enum Admission: Equatable, Sendable {
+        case run
+        /// Ask again once the connection has all its earlier replies.
+        case delay
+        case refuse(DatabaseError)
+    }
+
     /// Totals since the router learned of the quota.
     public struct Statistics: Sendable {
         public var share: QuotaShare
@@ -35,11 +50,29 @@ public struct QuotaLimiter: Sendable {
             requests.refill(now: now)
             bytes.refill(now: now)
         }
+
+        mutating func charge(_ charge: QuotaCharge, now: Instant) {
+            let cost: QuotaAmounts
+            switch charge {
+            case .request(let count):
+                cost = QuotaAmounts(requests: 1, bytes: UInt64(count))
+                expected.didSend(bytes: cost.bytes)
+            case .additionalKey: cost = QuotaAmounts(requests: 1)
+            case .response(let count):
+                cost = QuotaAmounts(bytes: UInt64(count))
+                expected.didReceive(bytes: cost.bytes)
+            }
+            used.requests += cost.requests
+            used.bytes += cost.bytes
+            requests.charge(cost.requests, now: now)
+            bytes.charge(cost.bytes, now: now)
+        }
     }
 
     private var entries: [Entry] = []
-    /// Indexes into `entries`. For look-up only.
-    private var indexes: [QuotaSubject: Int] = [:]
+    /// Indexes into `entries`, for look-up only. One for each kind, so that a kind without quotas costs no hashing.
+    private var users: [String: Int] = [:]
+    private var tables: [String: Int] = [:]
     private var reportedAt = Instant.origin
     public private(set) var hasQuotas = false
     /// While false, no subject is refused or fully reserved, and callers need not inspect commands.
@@ -51,7 +84,13 @@ public struct QuotaLimiter: Sendable {
     public mutating func apply(_ shares: [QuotaShare], now: Instant) {
         if !hasQuotas { reportedAt = now }
         entries = shares.map { entry(for: $0, now: now) }
-        indexes = Dictionary(zip(entries.map(\.subject), 0...), uniquingKeysWith: { $1 })
+        (users, tables) = ([:], [:])
+        for (index, entry) in entries.enumerated() {
+            switch entry.subject.kind {
+            case .user: users[entry.subject.name] = index
+            case .table: tables[entry.subject.name] = index
+            }
+        }
         hasQuotas = !entries.isEmpty
         mayRestrict = entries.contains(where: \.mayRestrict)
     }
@@ -61,7 +100,7 @@ public struct QuotaLimiter: Sendable {
         func full(_ resource: QuotaResource) -> QuotaBucket {
             QuotaBucket(limit: quota.limits[resource], parts: share.parts[resource], now: now)
         }
-        guard let index = indexes[quota.subject] else {
+        guard let index = index(of: quota.subject) else {
             return Entry(subject: quota.subject, requests: full(.requests), bytes: full(.bytes))
         }
         var entry = entries[index]
@@ -75,12 +114,27 @@ public struct QuotaLimiter: Sendable {
         return entry
     }
 
-    /// The error for a command of `subject`, counted as refused; nil if the command may run.
-    public mutating func refusal(for subject: QuotaSubject, now: Instant) -> DatabaseError? {
-        guard let index = indexes[subject], entries[index].isExhausted else { return nil }
-        entries[index].refill(now: now)
+    private func index(of subject: QuotaSubject) -> Int? {
+        subject.kind == .user ? users[subject.name] : tables[subject.name]
+    }
+
+    /// Reservations are estimates, so they delay a command but never refuse it. A connection waits only for its own
+    /// replies, so a stalled shard cannot block other clients.
+    public mutating func admit(_ scope: QuotaScope, hasPendingReplies: Bool, now: Instant)
+        -> Admission
+    {
+        var admission = Admission.run
+        for subject in scope.subjects {
+            guard let index = index(of: subject) else { continue }
+            entries[index].refill(now: now)
+            if entries[index].isExhausted { return .refuse(countRefusal(at: index)) }
+            if hasPendingReplies, entries[index].isFullyReserved { admission = .delay }
+        }
+        return admission
+    }
+
+    private mutating func countRefusal(at index: Int) -> DatabaseError {
         let entry = entries[index]
-        guard entry.isExhausted else { return nil }
         let resource: QuotaResource = entry.requests.delay >= entry.bytes.delay ? .requests : .bytes
         entries[index].refused[resource] += 1
         let (limit, delay) = (entry[resource].limit, entry[resource].delay)
@@ -88,30 +142,20 @@ public struct QuotaLimiter: Sendable {
         // Clients, kvctl among them, recognize the first two words.
         return DatabaseError(
             .overloaded,
-            "quota exceeded: \(subject) is limited to \(limit) "
+            "quota exceeded: \(entry.subject) is limited to \(limit) "
                 + "\(unit)/s; retry in \(delay.millisecondsRoundedUp) ms")
     }
 
-    /// Whether the responses in flight are expected to use up the subject's bytes. This is an estimate, so it
-    /// justifies delaying a command, but never refusing one.
-    public mutating func isFullyReserved(_ subject: QuotaSubject, now: Instant) -> Bool {
-        guard let index = indexes[subject] else { return false }
-        entries[index].refill(now: now)
-        return entries[index].isFullyReserved
+    /// `table` is nil if it has been dropped.
+    public mutating func charge(_ charge: QuotaCharge, user: String, table: String?, now: Instant) {
+        if let index = users[user] { self.charge(charge, at: index, now: now) }
+        if let table, let index = tables[table] {
+            self.charge(charge, at: index, now: now)
+        }
     }
 
-    /// Charges a request, which reserves bytes for its response, or a response if `cost.requests` is 0.
-    public mutating func charge(_ cost: QuotaAmounts, to subject: QuotaSubject, now: Instant) {
-        guard let index = indexes[subject] else { return }
-        entries[index].used.requests += cost.requests
-        entries[index].used.bytes += cost.bytes
-        entries[index].requests.charge(cost.requests, now: now)
-        entries[index].bytes.charge(cost.bytes, now: now)
-        if cost.requests > 0 {
-            entries[index].expected.didSend(cost)
-        } else {
-            entries[index].expected.didReceive(bytes: cost.bytes)
-        }
+    private mutating func charge(_ charge: QuotaCharge, at index: Int, now: Instant) {
+        entries[index].charge(charge, now: now)
         if entries[index].mayRestrict { mayRestrict = true }
     }
 

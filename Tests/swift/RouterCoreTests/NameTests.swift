@@ -20,7 +20,7 @@ import ValueCore
         return ListedRecord(key: Bytes(name.utf8), value: writer.bytes, sequencer: .zero)
     }
 
-    private func map(_ names: [String]) -> ClusterMap {
+    func map(_ names: [String]) -> ClusterMap {
         var changes: [MapChange] = []
         for (place, name) in names.enumerated() {
             let id = UInt32(place + 1)

@@ -9,6 +9,7 @@ private let shop = QuotaSubject(.user, "shop")
 
 private final class LimitedRouter {
     var limiter = QuotaLimiter()
+    private let map = ClusterMap()
     var now = Instant.origin
 
     func set(
@@ -25,8 +26,8 @@ private final class LimitedRouter {
     func offer(_ count: Int, bytes: UInt64 = 10, after milliseconds: UInt64 = 0) -> Int {
         now = now + .milliseconds(milliseconds)
         return (0..<count).count { _ in
-            if limiter.mayRestrict, limiter.refusal(for: shop, now: now) != nil { return false }
-            limiter.charge(QuotaAmounts(requests: 1, bytes: bytes), to: shop, now: now)
+            if limiter.mayRestrict, refusal() != nil { return false }
+            charge(.request(bytes: Int(bytes)))
             return true
         }
     }
@@ -34,23 +35,34 @@ private final class LimitedRouter {
     /// Sends up to `count` reads, until one has to wait. Returns how many were sent.
     func pipeline(_ count: Int) -> Int {
         (0..<count).count { _ in
-            if limiter.mayRestrict, limiter.isFullyReserved(shop, now: now) { return false }
-            limiter.charge(QuotaAmounts(requests: 1), to: shop, now: now)
+            if limiter.mayRestrict, admit() == .delay { return false }
+            charge(.request(bytes: 0))
             return true
         }
     }
 
-    func respond(bytes: UInt64) { limiter.charge(QuotaAmounts(bytes: bytes), to: shop, now: now) }
+    func respond(bytes: UInt64) { charge(.response(bytes: Int(bytes))) }
 
     func read(_ count: Int, bytes: UInt64) {
         for _ in 0..<count {
-            limiter.charge(QuotaAmounts(requests: 1), to: shop, now: now)
+            charge(.request(bytes: 0))
             respond(bytes: bytes)
         }
     }
 
-    func refusal(_ subject: QuotaSubject = shop) -> DatabaseError? {
-        limiter.refusal(for: subject, now: now)
+    func charge(_ charge: QuotaCharge) {
+        limiter.charge(charge, user: "shop", table: nil, now: now)
+    }
+
+    /// A command on a table that has the limited user's name.
+    func admit(user: String = "shop", hasPendingReplies: Bool = true) -> QuotaLimiter.Admission {
+        var scope = QuotaScope(user: user)
+        Bytes("shop".utf8).withUnsafeBytes { scope.add(keys: [$0], in: map) }
+        return limiter.admit(scope, hasPendingReplies: hasPendingReplies, now: now)
+    }
+
+    func refusal() -> DatabaseError? {
+        if case .refuse(let error) = admit() { error } else { nil }
     }
 
     func report() -> [QuotaUsage] { limiter.takeReport(now: now) }
@@ -62,7 +74,7 @@ private final class LimitedRouter {
     @Test func aBurstIsOneSecondOfTheShare() {
         router.set(requests: 100, parts: 250_000)
         #expect(router.offer(200, after: 60_000) == 25)
-        #expect(router.refusal(QuotaSubject(.table, "shop")) == nil)
+        #expect(router.admit(user: "other") == .run)
     }
 
     @Test(arguments: [(100, 1_000_000, 2_100), (1, 1_000_000, 21), (3, 100_000, 7)])
@@ -97,6 +109,7 @@ private final class LimitedRouter {
         router.set(bytes: 100_000)
         #expect(router.pipeline(64) == 1)
         #expect(router.refusal() == nil)
+        #expect(router.admit(hasPendingReplies: false) == .run)
         router.respond(bytes: 0)
         router.read(1_000, bytes: 0)
         #expect(router.pipeline(64) == 64)
@@ -106,6 +119,26 @@ private final class LimitedRouter {
         for _ in 0..<9 { router.respond(bytes: 0) }
         #expect(router.offer(1, bytes: 30_000) == 1)
         #expect(router.pipeline(64) == 1)
+    }
+
+    @Test func oneResponseReleasesAllKeysOfARequest() {
+        router.set(bytes: 100_000)
+        for _ in 0..<9 { router.charge(.additionalKey) }
+        router.read(1, bytes: 50)
+        #expect(router.admit() == .run)
+        #expect(router.limiter.statistics.first?.used == QuotaAmounts(requests: 10, bytes: 50))
+    }
+
+    @Test func aRefusalByOneQuotaPrecedesADelayByAnother() {
+        let quotas = [
+            Quota(shop, .init(bytes: 100)), Quota(QuotaSubject(.table, "shop"), .init(requests: 1)),
+        ]
+        let whole = QuotaAmounts(requests: QuotaShare.whole, bytes: QuotaShare.whole)
+        router.limiter.apply(quotas.map { QuotaShare($0, parts: whole) }, now: router.now)
+        router.charge(.request(bytes: 1))
+        #expect(router.admit() == .delay)
+        router.limiter.charge(.request(bytes: 1), user: "other", table: "shop", now: router.now)
+        #expect(router.refusal()?.message.hasPrefix("quota exceeded: table shop") == true)
     }
 
     @Test func unansweredRequestsExpireUnderTraffic() {

@@ -39,7 +39,9 @@ extension ClientSession {
         kept.multiKey.append(queued)
         // Usage counts each key as a request. `submit` and `receive` count the first.
         for _ in keys.dropFirst() {
-            charge(plan.route!, isWrite: !isRead, 0, Destination(client, slot, 0))
+            charge(
+                plan.route!, isWrite: !isRead, 0, Destination(client, slot, 0),
+                isAdditionalKey: true)
         }
         usage.add(records: keys.count - 1)
         send(plan, for: queued)

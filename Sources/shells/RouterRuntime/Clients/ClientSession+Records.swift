@@ -304,7 +304,7 @@ extension ClientSession {
         }
         guard case nil = collecting else {
             if router.quotas.hasQuotas {
-                transaction!.charges.operations.append((route.table, key.count + value.count))
+                transaction!.charges.add(bytes: key.count + value.count, table: route.table)
             }
             collecting!.add(
                 code, flags: flags, expected: expected, route: route, key: key, value: value,

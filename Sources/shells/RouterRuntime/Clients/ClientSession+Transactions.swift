@@ -272,7 +272,7 @@ extension ClientSession {
         postpone(command, .working)
         let slot = openSlot(.exec)
         collecting = plan
-        transaction!.charges.operations = []
+        transaction!.charges.beginPlan()
         do throws(DatabaseError) {
             try queued.commands.withRawBytes { (bytes) throws(DatabaseError) in
                 var reader = CommandReader()
@@ -289,7 +289,11 @@ extension ClientSession {
         collecting = nil
         gathered = plan.destinations
         guard plan.route != nil else { return transactionDidEnd([]) }
-        if plan.obstacle == nil { chargeQuotasForTransaction() }
+        if plan.obstacle == nil {
+            for (charge, table) in transaction!.charges.takeRequests() {
+                chargeQuotas(charge, table: table)
+            }
+        }
         submit(plan, Destination(client, slot, 0))
     }
 
@@ -361,7 +365,8 @@ extension ClientSession {
 
     private func transactionDidEnd(_ answers: [OperationAnswer]) {
         let (slot, count, destinations) = (ring.head, transaction!.count, gathered)
-        chargeQuotas(forTransaction: answers)
+        let responses = transaction!.charges.responses(sizes: answers.lazy.map { $0.payload.count })
+        for (charge, table) in responses { chargeQuotas(charge, table: table) }
         forgetTransaction()
         gathered = []
         self.count(.other, nil, slot: slot)

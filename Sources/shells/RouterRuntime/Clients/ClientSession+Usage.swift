@@ -42,7 +42,8 @@ extension ClientSession {
 
     /// An operation of the slot goes there, with so many bytes.
     func charge(
-        _ route: ClusterMap.Route, isWrite: Bool, _ byteCount: Int, _ destination: Destination
+        _ route: ClusterMap.Route, isWrite: Bool, _ byteCount: Int, _ destination: Destination,
+        isAdditionalKey: Bool = false
     ) {
         if usage.table != route.table { use(route.table) }
         usage.add(operations: 1, received: byteCount)
@@ -50,20 +51,35 @@ extension ClientSession {
         router.meter.count(isWrite: isWrite, bytes: byteCount, of: shard, by: ticket)
         ring.note(route.table, shard, in: destination.slot)
         if router.quotas.hasQuotas {
-            chargeQuotas(requests: 1, bytes: byteCount, slot: destination.slot)
+            chargeQuotas(
+                isAdditionalKey ? .additionalKey : .request(bytes: byteCount),
+                slot: destination.slot)
         }
     }
 
     /// An answer to an operation of the slot has so many bytes.
     func charge(sent byteCount: Int, _ destination: Destination) {
         let table = ring.take(byteCount, in: destination.slot)
-        if router.quotas.hasQuotas { chargeQuotas(bytes: byteCount, slot: destination.slot) }
+        if router.quotas.hasQuotas {
+            chargeQuotas(.response(bytes: byteCount), slot: destination.slot)
+        }
         if usage.table != table { use(table) }
         guard case nil = walk else { return usage.add(sent: byteCount) }
         usage.add(records: 1, sent: byteCount)
         guard byteCount > 0 else { return }
         let (shard, ticket) = (ring[destination.slot].shard, validTicket())
         router.meter.add(bytes: byteCount, listed: 0, of: shard, by: ticket)
+    }
+
+    private func chargeQuotas(_ charge: QuotaCharge, slot: UInt32) {
+        // `TransactionCharges` has those of EXEC.
+        guard ring[slot].kind != CommandID.exec.rawValue else { return }
+        chargeQuotas(charge, table: ring[slot].table)
+    }
+
+    func chargeQuotas(_ charge: QuotaCharge, table: TableID) {
+        router.quotas.charge(
+            charge, user: userName, table: router.core.map.tables[table]?.name, now: router.now)
     }
 
     /// A page of a list has come from these shards. As nodes count it: a read of each, of which the first was counted when

@@ -164,8 +164,7 @@ final class ClientSession {
     private var stash = RESPWriter()
     /// A whole command, encoded, that is executed first when the session goes on.
     private(set) var deferred: Bytes = []
-    /// Quotas have yet to admit `deferred`.
-    var isAwaitingAdmission = false
+    private var quotaGate = QuotaGate()
     /// The table that it waited for last, and how often.
     private var awaitedTable: Bytes = []
     private var deferredAttempts = 0
@@ -262,6 +261,19 @@ final class ClientSession {
             mode = .congested
         }
         return mode == .open
+    }
+
+    private func passesQuotas(_ command: ParsedCommand) -> Bool {
+        switch quotaGate.admit(
+            command, in: transaction, of: account, hasPendingReplies: !ring.isEmpty, router: router)
+        {
+        case .run: return true
+        case .delay: postpone(command, .waitingForEarlier)
+        case .refuse(let error):
+            if transaction != nil { forgetTransaction() }
+            reply(error)
+        }
+        return false
     }
 
     /// Keeps the command for later. Nothing more is read until then.
@@ -487,8 +499,7 @@ final class ClientSession {
             if !deferred.isEmpty {
                 var again: Bytes = []
                 swap(&again, &deferred)
-                let isAdmitted = !isAwaitingAdmission
-                isAwaitingAdmission = false
+                let isAdmitted = quotaGate.resumeDeferred()
                 try again.withRawBytes { bytes throws(DatabaseError) in
                     var single = CommandReader()
                     try single.receive(bytes) { take($0, isAdmitted: isAdmitted) }

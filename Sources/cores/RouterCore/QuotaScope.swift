@@ -1,0 +1,35 @@
+// Which quotas apply to a command.
+
+import KVBase
+import ShardCore
+
+/// The user and the tables whose quotas a command, or all commands of a transaction, must pass.
+public struct QuotaScope: Sendable {
+    private let user: String
+    private var usesPlainKeys = false
+    /// Empty until a command is added.
+    public private(set) var subjects: [QuotaSubject] = []
+
+    public init(user: String) { self.user = user }
+
+    /// Adds a command that reads or writes records. One without `keys`, such as SCAN, reads plain keys.
+    public mutating func add(keys: [UnsafeRawBufferPointer], in map: borrowing ClusterMap) {
+        if subjects.isEmpty {
+            subjects.reserveCapacity(keys.count + 2)
+            subjects.append(QuotaSubject(.user, user))
+        }
+        if keys.isEmpty { addPlainKeys() }
+        for key in keys {
+            // Also without such a table: a write would recreate a dropped one.
+            if Limits.isValidTableName(key) {
+                subjects.append(QuotaSubject(.table, String(decoding: key, as: UTF8.self)))
+            }
+            if map.clientTable(named: key) == nil { addPlainKeys() }
+        }
+    }
+
+    private mutating func addPlainKeys() {
+        if !usesPlainKeys { subjects.append(QuotaSubject(.table, Table.ofNames)) }
+        usesPlainKeys = true
+    }
+}
