@@ -48,7 +48,7 @@ extension ControllerServer {
         let rise = self.rise
         metrics.level.set(Int64(rise.level.rawValue))
         markCopy()
-        refuseOlder(than: rise.admitted)
+        for session in sessions.values { session.connection.closeIfOlder(than: rise.admitted) }
         let now = loop.now
         levels.note(
             routers, keeping: controller?.upgradeWait ?? settings.core.upgradeAfter, now: now)
@@ -67,20 +67,6 @@ extension ControllerServer {
         guard !isStopping, rise.isFounding, rise.admitted > .first else { return }
         if rise != levels.founding.rise { levels.founding = (rise, loop.now) }
         if loop.now - levels.founding.since < Self.housekeepingInterval { lookAtLevels() }
-    }
-
-    /// Who said hello before it mattered.
-    private func refuseOlder(than level: Level) {
-        for session in sessions.values {
-            guard let peer = session.connection.peer, peer.role != .operatorTool,
-                peer.levels.highest < level.rawValue
-            else { continue }
-            session.connection.close(
-                DatabaseError(
-                    .refused,
-                    "\(peer.name) knows levels up to \(peer.levels.highest), and this cluster is at "
-                        + "level \(level.rawValue): install a newer version for it"))
-        }
     }
 
     /// Every daemon hears of a change at once, and this controller marks its copy of the metadata.

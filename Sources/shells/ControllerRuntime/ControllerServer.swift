@@ -387,6 +387,8 @@ final class ControllerServer: LoopService {
                 event: .controllerActs)
             for session in sessions.values { session.stands(standing) }
             if let state = controller?.security.state, state.number > 0 { tell(state) }
+            // Before routers that were waiting get their first map.
+            sendQuotaShares()
             startBackup()
             sayNotMoved()
         case .standBy(let holder):

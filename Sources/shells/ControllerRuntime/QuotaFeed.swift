@@ -38,7 +38,7 @@ struct QuotaFeed {
 
 extension ControllerServer {
     func sendQuotaShares() {
-        guard isActing, let quotas = controller?.quotas.stored else { return }
+        guard controller?.isActing == true, let quotas = controller?.quotas.stored else { return }
         let routers = sessions.values.filter { session in
             guard let peer = session.connection.peer else { return false }
             return peer.role == .router && peer.levels.highest >= Level.sixth.rawValue

@@ -233,6 +233,18 @@ public final class RPCConnection {
                 + "\(new.levels.lowest) or higher: install a newer version for \(old.name)")
     }
 
+    /// Disconnects a daemon that does not know `level`. The handshake checks only the level of its own time.
+    public func closeIfOlder(than level: Level) {
+        guard let peer, peer.role != .operatorTool, peer.levels.highest < level.rawValue else {
+            return
+        }
+        close(
+            DatabaseError(
+                .refused,
+                "\(peer.name) knows levels up to \(peer.levels.highest), and this cluster is at "
+                    + "level \(level.rawValue): install a newer version for it"))
+    }
+
     // MARK: Who speaks
 
     /// Asks again whether the other side may say what it said: what the process goes by has changed, or the other side

@@ -61,10 +61,17 @@ public struct QuotaAllocator: Sendable {
         let demands = routers.map { self.demands(of: $0, now: now) }
         let isProvisional = routers.map { !hasReport(from: $0) }
         var shares = [[QuotaShare]](repeating: [], count: routers.count)
+        // This runs whenever a router connects, so idle quotas share one result.
+        let inUse = Set(demands.lazy.flatMap(\.keys))
+        let equal = Self.divide(0, by: routers.map { _ in 0 })
         for quota in quotas {
-            let own = demands.map { $0[quota.subject] }
             func parts(of resource: QuotaResource) -> [UInt64] {
-                Self.divide(quota.limits[resource], by: own.map { $0?.wanted(resource) ?? 0 })
+                guard quota.limits[resource] > 0, inUse.contains(quota.subject) else {
+                    return equal
+                }
+                return Self.divide(
+                    quota.limits[resource],
+                    by: demands.map { $0[quota.subject]?.wanted(resource) ?? 0 })
             }
             let (requests, bytes) = (parts(of: .requests), parts(of: .bytes))
             for index in routers.indices {

@@ -3,6 +3,7 @@
 import EventLoop
 import KVBase
 import NodeCore
+import RPC
 import SystemdSupport
 import Threads
 import WireProtocol
@@ -45,6 +46,8 @@ extension NodeServer {
             cluster.levels.written(written)
             if level > before {
                 log.notice("the level rises", [LogField("level", level.rawValue)])
+                // An old router would go on serving from its last map, and enforce no quotas.
+                for session in sessions.all { session.connection.closeIfOlder(than: level) }
                 openCapture()
             }
             markDisks()

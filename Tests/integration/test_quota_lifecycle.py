@@ -1,0 +1,79 @@
+"""Quotas across an upgrade and a restore of the metadata."""
+
+import os
+import signal
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from conftest import BINARIES, wait_for
+from live_backup import copy_backup
+from test_quotas import LARGE, is_refused, kvctl, send
+from test_restore import restored  # noqa: F401
+from test_upgrade import CONTROLLERS, NODES, mixed  # noqa: F401
+
+pytestmark = pytest.mark.extended
+
+
+@pytest.mark.parametrize("released", ["0.3"], indirect=True)
+def test_no_old_router_serves_beside_a_quota(mixed):  # noqa: F811
+    cluster = mixed
+    new, old = cluster.redis().by_router
+    old.hset("t", "k", LARGE)
+    settings = cluster.json("config", "list")["settings"]
+
+    def refusal():
+        result = cluster.kvctl("quota", "set", "--table", "t", "--bytes", "10")
+        assert result.returncode != 0
+        return result.stderr
+
+    cluster.exchange(BINARIES, "router-1")
+    assert "quota.set" in refusal()
+    cluster.exchange(BINARIES, *CONTROLLERS, *NODES)
+    assert "quotas need level 6" in refusal()
+    assert "router-2" in cluster.kvctl("upgrade", "finish", "--yes").stderr
+    kvctl(cluster, "wait")
+    upgraded = {setting["name"]: setting for setting in cluster.json("config", "list")["settings"]}
+    for setting in settings:
+        assert upgraded[setting["name"]] | {"description": ""} == setting | {"description": ""}
+
+    # The old router misses the upgrade, but keeps its map and its connections to the nodes.
+    assert old.hget("t", "k") == LARGE
+    pid = cluster.pid("router-2")
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        cluster.kill(*CONTROLLERS)
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(cluster.start, CONTROLLERS))
+        wait_for(lambda: kvctl(cluster, "upgrade finish --yes"))
+        kvctl(cluster, "quota set --table t --bytes 10")
+        wait_for(lambda: is_refused(new, "HGET t k"))
+    finally:
+        os.kill(pid, signal.SIGCONT)
+    wait_for(lambda: isinstance(send(old, "HGET t k")[0], Exception), 15, "the old router to stop serving")
+    cluster.exchange(BINARIES, "router-2")
+    wait_for(lambda: is_refused(old, "HGET t k"))
+
+
+@pytest.mark.parametrize("verb", ["restore", "recover"])
+def test_a_running_router_follows_restored_metadata(restored, verb):  # noqa: F811
+    cluster = restored
+    cluster.wait_until_risen()
+    client = cluster.redis()
+    for table in ("early", "late"):
+        client.hset(table, "k", LARGE)
+    kvctl(cluster, "quota set --table early --bytes 10")
+    kvctl(cluster, "backup now")
+    backup = cluster.place.with_name("old")
+    copy_backup(cluster.place, backup)
+    kvctl(cluster, "quota remove --table early")
+    kvctl(cluster, "quota set --table late --bytes 10")
+    wait_for(lambda: is_refused(client, "HGET late k"))
+
+    cluster.lose_controllers("controller-1")
+    cluster.work(verb, *(["--from", backup] if verb == "restore" else []))
+    cluster.start("controller-1")
+    wait_for(lambda: client.hget("late", "k") == LARGE, what="the end of the lost quota")
+    expected = ["early"] if verb == "restore" else []
+    assert [quota["name"] for quota in cluster.json("quota", "list")["quotas"]] == expected
+    assert client.hget("early", "k") == LARGE
+    assert is_refused(client, "HGET early k") == bool(expected)
