@@ -29,7 +29,7 @@ public struct ClusterCopy: Hashable, Sendable {
         StoreKey.nominationPrefix, StoreKey.operationPrefix, StoreKey.retiredPrefix,
         StoreKey.formerPrefix, StoreKey.heldPrefix, StoreKey.decisionPrefix,
         StoreKey.settingPrefix, StoreKey.historyPrefix, StoreKey.coldPrefix,
-        StoreKey.weightPrefix, StoreKey.maintenancePrefix,
+        StoreKey.weightPrefix, StoreKey.maintenancePrefix, StoreKey.probationPrefix,
     ]
     private static let keys = [
         StoreKey.cluster, StoreKey.term, StoreKey.ids, StoreKey.restored, StoreKey.nextOperation,

@@ -128,6 +128,9 @@ public struct Controller: Sendable {
         for history in durable.histories { histories.set(history, for: history.shard) }
         rules.coldShards = ColdShardRule(stored: durable.cold)
         for (node, weight) in durable.weights { nodes.update(node) { $0.weight = weight } }
+        for (node, record) in durable.probations where settings.detectsGrayFailures {
+            nodes.update(node) { $0.probation = Probation(record, now: now) }
+        }
         for (node, _) in durable.maintenances {
             nodes.update(node) { $0.maintenanceEnd = .distantFuture }
         }

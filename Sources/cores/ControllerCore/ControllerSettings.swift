@@ -17,7 +17,7 @@ public struct ControllerSettings: Hashable, Sendable {
     public var nodeDownAfter: Nanoseconds = .seconds(5)
 
     /// A node whose event loop stood still for longer between two heartbeats is ill. A disk is ill
-    /// when its node says that it is slow.
+    /// when its node says that it is slow. Neither holds if the other nodes are slow too.
     public var loopDelayMax: Nanoseconds = .seconds(1)
     /// An ill node is well again after good reports for this long; longer after relapses.
     public var wellAfter: Nanoseconds = .seconds(10)

@@ -13,10 +13,13 @@ private final class GrayCluster {
     /// By node, in thousandths and in milliseconds.
     var stalled: [UInt32: UInt32] = [:]
     var logDelay: [UInt32: UInt64] = [:]
+    var loopDelay = Nanoseconds.zero
+    /// Nodes of 0.3 do not.
+    var reportsVitals = true
     /// The stall of whichever node leads.
     var leaderStall: UInt32 = 0
     private(set) var leaders: [UInt32] = [1]
-    private var silent: [UInt32] = []
+    var silent: [UInt32] = []
     private var restarts: [UInt32: UInt64] = [:]
     private var sequence: UInt64 = 1_000
 
@@ -39,8 +42,10 @@ private final class GrayCluster {
     }
     func elect(_ node: UInt32) { if leaders.last != node { leaders.append(node) } }
 
-    func run(seconds: Int) {
+    /// `prepare` gets the milliseconds since the call, before each round of heartbeats.
+    func run(seconds: Int, prepare: (Int) -> Void = { _ in }) {
         for beat in 0..<seconds * 5 {
+            prepare(beat * 200)
             bench.now = bench.now + .milliseconds(200)
             for node: UInt32 in 1...4 where !silent.contains(node) {
                 step(.heartbeat(connection(node), heartbeat(node, withLoad: beat % 5 == 4)))
@@ -65,13 +70,32 @@ private final class GrayCluster {
         run(seconds: 1)
         for node in nodes {
             restarts[node, default: 0] += 1
-            let registration = ControllerBench.registration(
-                "node-\(node)", node: NodeID(node), cluster: 0xC1,
-                incarnation: 1 + restarts[node, default: 0], isSpare: node == 4)
-            step(.register(connection(node), registration))
+            register(node)
         }
         silent = []
         run(seconds: 4)
+    }
+
+    func changeController() throws {
+        let rise = bench.controller.rise
+        bench.controller = try Controller(
+            settings: bench.controller.settings, snapshot: bench.store.snapshot, lease: LeaseID(2),
+            clusterCandidate: 0xC2, now: bench.now)
+        step(.start)
+        step(.clock(1_800_000_000_000))
+        for node: UInt32 in 1...4 { register(node) }
+        bench.controller.rise = rise
+        run(seconds: 3)
+    }
+
+    func request(_ request: OperationRequest) { step(.operationRequest(RequestID(1), request)) }
+
+    private func register(_ node: UInt32) {
+        var registration = ControllerBench.registration(
+            "node-\(node)", node: NodeID(node), cluster: 0xC1,
+            incarnation: 1 + restarts[node, default: 0], isSpare: node == 4)
+        registration.levels = .own()
+        step(.register(connection(node), registration))
     }
 
     private func connection(_ node: UInt32) -> ConnectionID {
@@ -94,15 +118,18 @@ private final class GrayCluster {
         let vitals = NodeVitals(
             cpu: leads ? 1_000 : 0, stalled: stalled[node] ?? (leads ? leaderStall : 0))
         let disk = DiskReport(
-            path: "/disk", state: .healthy, totalBytes: 1 << 40, freeBytes: 1 << 40, dataBytes: 0,
+            path: "/disk", state: logDelay[node, default: 0] > 500 ? .slow : .healthy,
+            totalBytes: 1 << 40, freeBytes: 1 << 40, dataBytes: 0,
             logDelay: .milliseconds(logDelay[node] ?? 2))
         let replica = ControllerBench.report(
             replica: node, leads: leads, term: term, last: (term, 10))
         return NodeHeartbeat(
             node: NodeID(node), incarnation: 1 + restarts[node, default: 0], sequence: sequence,
-            mapRevision: .none, loopDelay: .zero, disks: [disk],
+            mapRevision: .none, loopDelay: loopDelay, disks: [disk],
             replicas: node == 4 ? [] : [replica],
-            shards: [], load: withLoad ? LoadReport(groups: [], shards: [], vitals: vitals) : nil)
+            shards: [],
+            load: withLoad
+                ? LoadReport(groups: [], shards: [], vitals: reportsVitals ? vitals : nil) : nil)
     }
 }
 
@@ -205,7 +232,156 @@ private final class GrayCluster {
         #expect(cluster.replacement?.old.node == NodeID(1), cluster.log)
     }
 
+    // MARK: Stalls of the whole cluster
+
+    /// Each node starts a write within a second of the stall's beginning, and repeats its duration for up to a second.
+    @Test(arguments: [600, 1_200, 2_000, 3_000, 8_000])
+    func aStallOfAllDisksTriggersNothing(milliseconds length: Int) throws {
+        let cluster = try GrayCluster()
+        let before = cluster.decisions
+        var generator = SeededRandom(seed: UInt64(length))
+        for _ in 0..<8 {
+            let nodes = (1...4 as ClosedRange<UInt32>).map {
+                (
+                    id: $0, start: Int(generator.below(1_000)),
+                    end: length + Int(generator.below(1_000))
+                )
+            }
+            cluster.run(seconds: length / 1_000 + 9) { time in
+                for node in nodes {
+                    let delay = time < node.end ? min(time, length) - node.start : 0
+                    cluster.logDelay[node.id] = UInt64(max(2, delay))
+                }
+            }
+        }
+        #expect(cluster.leaders == [1] && cluster.decisions == before, cluster.log)
+    }
+
+    @Test(arguments: [false, true], [[1, 2, 3, 4], [4, 3, 2, 1]] as [[UInt32]])
+    func disksThatSlowDownAndRecoverInTurnTriggerNothing(isDetecting: Bool, order: [UInt32]) throws
+    {
+        let cluster = try GrayCluster(isDetecting: isDetecting)
+        func reported() throws -> [Bool] {
+            try cluster.node(1).slowDisks(patience: .seconds(30)).map(\.isIll)
+        }
+        cluster.run(seconds: 4) { cluster.logDelay[order[min(3, $0 / 600)]] = 550 }
+        #expect(try reported() == [])
+        cluster.run(seconds: 40)
+        #expect(try reported() == [false])
+        cluster.run(seconds: 10) { cluster.logDelay[order[min(3, $0 / 1_000)]] = nil }
+        #expect(cluster.leaders == [1] && !cluster.hasDecided("is ill"), cluster.log)
+        #expect(cluster.replacement == nil)
+    }
+
+    @Test func aPauseOfTheWholeHostIsNoIllness() throws {
+        let cluster = try GrayCluster()
+        cluster.bench.now = cluster.bench.now + .seconds(2)
+        cluster.run(seconds: 3) { cluster.loopDelay = $0 <= 200 ? .seconds(2) : .zero }
+        #expect(cluster.leaders == [1] && !cluster.hasDecided("is ill"), cluster.log)
+    }
+
+    @Test func aNewControllerDoesNotBlameTheFirstNodeThatReportsAStall() throws {
+        let cluster = try GrayCluster()
+        cluster.logDelay = [1: 3_000, 2: 3_000, 3: 3_000, 4: 3_000]
+        try cluster.changeController()
+        #expect(try cluster.node(1).isLive && !cluster.hasDecided("is ill"), cluster.log)
+    }
+
+    @Test(arguments: [false, true]) func oneSlowDiskLosesItsLeaders(reportsVitals: Bool) throws {
+        let cluster = try GrayCluster(isDetecting: false)
+        cluster.reportsVitals = reportsVitals
+        cluster.run(seconds: 3) { cluster.logDelay[1] = $0 % 600 == 400 ? 2 : 612 }
+        #expect(cluster.leaders == [1, 2], cluster.log)
+    }
+
+    @Test func aDiskThatStaysSlowAfterASharedStallLosesItsLeaders() throws {
+        let cluster = try GrayCluster(isDetecting: false)
+        cluster.logDelay = [1: 600, 2: 600, 3: 600]
+        cluster.run(seconds: 5)
+        #expect(cluster.leaders == [1], cluster.log)
+        cluster.logDelay = [1: 600]
+        cluster.run(seconds: 7)
+        #expect(cluster.leaders == [1, 2], cluster.log)
+    }
+
+    @Test func aHungDiskStandsOutAmongBusyOnes() throws {
+        let cluster = try GrayCluster(isDetecting: false)
+        cluster.run(seconds: 5) { cluster.logDelay = [1: UInt64($0), 2: 400, 3: 400] }
+        #expect(cluster.leaders == [1, 2], cluster.log)
+    }
+
+    // MARK: Slow nodes as the last choice
+
+    @Test(arguments: [[4], [1, 2, 3, 4]] as [[UInt32]], [nil, "node-4"] as [String?])
+    func anOperatorMayReplaceOntoASlowSpare(slow: [UInt32], named: String?) throws {
+        let cluster = try GrayCluster()
+        for node in slow { cluster.logDelay[node] = 600 }
+        cluster.run(seconds: 4)
+        #expect(try cluster.node(4).isIll == (slow == [4]))
+        cluster.request(.replace(node: "node-1", group: GroupID(1), with: named))
+        #expect(cluster.replacement?.new.node == NodeID(4), cluster.log)
+    }
+
+    @Test func repairUsesAnIllSpareForALostReplicaButNotForASlowOne() throws {
+        let cluster = try GrayCluster()
+        cluster.request(.configure(name: "repair.lost.max", value: "100"))
+        cluster.logDelay = [3: 600, 4: 600]
+        cluster.run(seconds: 40)
+        #expect(
+            cluster.replacement == nil && cluster.hasDecided("skipped node-4: is ill"), cluster.log)
+        cluster.silent = [3]
+        cluster.run(seconds: 15)
+        #expect(cluster.replacement?.new.node == NodeID(4), cluster.log)
+    }
+
+    @Test func anIllNodeJoinsANewGroupLastAndAnIllSpareStaysReserved() throws {
+        let cluster = try GrayCluster()
+        cluster.logDelay = [1: 600, 4: 600]
+        cluster.run(seconds: 4)
+        func form(isOptional: Bool) -> [UInt32] {
+            var places = cluster.bench.controller.places(now: cluster.bench.now)
+            return places.form(
+                count: 4, sparesKept: 1, room: .beyondReserve, isOptional: isOptional
+            ).map(\.node.rawValue)
+        }
+        #expect(form(isOptional: true) == [2, 3])
+        #expect(form(isOptional: false) == [2, 3, 1])
+    }
+
+    @Test func maintenanceMovesLeadersInASlowCluster() throws {
+        let cluster = try GrayCluster()
+        cluster.logDelay = [1: 600, 2: 600, 3: 600]
+        cluster.run(seconds: 4)
+        cluster.request(.maintenance(node: "node-1", for: .seconds(60)))
+        cluster.run(seconds: 3)
+        #expect(cluster.leaders == [1, 2], cluster.log)
+    }
+
     // MARK: Probation
+
+    @Test func probationGrowsAcrossChangesOfController() throws {
+        let cluster = try GrayCluster()
+        cluster.bench.controller.rise = LevelRise(level: .sixth)
+        for crashes in 1...5 {
+            cluster.restart([3])
+            try cluster.changeController()
+            #expect(try cluster.node(3).probation.isActive == (crashes > 1), cluster.log)
+        }
+        #expect(cluster.hasDecided("on probation for 8m, after 5 crashes"), cluster.log)
+        #expect(try cluster.node(3).probation.isReplacementDue)
+        cluster.run(seconds: 10)
+        #expect(cluster.replacement?.old.node == NodeID(3), cluster.log)
+        cluster.request(.endProbation(node: "node-3"))
+        #expect(cluster.bench.store.durable.probations.isEmpty)
+    }
+
+    @Test func probationIsNotStoredWhileARollbackIsPossible() throws {
+        let cluster = try GrayCluster()
+        cluster.bench.controller.rise = LevelRise(level: .fifth)
+        for _ in 0..<2 { cluster.restart([3]) }
+        #expect(try cluster.node(3).probation.isActive)
+        #expect(cluster.bench.store.durable.probations.isEmpty)
+    }
 
     @Test func aCrashLoopLeadsToAGrowingProbationAndThenToReplacement() throws {
         let cluster = try GrayCluster()

@@ -16,7 +16,8 @@ import Testing
             logDelay: log)
     }
 
-    private static let slow = disk(.slow, log: .milliseconds(612))
+    /// Long enough to need no confirmation. `GrayFailureTests` covers shorter delays.
+    private static let slow = disk(.slow, log: .milliseconds(1_612))
 
     /// Heartbeats of all three nodes; node 1 leads unless `leader` says otherwise.
     @discardableResult
@@ -52,7 +53,7 @@ import Testing
         #expect(bench.controller.nodes[NodeID(1)]?.isLive == true)
         let texts = bench.store.durable.decisions.map(\.text)
         #expect(
-            texts.contains { $0.contains("is ill: its disk /disk takes 612 ms for a write") })
+            texts.contains { $0.contains("is ill: its disk /disk takes 1612 ms for a write") })
         #expect(texts.contains { $0.contains("moves the leaders of groups 1 off node-1") })
     }
 

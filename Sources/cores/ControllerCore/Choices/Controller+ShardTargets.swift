@@ -198,7 +198,8 @@ extension Controller {
                     avoided: kept))
             guard let place else {
                 if only == .none {
-                    return try placesOfNewGroup(for: table, bytes: bytes, in: places)
+                    return try placesOfNewGroup(
+                        for: table, bytes: bytes, isOptional: true, in: places)
                 }
                 throw DatabaseError(
                     .refused,
@@ -213,14 +214,17 @@ extension Controller {
     /// Nodes and disks for a group formed for a shard: nodes that are not spares, and spares as far
     /// as enough of them are left.
     private func placesOfNewGroup(
-        for table: Table, bytes: UInt64, in places: ReplicaPlaces
+        for table: Table, bytes: UInt64, isOptional: Bool = false, in places: ReplicaPlaces
     ) throws(DatabaseError) -> [Placement] {
         let count = Int(table.replicas)
         let spares = places.spares.count
-        let kept = min(spares, Int(runtime[.sparesReserved]))
+        let reserved = Int(runtime[.sparesReserved])
+        let kept = min(spares, reserved)
         func form(_ room: ReplicaPlaces.Room) -> [Placement] {
             var places = places
-            return places.form(count: count, bytes: bytes, sparesKept: kept, room: room)
+            return places.form(
+                count: count, bytes: bytes, sparesKept: reserved, room: room, isOptional: isOptional
+            )
         }
         let chosen = form(.beyondReserve)
         guard chosen.count == count else {

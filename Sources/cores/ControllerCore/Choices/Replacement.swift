@@ -29,20 +29,24 @@ extension Controller {
         let sites = nodes.elements.map { node in
             let id = node.record.id
             let lag = lagging.first { $0.node == id }
+            let objection =
+                node.objection(now: now) ?? lag.map { "its replica of group \($0.group) lags" }
             return ReplicaPlaces.Site(
                 node: id, zone: node.record.zone, host: Location(of: node.record).host,
                 weight: node.weight,
                 isSpare: node.record.isSpare,
-                objection: node.objection(now: now)
-                    ?? lag.map { "its replica of group \($0.group) lags" },
-                isLastResort: node.isLastResort && lag == nil,
+                objection: objection,
+                isLastResort: objection != nil && node.firmObjection(now: now) == nil,
+                isSlow: node.isSlow || lag != nil,
                 isReplacementDue: node.probation.isReplacementDue,
                 former: leftovers.retired(on: id).map(\.group),
                 disks: (0..<Int(node.record.diskCount)).map { index in
                     guard index < node.disks.count else { return ReplicaPlaces.Disk() }
                     let disk = node.disks[index]
                     return ReplicaPlaces.Disk(
-                        isHealthy: disk.state == .healthy, freeBytes: disk.freeBytes,
+                        isHealthy: disk.state == .healthy || disk.state == .slow,
+                        isSlow: node.illness(onDisk: UInt8(index)) != nil,
+                        freeBytes: disk.freeBytes,
                         totalBytes: disk.totalBytes, fileSystem: disk.fileSystem)
                 })
         }

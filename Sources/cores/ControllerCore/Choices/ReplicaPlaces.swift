@@ -28,7 +28,9 @@ struct ReplicaPlaces: Sendable {
     }
 
     struct Disk: Sendable {
+        /// Neither failed nor full.
         var isHealthy = true
+        var isSlow = false
         /// As reported last; nil when it was not.
         var freeBytes: UInt64?
         var totalBytes: UInt64 = 0
@@ -60,6 +62,8 @@ struct ReplicaPlaces: Sendable {
         var objection: String?
         /// The objection is waived for a replica that would otherwise be missing, or share a failure domain.
         var isLastResort = false
+        /// It is ill or has a lagging replica. A copy to it may never finish, so any other node comes first.
+        var isSlow = false
         /// Repair would move a new replica away again.
         var isReplacementDue = false
         /// Groups of which an earlier replica is not deleted yet.
@@ -86,6 +90,8 @@ struct ReplicaPlaces: Sendable {
         /// Nodes that were tried and failed.
         var avoided: [NodeID] = []
         var room = Room.beyondReserve
+        /// The new group only serves to balance load, so it can wait for healthy nodes.
+        var isOptional = true
     }
 
     /// The best place, if there is one, and the nodes that were passed over.
@@ -94,6 +100,7 @@ struct ReplicaPlaces: Sendable {
     /// The lower, the better; in the order of the properties.
     private struct Rank: Comparable {
         var isReplacementDue: Bool
+        var isSlow: Bool
         /// Its disk has no room beyond the reserve.
         var isTight: Bool
         /// Its overlap with the group's other replicas.
@@ -109,6 +116,7 @@ struct ReplicaPlaces: Sendable {
 
         static func < (left: Rank, right: Rank) -> Bool {
             if left.isReplacementDue != right.isReplacementDue { return right.isReplacementDue }
+            if left.isSlow != right.isSlow { return right.isSlow }
             if left.isTight != right.isTight { return right.isTight }
             if left.neighbours != right.neighbours { return left.neighbours < right.neighbours }
             if left.isLastResort != right.isLastResort { return right.isLastResort }
@@ -189,7 +197,7 @@ struct ReplicaPlaces: Sendable {
             case .success(let index):
                 let disk = site.disks[index]
                 let rank = Rank(
-                    isReplacementDue: site.isReplacementDue,
+                    isReplacementDue: site.isReplacementDue, isSlow: site.isSlow,
                     isTight: !hasRoom(disk, for: wish.bytes, .beyondReserve),
                     neighbours: site.location.overlap(with: others),
                     isLastResort: site.isLastResort,
@@ -207,13 +215,13 @@ struct ReplicaPlaces: Sendable {
     /// Places for the replicas of a new group, one after the other; fewer than `count` when there are no
     /// more. They count as taken from then on.
     mutating func form(
-        count: Int, bytes: UInt64 = 0, sparesKept: Int = .max, room: Room
+        count: Int, bytes: UInt64 = 0, sparesKept: Int = .max, room: Room, isOptional: Bool = true
     ) -> [Placement] {
         var places: [Placement] = []
         while places.count < count {
             let wish = Wish(
                 bytes: bytes, preference: .newGroup(sparesKept: sparesKept),
-                beside: places.map(\.node), room: room)
+                beside: places.map(\.node), room: room, isOptional: isOptional)
             guard let place = best(for: wish).place else { break }
             take(place, bytes: bytes)
             places.append(place)
@@ -246,6 +254,15 @@ struct ReplicaPlaces: Sendable {
         return places
     }
 
+    /// The same places for a replica that still works. It gains nothing on a node from which repair would move it again.
+    func withoutDegraded() -> ReplicaPlaces {
+        var places = self
+        for site in sites.elements where site.isSlow || site.isReplacementDue {
+            places.sites.update(site.node) { $0.isLastResort = false }
+        }
+        return places
+    }
+
     // MARK: Failure domains
 
     /// How much `node` shares with `others`, as `Location.overlap` measures it.
@@ -259,9 +276,12 @@ struct ReplicaPlaces: Sendable {
         let isNeeded =
             switch wish.preference {
             case .standIn: true
-            // A drain or a missing replica. Balancing names its target.
-            case .share: wish.group != .none && wish.only == .none
-            case .newGroup: wish.room == .any
+            // Balancing chooses both nodes of a move, and respects the reserve.
+            case .share:
+                wish.group != .none
+                    && (wish.only == .none || wish.from == .none || wish.room == .enough)
+            case .newGroup(let kept):
+                (wish.room == .any || !wish.isOptional) && (!site.isSpare || spares.count >= kept)
             }
         if let objection = site.objection, !(site.isLastResort && isNeeded) { return objection }
         if wish.avoided.contains(site.node) { return "was tried before and failed" }
@@ -285,7 +305,7 @@ struct ReplicaPlaces: Sendable {
 
     /// Of the healthy disks with room the one that is least full and holds the fewest replicas; of equals, an idle one.
     private func disk(of site: Site, _ wish: Wish) -> Result<Int, Lack> {
-        var best: (rank: (Int, UInt64, Int, Int), index: Int)?
+        var best: (rank: (Int, Int, UInt64, Int, Int), index: Int)?
         var lack = "no healthy disk"
         for (index, disk) in site.disks.enumerated() where disk.isHealthy {
             guard hasRoom(disk, for: wish.bytes, wish.room) else {
@@ -293,7 +313,10 @@ struct ReplicaPlaces: Sendable {
                 continue
             }
             let isTight = !hasRoom(disk, for: wish.bytes, .beyondReserve)
-            let rank = (isTight ? 1 : 0, disk.fullness, disk.replicas, disk.isReceiving ? 1 : 0)
+            let rank = (
+                disk.isSlow ? 1 : 0, isTight ? 1 : 0, disk.fullness, disk.replicas,
+                disk.isReceiving ? 1 : 0
+            )
             if best.map({ rank < $0.rank }) ?? true { best = (rank, index) }
         }
         return best.map { .success($0.index) } ?? .failure(Lack(reason: lack))

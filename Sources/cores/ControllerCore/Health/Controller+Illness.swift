@@ -4,7 +4,7 @@ import KVBase
 import ShardCore
 
 extension Controller {
-    /// Who falls ill again within this was not cured.
+    /// An illness this soon after a recovery is a relapse.
     private static let relapseMax = Nanoseconds.seconds(600)
     private static let relapsesCounted = 4
 
@@ -23,6 +23,7 @@ extension Controller {
         let wellAfter = wellAfter(node)
         let loop: String? =
             node.loopDelay <= settings.loopDelayMax
+                || !nodes.isOutlier(id, delay: node.loopDelay, now: now)
             ? nil : "its event loop stood still for \(milliseconds(node.loopDelay))"
         let symptoms = peerComparison.symptoms(of: id)
         let loopIllness = Illness.after(
@@ -32,10 +33,15 @@ extension Controller {
             // A failed disk is another matter: its replicas are gone.
             guard disk.state != .failed else { return nil }
             let before = index < node.diskIllnesses.count ? node.diskIllnesses[index] : nil
+            var standsOut: Bool {
+                (before != nil || node.delays.isConfirmed(disk, index: index))
+                    && nodes.isOutlier(id, delay: DelayHistory.delay(of: disk), now: now)
+            }
             let reason: String? =
                 switch disk.state {
                 case .healthy, .failed: nil
                 case .full: "its disk \(disk.path) is full"
+                case .slow where !standsOut: nil
                 case .slow:
                     "its disk \(disk.path) takes \(milliseconds(disk.logDelay)) for a write of "
                         + "the log and \(milliseconds(disk.engineDelay)) for a read"

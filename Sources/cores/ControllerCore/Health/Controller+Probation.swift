@@ -1,4 +1,4 @@
-// Decides which failures count against a node, and logs its probation.
+// Decides which failures count against a node, and stores and logs its probation.
 
 import KVBase
 import ShardCore
@@ -40,6 +40,9 @@ extension Controller {
             peers(of: node).compactMap { nodes[$0]?.probation.score }.upperMedian ?? 0
         }
         nodes.update(id) { $0.probation = probation }
+        if level >= .sixth, probation.record != node.probation.record {
+            store(transaction(saving: probation, of: id), then: .nothing, into: &effects)
+        }
         guard let change else { return }
         let text =
             switch change {
@@ -63,6 +66,20 @@ extension Controller {
         decide(
             "the probation of \(name) has ended: \(OperationRecord.operatorReason)",
             nodes: [node.record.id], now: now, into: &effects)
-        store(MetadataTransaction(), then: .nodeChanged(.probationEnded, request), into: &effects)
+        store(
+            transaction(saving: Probation(), of: node.record.id),
+            then: .nodeChanged(.probationEnded, request), into: &effects)
+    }
+
+    /// Empty below level 6.
+    func transaction(saving probation: Probation, of id: NodeID) -> MetadataTransaction {
+        var transaction = MetadataTransaction()
+        guard level >= .sixth else { return transaction }
+        if probation.record.isEmpty {
+            transaction.changes = [.delete(key: StoreKey.probation(id))]
+        } else {
+            transaction.put(StoreKey.probation(id)) { probation.record.encode(into: &$0) }
+        }
+        return transaction
     }
 }

@@ -1,8 +1,8 @@
 // Nodes that are heard but not well: a disk that answers late, an event loop that stands still.
 //
 // An ill node is not a lost one. It votes, its replicas follow, and it may lead when nobody else can;
-// but leaders are moved off, nobody is nominated on it while others can do it, and no replica is
-// placed there. It is well again after a while of good reports, a longer one with each relapse; ill for
+// but leaders are moved off, nobody is nominated on it while others can do it, and it is the last
+// choice for a replica. It is well again after a while of good reports, a longer one with each relapse; ill for
 // long, its replicas are replaced. Illness belongs to a disk, or, for the loop, to the whole node.
 
 import KVBase
@@ -74,7 +74,24 @@ extension NodeStatus {
 
     /// Whether replicas on the disk may be expected to answer in time.
     func isFit(disk: UInt8) -> Bool {
-        isLive && illness(onDisk: disk) == nil && !probation.isReplacementDue
+        isLive && illness(onDisk: disk) == nil && !reportsSlow(disk: disk)
+            && !probation.isReplacementDue
+    }
+
+    /// By the latest heartbeat alone, whatever other nodes report.
+    func reportsSlow(disk: UInt8) -> Bool {
+        Int(disk) < disks.count && disks[Int(disk)].state == .slow
+    }
+
+    /// Slow disks that an operator should know of: the ill ones, and those that have been slow for `patience` together
+    /// with the rest of the cluster.
+    public func slowDisks(patience: Nanoseconds) -> [(path: String, isIll: Bool)] {
+        disks.indices.compactMap { index in
+            let isIll = index < diskIllnesses.count && diskIllnesses[index] != nil
+            guard disks[index].state == .slow, isIll || delays.slowTime(ofDisk: index) >= patience
+            else { return nil }
+            return (disks[index].path, isIll)
+        }
     }
 }
 

@@ -112,7 +112,10 @@ struct PeerComparison: Sendable {
         var symptoms = judge(history, disks, peers)
         if !symptoms.isEmpty, history.symptoms.isEmpty {
             let groups = led()
-            if isOverloaded(history.severity(\.sustained), by: groups, peers: peers(), now: now) {
+            // A node that has recovered already may just have been the last to do so.
+            if history.looksWell
+                || isOverloaded(history.severity(\.sustained), by: groups, peers: peers(), now: now)
+            {
                 symptoms = Symptoms()
             } else {
                 history.onset = Episode(at: now, led: groups, severity: history.severity(\.peak))
@@ -139,7 +142,8 @@ struct PeerComparison: Sendable {
                 "its process is stalled \($0.own / 10) % of the time, its peers \($0.usual / 10) %"
             },
             disks: zip(disks, history.logWrites).map { disk, series in
-                excess(series, .logWrite) { $0.logWrites.map(\.pessimistic).max() }.map {
+                // An idle node repeats its last measurement, so one stall shows longer there than on its peers.
+                excess(series, .logWrite) { $0.logWrites.map(\.peak).max() }.map {
                     "its disk \(disk.path) takes \($0.own) ms for a log write, "
                         + "those of its peers \($0.usual) ms"
                 }

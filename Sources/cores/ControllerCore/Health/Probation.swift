@@ -108,3 +108,50 @@ public struct Probation: Sendable {
         return .imposed(term)
     }
 }
+
+extension Probation {
+    /// What the next controller inherits. It holds no points in time, so it does not depend on any clock.
+    struct Record: Equatable, Sendable {
+        fileprivate var crashes: UInt32 = 0
+        fileprivate var interruptions: UInt32 = 0
+        fileprivate var term = Nanoseconds.zero
+        fileprivate var isActive = false
+        fileprivate var isReplacementDue = false
+
+        var isEmpty: Bool { crashes == 0 && interruptions == 0 }
+    }
+
+    var record: Record {
+        Record(
+            crashes: UInt32(clamping: crashes), interruptions: UInt32(clamping: interruptions),
+            term: term, isActive: isActive, isReplacementDue: isReplacementDue)
+    }
+
+    /// A running term starts over.
+    init(_ record: Record, now: Instant) {
+        self.init()
+        (crashes, interruptions) = (UInt64(record.crashes), UInt64(record.interruptions))
+        term = min(record.term, Self.termMax)
+        end = record.isActive ? now + term : nil
+        isReplacementDue = record.isReplacementDue
+        cleanSince = now
+    }
+}
+
+extension Probation.Record {
+    func encode(into writer: inout ByteWriter) {
+        writer.write(crashes)
+        writer.write(interruptions)
+        writer.write(term.count)
+        writer.write(isActive)
+        writer.write(isReplacementDue)
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        crashes = try reader.readUInt32()
+        interruptions = try reader.readUInt32()
+        term = Nanoseconds(try reader.readUInt64())
+        isActive = try reader.readBool()
+        isReplacementDue = try reader.readBool()
+    }
+}

@@ -24,6 +24,7 @@
 // weight/ID            of node ID: 1 byte
 // maintenance/ID       of node ID: the wall clock at which it ends, 8 bytes; with `setting/clock.shown`, a
 //                      `ClockMark`
+// probation/ID         of node ID: a `Probation.Record`
 // nomination/ID        of group ID: term 8, nominee 4
 // controller/audit     an `AuditHead`
 // audit/NUMBER         an `AuditEntry`; NUMBER is 8 bytes, big-endian
@@ -69,6 +70,7 @@ enum StoreKey {
     static let tokenPrefix = Bytes("token/".utf8)
     static let identityPrefix = Bytes("identity/".utf8)
     static let quotaPrefix = Bytes("quota/".utf8)
+    static let probationPrefix = Bytes("probation/".utf8)
 
     static func node(_ id: NodeID) -> Bytes { key(nodePrefix, id.rawValue) }
     static func group(_ id: GroupID) -> Bytes { key(groupPrefix, id.rawValue) }
@@ -86,6 +88,7 @@ enum StoreKey {
     static func cold(_ upper: ShardID) -> Bytes { key(coldPrefix, upper.rawValue) }
     static func weight(_ id: NodeID) -> Bytes { key(weightPrefix, id.rawValue) }
     static func maintenance(_ id: NodeID) -> Bytes { key(maintenancePrefix, id.rawValue) }
+    static func probation(_ id: NodeID) -> Bytes { key(probationPrefix, id.rawValue) }
     static func decision(_ number: UInt64) -> Bytes { key(decisionPrefix, number) }
     static func audit(_ number: UInt64) -> Bytes { key(auditPrefix, number) }
     static func token(_ number: UInt64) -> Bytes { key(tokenPrefix, number) }
@@ -269,6 +272,7 @@ struct DurableState {
     var weights: [(NodeID, UInt8)] = []
     /// Wall clock in milliseconds since 1970 at which each ends.
     var maintenances: [(NodeID, UInt64)] = []
+    var probations: [(NodeID, Probation.Record)] = []
     var clockMark: ClockMark?
     var admissions: [PendingAdmission] = []
     var auditHead = AuditHead()
@@ -425,6 +429,11 @@ struct DurableState {
                 try reader.readUInt64()
             }
             maintenances.append((NodeID(StoreKey.number(of: key)), until))
+        } else if key.starts(with: StoreKey.probationPrefix) {
+            let probation = try ByteReader.decode(value) { (reader) throws(DatabaseError) in
+                try Probation.Record(from: &reader)
+            }
+            probations.append((NodeID(StoreKey.number(of: key)), probation))
         } else {
             throw DatabaseError(.malformed, "not a record of this version")
         }

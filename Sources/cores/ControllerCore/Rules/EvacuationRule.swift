@@ -87,7 +87,8 @@ struct EvacuationRule: Rule {
         var recovering = 0
         for (place, report) in zip(group.record.placements, group.reports) {
             guard place.node != group.leader.node, let report, report.state == .active,
-                report.role != .learner, let node = cluster.nodes[place.node], node.isLive
+                report.role != .learner, let node = cluster.nodes[place.node], node.isLive,
+                !node.reportsSlow(disk: place.disk)
             else { continue }
             if let illness = node.illness(onDisk: place.disk) {
                 if illness.isFading { recovering += 1 }
@@ -104,6 +105,7 @@ struct EvacuationRule: Rule {
         }
         fit.sort { left, right in
             let (one, other) = (left.node, right.node)
+            if one.isInMaintenance != other.isInMaintenance { return other.isInMaintenance }
             if one.isClockAhead != other.isClockAhead { return other.isClockAhead }
             if one.probation.isActive != other.probation.isActive {
                 return other.probation.isActive

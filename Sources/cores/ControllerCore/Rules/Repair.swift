@@ -215,9 +215,14 @@ struct Repair: Sendable {
             guard room > 0, looks > 0, !seen.contains(id) else { continue }
             looks -= 1
             seen.append(id)
+            let report = group.placementIndex(replica: damage.old.replica).flatMap {
+                group.reports[$0]
+            }
+            let stillWorks =
+                report?.state == .active && cluster.nodes[damage.old.node]?.health != .down
             switch cluster.replacement(
                 of: damage.old, in: id, damage.need == .lost ? .standIn : .share,
-                heir: heirs[damage.old.node], among: places)
+                heir: heirs[damage.old.node], among: stillWorks ? places.withoutDegraded() : places)
             {
             case .failure(let error):
                 // The node of a copy that was taken back is free in a moment: a drain must not get it again.

@@ -194,9 +194,19 @@ extension Controller {
                 let index = group.placementIndex(node: node.record.id),
                 let leading = group.reports[index]
             else { continue }
+            // A slow leader is better than one that is about to be stopped.
+            let acceptsSlow =
+                node.isInMaintenance
+                && !group.record.placements.contains { place in
+                    nodes[place.node].map { $0.isFit(disk: place.disk) && !$0.isInMaintenance }
+                        == true
+                }
             var best: (rank: (Int, Int, Int), placement: Placement)?
             for (index, placement) in group.record.placements.enumerated() {
-                guard let to = nodes[placement.node], to.isFit(disk: placement.disk),
+                guard let to = nodes[placement.node],
+                    to.isFit(disk: placement.disk)
+                        || acceptsSlow && to.isLive
+                            && to.illness(onDisk: placement.disk)?.isFull != true,
                     !to.isInMaintenance,
                     let report = group.reports[index], report.role == .follower,
                     report.state == .active, report.lastIndex >= leading.commit,

@@ -12,7 +12,6 @@ enum NodeChange: Sendable {
     case removed(NodeID, isSentAway: Bool)
     /// Its beginning or its end: either counts since it was decided.
     case maintenance
-    /// Only the decision is stored.
     case probationEnded
 }
 
@@ -129,8 +128,8 @@ extension Controller {
                 .refused, "\(name) still runs; stop it first, or it would have to join again")
         }
         try checkUnoccupied(node)
-        var transaction = MetadataTransaction()
-        transaction.changes = [
+        var transaction = transaction(saving: Probation(), of: id)
+        transaction.changes += [
             .delete(key: StoreKey.node(id)), .delete(key: StoreKey.held(id)),
             .delete(key: StoreKey.weight(id)), .delete(key: StoreKey.maintenance(id)),
             .delete(key: PendingAdmission.key(id)),

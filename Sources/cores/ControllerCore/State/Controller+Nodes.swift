@@ -41,6 +41,7 @@ extension Controller {
         nodes.update(id) { node in
             node.health = .up
             node.downSince = nil
+            node.delays.add(heartbeat, silence: now - node.lastHeard, now: now)
             node.lastHeard = now
             node.sequence = heartbeat.sequence
             node.mapRevision = heartbeat.mapRevision
@@ -179,6 +180,7 @@ extension Controller {
         nodes.update(id) { node in
             node.probation.noteRestart()
             node.vitals = nil
+            node.delays = DelayHistory()
             node.sequence = 0
             node.loopIllness = nil
             node.diskIllnesses = []

@@ -56,6 +56,7 @@ public struct NodeStatus: Sendable {
     /// What ails its event loop, and each of its disks; see `Illness`.
     public internal(set) var loopIllness: Illness?
     public internal(set) var diskIllnesses: [Illness?] = []
+    var delays = DelayHistory()
     /// When it was well again last, and how often it fell ill again soon after that.
     var recoveredAt: Instant?
     var relapses = 0
@@ -121,21 +122,21 @@ public struct NodeStatus: Sendable {
 
     /// Why it is given no replica, whatever the group; nil when it may be. `now` is for the words only.
     func objection(now: Instant) -> String? {
-        firmObjection(now: now) ?? (probation.isActive ? "is on probation" : nil)
+        firmObjection(now: now) ?? illness.map { "is ill: \($0.reason)" }
+            ?? (probation.isActive ? "is on probation" : nil)
     }
 
-    /// Whether only its probation speaks against it. An unreliable replica is better than a missing one.
-    var isLastResort: Bool {
-        probation.isActive && firmObjection(now: lastHeard) == nil
-    }
-
-    private func firmObjection(now: Instant) -> String? {
+    /// An objection that holds even if no other node can take the replica. A slow or unreliable replica is better than
+    /// a missing one.
+    func firmObjection(now: Instant) -> String? {
         guard isLive else {
             let seconds = (now - lastHeard).count / 1_000_000_000
             return "\(health == .down ? "down" : "suspect"), no heartbeat for \(seconds) s"
         }
         if !hasReported { return "has not reported yet" }
-        if let illness { return "is ill: \(illness.reason)" }
+        for case let illness? in diskIllnesses where illness.isFull {
+            return "is ill: \(illness.reason)"
+        }
         if isHeld { return "is being drained" }
         if isInMaintenance { return "is in maintenance" }
         return weight == 0 ? "has the weight 0" : nil
@@ -167,6 +168,9 @@ struct Pulse: Sendable {
     /// It leads, although it is ill or on probation.
     var isUnfitLeader: Bool
     var failedAt: Instant?
+    var isSlow: Bool
+    /// Nil unless it holds replicas and has reported on its current connection.
+    var peakDelay: Nanoseconds?
 
     fileprivate init(_ status: NodeStatus) {
         node = status.record.id
@@ -175,6 +179,8 @@ struct Pulse: Sendable {
         isUnfitLeader =
             status.leaders > 0 && status.isLive && (status.isIll || status.probation.isActive)
         failedAt = status.probation.failedAt
+        isSlow = status.isSlow
+        peakDelay = status.hasReported && status.replicas > 0 ? status.delays.peak : nil
     }
 }
 

@@ -154,7 +154,9 @@ extension ClusterViews {
         }
         for node in controller.nodes.elements where node.health == .up {
             // Of its disks there is more to say below.
-            guard let illness = node.illness, node.disks.allSatisfy({ $0.state == .healthy })
+            guard let illness = node.illness,
+                !node.disks.contains(where: { $0.state == .full || $0.state == .failed }),
+                node.slowDisks(patience: controller.settings.illAfter).isEmpty
             else { continue }
             add(
                 "RK024", "warning", "\(node.record.name) is ill: \(illness.reason)",
@@ -199,13 +201,20 @@ extension ClusterViews {
                     + Shell.kvctl("node maintenance", node.record.name, flags: ["--end"]))
         }
         for node in nodes {
-            for disk in node.disks where disk.state == .slow || disk.state == .failed {
+            var replace: String {
+                "\(Shell.kvctl("replace", node.record.name)); keep the disk until that has finished"
+            }
+            for disk in node.disks where disk.state == .failed {
                 add(
-                    "RK021", "warning",
-                    "disk \(disk.path) of \(node.record.name) "
-                        + (disk.state == .slow ? "is slow" : "has failed"),
-                    (disk.state == .slow ? "find what else uses the device; if nothing does: " : "")
-                        + "\(Shell.kvctl("replace", node.record.name)); keep the disk until that has finished"
+                    "RK021", "warning", "disk \(disk.path) of \(node.record.name) has failed",
+                    replace)
+            }
+            for disk in node.slowDisks(patience: controller.settings.illAfter) {
+                add(
+                    "RK021", "warning", "disk \(disk.path) of \(node.record.name) is slow",
+                    disk.isIll
+                        ? "find what else uses the device; if nothing does: \(replace)"
+                        : "the cluster is slow as a whole: reduce the load, or check the storage that its nodes share"
                 )
             }
             for disk in node.disks

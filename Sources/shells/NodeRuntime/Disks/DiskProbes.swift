@@ -18,14 +18,15 @@ final class DiskProbes {
     /// How often an idle disk is asked.
     static let interval = Nanoseconds.seconds(1)
     /// A disk that takes longer is slow. Twice a leader's longest lease: a sync on a healthy disk takes some
-    /// 10 ms, and within this time and the next heartbeat a controller has a whole second left to
-    /// move the leaders elsewhere.
+    /// 10 ms.
     static let slowBound = Nanoseconds.milliseconds(500)
     /// A write of the log that is older makes this node hand its leaders over by itself: no
     /// controller did.
     static let handOverAfter = Nanoseconds.seconds(2)
     /// And one older than this makes it give them up without a successor.
     static let stepDownAfter = Nanoseconds.seconds(4)
+    /// Added to both while a controller acts. Only it can tell whether the other nodes are stalled too.
+    static let controllerGrace = Nanoseconds.seconds(8)
 
     /// As of the last look.
     private(set) var logDelay = Nanoseconds.zero
@@ -139,10 +140,11 @@ extension NodeServer {
     private func fence(_ disk: Disk) {
         guard let startedAt = disk.log.pace.startedAt else { return }
         let age = EventLoop.runningNow() - startedAt
-        guard age >= DiskProbes.handOverAfter else { return }
+        let grace = controllers.isRegistered ? DiskProbes.controllerGrace : .zero
+        guard age >= DiskProbes.handOverAfter + grace else { return }
         for replica in replicas.elements
         where replica.disk === disk && replica.isLeader && replica.othersCanLead {
-            if age >= DiskProbes.stepDownAfter {
+            if age >= DiskProbes.stepDownAfter + grace {
                 log.error(
                     "gives up a leadership: its disk does not answer",
                     [
