@@ -25,7 +25,7 @@ final class PageCopies {
     private let thread: WorkerThread
     private var isBusy = false
     /// Held here alone: no view of an engine may be left when that closes.
-    private var current: (reading: PageReading, disk: Disk)?
+    private var current: (reading: PageReading, replica: GroupReplica)?
     private var notBefore = Instant.origin
     private var failures = 0
     /// How many shards of each group have something to be copied.
@@ -86,7 +86,7 @@ final class PageCopies {
             let reading = try PageReading(
                 due, from: replica.store, mark: replica.mark, into: keeper.archive,
                 at: node.versionTime / 1_000_000)
-            current = (reading, replica.disk)
+            current = (reading, replica)
             requestSlice()
         } catch {
             replica.disk.report(error)
@@ -95,20 +95,25 @@ final class PageCopies {
     }
 
     private func requestSlice() {
-        guard let disk = current?.disk else { return }
+        guard let disk = current?.replica.disk else { return }
         disk.scheduler.request(.backup) { [weak self] grant in
             self?.readSlice(bytesMax: grant.bytes)
         }
     }
 
     private func readSlice(bytesMax: Int) {
-        guard let (reading, disk) = current else { return }
-        node.surveys.run(on: disk.surveyor) {
+        guard let (reading, replica) = current else { return }
+        node.surveys.run(on: replica.disk.surveyor) {
             reading.readSlice(bytesMax: bytesMax)
         } then: { [unowned self] in
             // Only a slice that was read brings this about, and none is read beside it.
-            guard let (reading, disk) = current else { return }
-            disk.scheduler.charge(.backup, bytes: reading.lastSliceBytes)
+            guard let (reading, replica) = current else { return }
+            replica.disk.scheduler.charge(.backup, bytes: reading.lastSliceBytes)
+            // The files of a removed replica are dropped even under open views, so records may be missing.
+            guard !replica.isFailed else {
+                current = nil
+                return rest(.seconds(1))
+            }
             switch reading.progress {
             case .underWay: requestSlice()
             case .done(let object, let page):
@@ -116,7 +121,7 @@ final class PageCopies {
                 store(object, page)
             case .failed(let error):
                 current = nil
-                disk.report(error)
+                replica.disk.report(error)
                 rest(Self.restTime)
             case .unwritten(let error):
                 current = nil
