@@ -1,0 +1,66 @@
+// Computes `stableHash` of four inputs at once.
+
+import KVBase
+
+/// Each word of a hash waits for three multiplications of the word before it. A CPU overlaps the waits of different inputs.
+struct StableHashBatch: Sendable {
+    private static let basis: UInt64 = 0xCBF2_9CE4_8422_2325
+    private static let prime: UInt64 = 0x100_0000_01B3
+
+    /// The inputs, one after the other.
+    private var bytes: Bytes = []
+    private var starts = SIMD4<Int>()
+    private var lengths = SIMD4<Int>()
+    private var count = 0
+
+    /// A shorter input gains less than its copy costs. The upper bound limits memory.
+    static func isWorthwhile(byteCount: Int) -> Bool { byteCount >= 256 && byteCount <= 128 << 10 }
+
+    var isFull: Bool { count == starts.scalarCount }
+
+    /// Precondition: it is not full.
+    mutating func append(_ input: UnsafeRawBufferPointer) {
+        starts[count] = bytes.count
+        lengths[count] = input.count
+        count += 1
+        bytes += input
+    }
+
+    /// In the order of the inputs. Leaves the batch empty.
+    mutating func takeHashes() -> SIMD4<UInt64> {
+        let result = bytes.withUnsafeBytes { hashes(in: $0) }
+        bytes.removeAll(keepingCapacity: true)
+        count = 0
+        return result
+    }
+
+    private func hashes(in bytes: UnsafeRawBufferPointer) -> SIMD4<UInt64> {
+        func begin(_ input: Int) -> UInt64 { Self.basis ^ UInt64(lengths[input]) }
+        func step(_ hash: UInt64, at offset: Int) -> UInt64 {
+            let word = bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self).littleEndian
+            return SeededRandom.mix((hash ^ word) &* Self.prime)
+        }
+        let common = isFull ? lengths.min() / 8 * 8 : 0
+        // Scalars, because baseline vector instructions do not multiply 64 bits.
+        var lanes = (begin(0), begin(1), begin(2), begin(3))
+        for offset in stride(from: 0, to: common, by: 8) {
+            lanes.0 = step(lanes.0, at: starts[0] &+ offset)
+            lanes.1 = step(lanes.1, at: starts[1] &+ offset)
+            lanes.2 = step(lanes.2, at: starts[2] &+ offset)
+            lanes.3 = step(lanes.3, at: starts[3] &+ offset)
+        }
+        var hashes = SIMD4(lanes.0, lanes.1, lanes.2, lanes.3)
+        for input in 0..<count {
+            let end = starts[input] + lengths[input]
+            var (hash, offset) = (hashes[input], starts[input] + common)
+            while offset + 8 <= end {
+                hash = step(hash, at: offset)
+                offset += 8
+            }
+            var tail: UInt64 = 0
+            for index in (offset..<end).reversed() { tail = tail << 8 | UInt64(bytes[index]) }
+            hashes[input] = SeededRandom.mix((hash ^ tail) &* Self.prime)
+        }
+        return hashes
+    }
+}
