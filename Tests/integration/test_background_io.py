@@ -1,51 +1,54 @@
-"""The scheduler of background I/O: one limit per disk, and background threads behind clients."""
+"""Background work goes through the disk's scheduler, and a moved shard is read only once."""
 
 import os
-from pathlib import Path
 
 import pytest
-from conftest import wait_for
-from test_metrics import value
-from test_reload import Reloadable
+from conftest import _running, wait_for
+from test_sizes import metric, wait_for_records
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    cluster = Reloadable(tmp_path_factory.mktemp("background") / "cluster", kvnode="[copy]\nrate = 4KiB\n")
-    try:
-        cluster.up()
+def single(tmp_path_factory):
+    for cluster in _running(tmp_path_factory.mktemp("background"), "--nodes", 1, "--spares", 0, "--replicas", 1,
+                            "--groups", 2):
+        cluster.wait_until_risen()
         yield cluster
-    finally:
-        cluster.down()
 
 
-def test_removing_the_copy_rate_frees_a_running_move(cluster):
-    def total(family, kind, nodes):
-        return sum(value(cluster.daemons[node], f"kvnode_background_{family}", **{"class": kind}) for node in nodes)
-
-    def limit(kind):
-        return total("limit_bytes_per_second", kind, ["node-1"])
-
-    def moved():
-        return total("bytes_total", "move", [node["name"] for node in cluster.info["nodes"]])
-
-    cluster.wait_until_risen()
-    wait_for(lambda: (limit("move"), limit("repair")) == (4 << 10, 8 << 20), what="the configured limits")
-    records = {b"%03d" % number: os.urandom(10_000) for number in range(200)}
-    client = cluster.redis(timeout=30)
-    client.hset("t", mapping=records)
-    [shard] = cluster.json("shards", "t")["shards"]
-    operation = cluster.json("move", shard["id"], "--no-wait")["id"]
-    # The whole copy would take eight minutes.
-    assert wait_for(moved, what="the first bytes") < 1_000_000
-    cluster.read_again("kvnode", "")
-    wait_for(lambda: cluster.json("ops", "show", operation)["step"] == "done", 60, "the end of the move")
-    assert moved() >= 2_000_000 and client.hgetall("t") == records
-    wait_for(lambda: limit("move") > 1 << 30, what="no limit on an idle node")
+def charged(cluster, kind):
+    return metric(cluster, "kvnode_background_bytes_total", **{"class": kind})
 
 
-def test_threads_that_copy_have_a_lower_priority_than_the_event_loop(cluster):
-    pid = cluster.pid("node-1")
-    wanted = min(19, os.getpriority(os.PRIO_PROCESS, pid) + 5)
-    threads = {(task / "comm").read_text().strip(): int(task.name) for task in Path(f"/proc/{pid}/task").iterdir()}
-    assert [os.getpriority(os.PRIO_PROCESS, threads[name]) for name in ("disk0-pull", "disk0-ingest")] == [wanted] * 2
+def test_every_byte_of_a_scrub_is_charged(single):
+    assert single.kvctl("node", "scrub", "node-1").returncode == 0
+    wait_for(lambda: charged(single, "scrub") == metric(single, "kvnode_scrub_bytes_total") > 0, what="the last charge")
+
+
+def test_expiry_continues_over_many_grants_and_shards(single):
+    client = single.redis(timeout=60)
+    client.execute_command("KV.CREATE", "expiring", "PARTITION", "HASH", "VRANGES", 2)
+    client.hset("expiring", "kept", "v")
+    for first in range(0, 4_000, 500):
+        fields = range(first, first + 500)
+        client.hset("expiring", mapping=dict.fromkeys(fields, "v"))
+        client.execute_command("HPEXPIRE", "expiring", 100, "FIELDS", len(fields), *fields)
+    wait_for(lambda: metric(single, "kvnode_expired_records_total") >= 4_000, 60, "the removals")
+    wait_for(lambda: charged(single, "expiry") > 4_000 * 20, what="their charge")
+    assert client.hgetall("expiring") == {b"kept": b"v"}
+
+
+@pytest.mark.extended
+def test_a_moved_shard_is_counted_by_its_verification(single):
+    client = single.redis(timeout=60)
+    client.execute_command("KV.CREATE", "moved")
+    for number in range(200):
+        client.hset("moved", f"k{number:03}", os.urandom(100_000))
+    wait_for_records(single, "moved", 200)
+    [shard] = single.json("shards", "moved")["shards"]
+    target = next(group["id"] for group in single.groups() if group["id"] != shard["group"])
+    before = charged(single, "scan")
+    assert single.kvctl("move", shard["id"], "--to", target, "--wait").returncode == 0
+    client.hdel("moved", "k100")
+    wait_for_records(single, "moved", 199)
+    assert client.hlen("moved") == 199
+    assert charged(single, "scan") - before < 10_000_000

@@ -17,6 +17,8 @@ public struct IOBudget: Sendable {
     static let scanRateMax: (idle: UInt64, busy: UInt64, copying: UInt64) = (
         128 << 20, 16 << 20, 4 << 20
     )
+    /// About 20,000 small records a second.
+    private static let expiryRateMax: UInt64 = 64 << 20
     /// A record costs about as much CPU time as so many bytes. That counts for client latency, not for `copy.rate`.
     private static let recordCost = 96
     /// A class that may go this fast is not reported as throttled.
@@ -58,8 +60,11 @@ public struct IOBudget: Sendable {
     private var lastPeer = (strain: UInt32(0), until: Instant.origin)
     private var adjustedAt = Instant.origin
     private var aboveFloorAt = Instant.origin
+    private var expiringWrites = SweepWork()
+    private let scrubLimit: UInt64
 
-    public init() {}
+    /// `scrubLimit`: `scrub.rate`.
+    public init(scrubLimit: UInt64) { self.scrubLimit = scrubLimit }
 
     private subscript(kind: IOClass) -> Account {
         get { accounts[kind.rawValue] }
@@ -99,6 +104,9 @@ public struct IOBudget: Sendable {
         lastPeer = (peerStrain, now + Self.peerMemory)
     }
 
+    /// Called every second with the records with a deadline that the disk's leaders wrote in it.
+    public mutating func observe(expiringWrites: SweepWork) { self.expiringWrites = expiringWrites }
+
     /// Nil before `readyAt`.
     public mutating func grant(_ kind: IOClass, now: Instant) -> IOGrant? {
         guard now >= readyAt(kind) else { return nil }
@@ -130,6 +138,10 @@ public struct IOBudget: Sendable {
     /// Records bytes read for a copy that its receiver paces. They delay nothing here: a disk is often both ends of a copy.
     public mutating func didServe(bytes: Int) { served.bytes += UInt64(max(0, bytes)) }
 
+    /// Records log entries read for a follower. Lower classes give way to them, but no repair waits for them, nor they for a
+    /// grant: the follower has to outrun the clients' writes, and a commit may depend on it.
+    public mutating func didCatchUp(bytes: Int) { self[.repair].used.bytes += UInt64(bytes) }
+
     // MARK: Decisions
 
     public func readyAt(_ kind: IOClass) -> Instant {
@@ -139,8 +151,10 @@ public struct IOBudget: Sendable {
     /// Above zero.
     public func rate(of kind: IOClass) -> UInt64 {
         let limit = limit(of: kind, peerLimit: self[kind].peerLimit)
+        // A share of the pace would keep the scrub of a large disk from ending within its period.
+        if kind == .scrub { return limit }
         let paced = kind == .backup ? pace.rate - IOPace.floor + Self.backupFloor : pace.rate
-        var rate = share(of: paced, for: kind) { _ in true }
+        var rate = share(of: paced, for: kind) { $0 != .scrub }
         if kind.isCopy { rate = min(rate, share(of: load.limit, for: kind) { $0.isCopy }) }
         if kind == .repair {
             rate = max(rate, Self.repairFloor)
@@ -148,7 +162,7 @@ public struct IOBudget: Sendable {
             // Without clients the budget is unlimited, but the device is not.
             rate = min(rate, use(of: .repair) / 4)
         }
-        return max(1, min(limit, rate * kind.discount))
+        return max(1, min(limit, rate * kind.discount), rateToKeepUp(kind))
     }
 
     /// Client latency or a higher class holds it back. A copy that leaves its rate unused is slow for another reason.
@@ -177,6 +191,21 @@ public struct IOBudget: Sendable {
         case .scan where load.strain == 0: Self.scanRateMax.idle
         case .scan:
             total(\.rate) > IOPace.negligible ? Self.scanRateMax.copying : Self.scanRateMax.busy
+        case .expiry: load.isStrained ? Self.expiryRateMax / 4 : Self.expiryRateMax
+        case .scrub: load.isStrained || isMovingData ? scrubLimit / 4 : scrubLimit
+        }
+    }
+
+    private var isMovingData: Bool {
+        use(of: .repair) + use(of: .verify) + use(of: .move) > IOPace.negligible
+    }
+
+    /// Expired records would fill the disk unless scans find them, and sweeps remove them, faster than they are written.
+    private func rateToKeepUp(_ kind: IOClass) -> UInt64 {
+        switch kind {
+        case .scan: 2 * UInt64(expiringWrites.bytes)
+        case .expiry: 2 * UInt64(expiringWrites.cost)
+        default: 0
         }
     }
 
@@ -197,10 +226,9 @@ public struct IOBudget: Sendable {
         self[kind].isActive ? self[kind].used.rate / kind.discount : 0
     }
 
-    /// Scans are left out: they are part of a node's normal state.
     private func total(_ figure: (Meter) -> UInt64) -> UInt64 {
         var sum: UInt64 = 0
-        for kind in IOClass.allCases where kind != .scan {
+        for kind in IOClass.allCases where !kind.isRoutine {
             sum += figure(self[kind].used) / kind.discount
         }
         return sum

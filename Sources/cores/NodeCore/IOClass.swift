@@ -4,15 +4,19 @@ import KVBase
 
 /// A kind of background I/O, in order of priority.
 public enum IOClass: Int, CaseIterable, Sendable {
-    /// Copies a group to a replica that lacks it.
+    /// Copies a group to a replica that lacks it, or reads the log entries that a replica has missed.
     case repair
     /// Reads a shard to compare its replicas. It precedes moves because it completes one.
     case verify
     /// Copies a shard: split, move, restore, and the upkeep of leaderless tables.
     case move
     case backup
-    /// Reads records to count them.
+    /// Reads records to count them, or to find old tombstones.
     case scan
+    /// Finds and removes expired records.
+    case expiry
+    /// Reads files to check their checksums.
+    case scrub
 
     public var name: String {
         switch self {
@@ -21,14 +25,41 @@ public enum IOClass: Int, CaseIterable, Sendable {
         case .move: "move"
         case .backup: "backup"
         case .scan: "scan"
+        case .expiry: "expiry"
+        case .scrub: "scrub"
         }
     }
 
-    /// `copy.rate` applies to it. The other classes only read.
-    var isCopy: Bool { self != .verify && self != .scan }
+    /// `copy.rate` applies to it.
+    var isCopy: Bool { self == .repair || self == .move || self == .backup }
+
+    /// Part of a node's normal state: it has a fixed cap, and the latency that it causes counts as the baseline.
+    var isRoutine: Bool { self == .scan || self == .expiry || self == .scrub }
 
     /// How many of its bytes cost about as much as one copied byte.
     var discount: UInt64 { isCopy ? 1 : self == .verify ? 2 : 4 }
+}
+
+/// Records that a sweep reads and removes, now or when they expire.
+public struct SweepWork: Hashable, Sendable {
+    /// A removal is a write on the event loop, and counts as much as reading so many bytes.
+    private static let removalBytes = 3 << 10
+
+    public var bytes: Int
+    public var removals: Int
+
+    public init(bytes: Int = 0, removals: Int = 0) {
+        self.bytes = bytes
+        self.removals = removals
+    }
+
+    /// What counts against a grant.
+    public var cost: Int { bytes + removals * Self.removalBytes }
+
+    public mutating func add(_ other: SweepWork) {
+        bytes += other.bytes
+        removals += other.removals
+    }
 }
 
 /// Permission for one step of background work.
@@ -55,6 +86,9 @@ public struct PeerLoad: Hashable, Sendable {
         self.strain = strain
         self.limit = limit
     }
+
+    /// Requests take longer than background work may make them take.
+    var isStrained: Bool { strain > 100 }
 
     public func encode(into writer: inout ByteWriter) {
         writer.write(strain)

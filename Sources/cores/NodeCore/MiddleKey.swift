@@ -24,7 +24,7 @@ public struct MiddleKey: Sendable {
     private let partitioning: Partitioning
     private(set) var marks: [Mark] = []
     private var markBytes = 0
-    private var stride: UInt64 = 1
+    private var stride: UInt64
     private var nextMark: UInt64 = 1
     /// Set while a cut is wanted: how the key of the record before begins.
     private var left: Bytes?
@@ -33,13 +33,21 @@ public struct MiddleKey: Sendable {
     private(set) var last: Bytes = []
     private(set) var lastBytes: UInt64 = 0
 
-    public init(_ partitioning: Partitioning) { self.partitioning = partitioning }
+    /// `stride`: the initial one, above zero.
+    public init(_ partitioning: Partitioning, stride: UInt64 = 1) {
+        self.partitioning = partitioning
+        self.stride = stride
+    }
 
     public mutating func add(_ routedKey: UnsafeRawBufferPointer, bytes: UInt64) {
         if let known = left { cut(behind: known, before: routedKey) }
         total += bytes
-        last.removeAll(keepingCapacity: true)
-        last.append(contentsOf: routedKey.prefix(Self.keyBytesMax))
+        if last.count == routedKey.count {
+            last.withUnsafeMutableBytes { $0.copyMemory(from: routedKey) }
+        } else {
+            last.removeAll(keepingCapacity: true)
+            last += UnsafeRawBufferPointer(rebasing: routedKey.prefix(Self.keyBytesMax))
+        }
         lastBytes = bytes
         // In HASH tables only the virtual range counts, and that is still the one noted.
         if total >= nextMark, left == nil || partitioning == .range {

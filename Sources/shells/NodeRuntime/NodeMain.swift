@@ -83,7 +83,7 @@ public enum NodeMain {
         Setting(
             "scrub.rate", .bytes(64 << 10...16 << 30), default: "32MiB",
             help: "Most bytes per second that such a check reads of a disk; a quarter of it while"
-                + " requests take too long."),
+                + " requests take too long or data is being moved."),
         Setting(
             "data-backup.spool", .bytes(0...1 << 44), default: "8GiB",
             help: "Most bytes in the first data directory of changes that wait while data-backup.to"

@@ -47,7 +47,7 @@ private let mebibyte: UInt64 = 1 << 20
 
 @Suite struct IOBudgetTests {
     private final class Disk {
-        var budget = IOBudget()
+        var budget = IOBudget(scrubLimit: 200 << 20)
         var now = Instant.origin + .seconds(100)
 
         init(limit: UInt64 = IOBudget.unlimited) { budget.setLimit(limit) }
@@ -152,7 +152,38 @@ private let mebibyte: UInt64 = 1 << 20
         let disk = Disk()
         disk.run([], strain: 500)
         let floors = IOClass.allCases.map { disk.budget.rate(of: $0) >> 20 }
-        #expect(floors == [24, 32, 16, 1, 16])
+        #expect(floors == [24, 32, 16, 1, 16, 16, 50])
+    }
+
+    @Test func theScrubRunsAtItsRateOrAQuarterOfIt() {
+        let disk = Disk(limit: 8 * mebibyte)
+        for (strain, rate) in [(0, 200), (100, 200), (101, 50)] as [(UInt32, UInt64)] {
+            #expect(isNear(disk.run([.scrub], strain: strain)[0], rate * mebibyte))
+            #expect(!disk.budget.disturbsClients)
+        }
+        disk.run([.scrub, .move], seconds: 2)
+        let rates = disk.run([.scrub, .move])
+        #expect(isNear(rates[0], 50 * mebibyte) && isNear(rates[1], 8 * mebibyte))
+    }
+
+    @Test(arguments: [100, 2_000]) func expiryOutrunsWritesOnAStrainedDisk(recordBytes: Int) {
+        let disk = Disk(limit: mebibyte)
+        let written = SweepWork(bytes: 50_000 * recordBytes, removals: 50_000)
+        disk.budget.observe(expiringWrites: written)
+        let rates = disk.run([.scan, .expiry, .repair], strain: 500)
+        #expect(rates[0] > written.bytes * 3 / 2 && rates[1] > written.cost * 3 / 2)
+        disk.budget.observe(expiringWrites: SweepWork())
+        #expect(disk.budget.rate(of: .expiry) <= 16 * mebibyte)
+    }
+
+    @Test func aCatchUpSlowsMovesAndDelaysNoRepair() {
+        let disk = Disk(limit: 8 * mebibyte)
+        disk.run([], seconds: 1)
+        disk.budget.didCatchUp(bytes: 100 << 20)
+        disk.budget.advance(strain: 0, now: disk.now)
+        #expect(disk.budget.rate(of: .move) == mebibyte && disk.grant(.repair) != nil)
+        disk.run([], seconds: 1)
+        #expect(disk.budget.rate(of: .move) == 8 * mebibyte)
     }
 
     @Test func aSlowMoveDelaysNoOtherClassAndANewLimitEndsItsWait() {

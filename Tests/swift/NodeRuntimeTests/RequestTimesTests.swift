@@ -33,6 +33,6 @@ import Testing
         times.endTurn(at: now, busyNanoseconds: 0)
         times.noteDisturbance(at: now)
         times.advance(to: now)
-        #expect(times.strain > 0 && times.isStrained == (slow > 10))
+        #expect(times.strain > 0 && (times.strain > 100) == (slow > 10))
     }
 }

@@ -132,6 +132,57 @@ struct StoreSizesTests {
         #expect(world.survey() == 0)
     }
 
+    /// A record is deleted before the step `deletesAt` of ten, or after them.
+    @Test(arguments: [nil, 0, 5, 10], [3, 298])
+    func verificationCountsAnImport(deletesAt: Int?, deleted: Int) throws {
+        let world = try Surveyed()
+        var shard = world.fixture.shard
+        try world.fixture.apply { $0.apply(.dropShard(shard), world.fixture.at(2), nil) }
+        (shard.id, shard.epoch) = (ShardID(2), Epoch(2))
+        try world.run(.activate(shard, .range, from: GroupID(7), floor: .zero))
+        try world.write(0..<300, bytes: 71)
+        try world.run(.advance(shard.id, shard.epoch, from: [], to: nil))
+        #expect(world.survey() == 0)
+        let owned = try #require(world.shards.first)
+        let digestion = try ShardDigestion(owned, in: world.store, disk: 0, floor: .zero)
+        for step in 0...10 {
+            if step == deletesAt { try world.write([deleted], bytes: nil) }
+            // Other changes of the group's state must not discard the counts.
+            try world.run(.verify(shard.id, shard.epoch))
+            let slice = digestion.digestSlice(
+                bytesMax: 3_000, counting: digestion.nextScan(for: world.store.sizes))
+            if let scan = slice.scan { world.store.sizes.record(scan) }
+        }
+        #expect(digestion.current.digest.records == 300)
+        #expect(world.survey() == 0 && world.reports.isEmpty)
+        try world.run(.finish(shard.id, shard.epoch))
+        let records: UInt64 = deletesAt == nil ? 300 : 299
+        #expect(try world.count() == records)
+        #expect((world.bytesRead == 0) == (deletesAt == nil))
+        #expect(world.survey() == 0 && world.reports[shard.id]?.bytes == records * 100)
+    }
+
+    @Test func onlyRecordsWithADeadlineSpeedUpExpiry() throws {
+        let world = try Surveyed()
+        world.survey()
+        try world.write(0..<10, bytes: 71)
+        try world.write(10..<15, bytes: 63, deadline: 10)
+        try world.write([10], bytes: nil)
+        #expect(world.store.sizes.takeExpiringWrites() == SweepWork(bytes: 500, removals: 5))
+        #expect(world.store.sizes.takeExpiringWrites() == SweepWork())
+    }
+
+    @Test func removalsCountAgainstTheGrantOfASweep() throws {
+        let world = try Surveyed()
+        try world.write(0..<100, bytes: 71)
+        let range = KeyRange(start: world.key(0), end: world.key(100))
+        for isWanted in [false, true] {
+            let view = try world.fixture.engine.snapshot()
+            let slice = SweepSlice(range, view, grant: IOGrant(rate: 1)) { _ in isWanted }
+            #expect(slice.next == (isWanted ? world.key(6) : nil))
+        }
+    }
+
     @Test func aFormerLeaderStopsTracking() throws {
         let world = try Surveyed()
         try world.write(0..<10, bytes: 71)

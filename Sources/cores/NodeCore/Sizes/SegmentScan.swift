@@ -71,6 +71,7 @@ public struct SegmentScan: Sendable {
         open.tally.lastBytes = middle.lastBytes
         open.tally.thinCuts()
         pieces.append(open)
-        middle = MiddleKey(partitioning)
+        // Only a small shard needs a cut at every record, and each cut allocates.
+        middle = MiddleKey(partitioning, stride: UInt64(max(1, pieceBytes / 128)))
     }
 }

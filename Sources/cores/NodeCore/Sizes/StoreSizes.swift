@@ -40,7 +40,7 @@ public struct StoreSizes: Sendable {
         /// controller has only an estimate of what it moves.
         var isNewPart = false
 
-        var isSurveyed: Bool { owned.phase == .owned || isNewPart }
+        var isSurveyed: Bool { owned.phase == .owned || isNewPart && !owned.isImporting }
     }
 
     /// Bounds the work of one step on the event loop.
@@ -56,7 +56,7 @@ public struct StoreSizes: Sendable {
     private var entries: [Entry] = []
     private var tracksCurrentShards = false
     /// Rises with every change.
-    private var version: UInt64 = 0
+    public private(set) var version: UInt64 = 0
     private var time = Moment(milliseconds: 0)
     private var followerTicks = 0
     private var knownBytes = 0
@@ -65,6 +65,7 @@ public struct StoreSizes: Sendable {
     /// For look-up only.
     private var growth: [TableID: GrowthRate] = [:]
     private var findings: [Finding] = []
+    private var expiringWrites = SweepWork()
 
     /// `bytesPerKeyByte`: segments are joined until they have so many bytes for each byte of keys in memory.
     public init(segmentBytesMin: Int = 1 << 20, bytesPerKeyByte: Int = 64) {
@@ -84,12 +85,21 @@ public struct StoreSizes: Sendable {
 
     // MARK: Changes
 
-    /// A put or a delete.
-    public mutating func noteWrite(to key: UnsafeRawBufferPointer, bytes: Int) {
+    /// A put, or with nil a delete.
+    public mutating func noteWrite(to key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer?) {
         guard let index = index(of: key) else { return }
+        let bytes = key.count + (value?.count ?? 0)
+        if let value, let record = StoredRecord(value), record.value.deadline != .never {
+            expiringWrites.add(SweepWork(bytes: bytes, removals: 1))
+        }
         version += 1
         entries[index].needsPass = true
         entries[index].segments.noteWrite(to: key, bytes: bytes, version: version)
+    }
+
+    /// The records with a deadline that were written since the last call.
+    public mutating func takeExpiringWrites() -> SweepWork {
+        exchange(&expiringWrites, with: SweepWork())
     }
 
     /// Anything in the range may have changed.
@@ -105,13 +115,13 @@ public struct StoreSizes: Sendable {
     public mutating func noteChangedShards() { tracksCurrentShards = false }
 
     /// Adopts the store's shards, and keeps what is known of their keys. To be called before anything is asked.
-    /// Importing shards are left out: their records arrive outside of batches.
+    /// A shard is left out until it is copied completely: its records arrive outside of batches.
     public mutating func track(_ state: GroupState, in store: StoreID) {
         guard !tracksCurrentShards else { return }
         tracksCurrentShards = true
         version += 1
         var tracked: [Entry] = []
-        for owned in state.shards.elements where !owned.isImporting {
+        for owned in state.shards.elements where owned.cursor == .end {
             let range = StorageLayout.range(store, owned.shard.table, owned.shard.range)
             let former = entries[indices(overlapping: range)]
             if var same = former.first, same.segments.range == range {
@@ -138,6 +148,17 @@ public struct StoreSizes: Sendable {
             scan, segmentBytes: size, bytesPerKeyByte: bytesPerKeyByte)
         if let sample { growth[entries[index].owned.shard.table, default: .init()].add(sample) }
         if scan.stop != nil { entries[index].needsPass = true }
+    }
+
+    /// Lets the verification of an import count it too. `keys`: the part that it has not read yet, from a view taken at
+    /// `version`. Nil unless exactly that part is uncounted.
+    public func firstScan(of keys: KeyRange, asOf version: UInt64) -> SegmentScan? {
+        guard let index = keys.start.withUnsafeBytes({ self.index(of: $0) }) else { return nil }
+        let (owned, segments) = (entries[index].owned, entries[index].segments)
+        let last = segments.all.count - 1
+        guard owned.isImporting, segments.keys(of: last) == keys, !segments.all[last].isCounted
+        else { return nil }
+        return SegmentScan(keys, of: owned, version: version, pieceBytes: segmentBytes)
     }
 
     // MARK: The survey
@@ -170,7 +191,7 @@ public struct StoreSizes: Sendable {
                 entries[index].pass = Pass(cursor: entries[index].segments.range.start)
             }
         }
-        guard isSurveying else { return }
+        guard entries.contains(where: { $0.pass != nil || $0.owned.isImporting }) else { return }
         knownBytes = entries.reduce(0) { $1.segments.all.reduce($0) { $0 + max(0, $1.bytes) } }
     }
 
@@ -178,6 +199,7 @@ public struct StoreSizes: Sendable {
     public mutating func tickAsFollower() {
         guard !isEmpty else { return }
         followerTicks += 1
+        expiringWrites = SweepWork()
         guard followerTicks >= Self.followerTicksMax else { return }
         (entries, findings, tracksCurrentShards, followerTicks) = ([], [], false, 0)
     }

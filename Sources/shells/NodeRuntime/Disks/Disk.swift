@@ -120,8 +120,9 @@ final class Disk {
         transferThreads = try TransferThreads(disk: index)
         spills = try LogSpills(disk: index, path: path, metrics: metrics)
         probes = try DiskProbes(disk: index)
-        scrub = try DiskScrub(disk: index, directory: path, bytesPerSecond: scrubBytesPerSecond)
-        scheduler = DiskScheduler(metrics: metrics.backgroundIO.register(disk: path))
+        scrub = try DiskScrub(disk: index, directory: path)
+        scheduler = DiskScheduler(
+            scrubLimit: scrubBytesPerSecond, metrics: metrics.backgroundIO.register(disk: path))
         self.recovered = recovered
         reclaims = ReclaimFile(in: path).load()
         measure()
@@ -171,6 +172,7 @@ final class Disk {
     /// Connects the log's writer thread to the loop.
     func attach(_ loop: EventLoop) {
         scheduler.attach(loop)
+        scrub.attach(loop, scheduler)
         let mailbox = loop.makeMailbox(capacity: 1 << 16) {
             [unowned self] (results: [Result<UInt64, DatabaseError>]) in
             for result in results { didPersist(result) }

@@ -20,7 +20,7 @@ final class IORequest {
 
 /// Owned by the node's event loop. Requests of one class are granted in order of arrival.
 final class DiskScheduler {
-    private var budget = IOBudget()
+    private var budget: IOBudget
     /// By `IOClass`.
     private var queues = IOClass.allCases.map { _ in ArraySlice<IORequest>() }
     private let metrics: BackgroundIOMetrics.OfDisk
@@ -30,7 +30,11 @@ final class DiskScheduler {
     /// When `dispatch` runs next.
     private var wakeAt = Instant.distantFuture
 
-    init(metrics: BackgroundIOMetrics.OfDisk) { self.metrics = metrics }
+    /// `scrubLimit`: `scrub.rate`, in bytes per second.
+    init(scrubLimit: UInt64, metrics: BackgroundIOMetrics.OfDisk) {
+        budget = IOBudget(scrubLimit: scrubLimit)
+        self.metrics = metrics
+    }
 
     func attach(_ loop: EventLoop) {
         self.loop = loop
@@ -81,6 +85,12 @@ final class DiskScheduler {
         metrics.servedBytes.increment(by: UInt64(max(0, bytes)))
     }
 
+    /// Records log entries read for a follower, which count as repair and need no grant.
+    func didCatchUp(bytes: Int) {
+        budget.didCatchUp(bytes: bytes)
+        metrics.bytes[IOClass.repair.rawValue].increment(by: UInt64(bytes))
+    }
+
     /// A request would be granted without waiting, so a small step may skip the queue. It is charged all the same.
     func isReady(_ kind: IOClass) -> Bool {
         queues[kind.rawValue].isEmpty && budget.readyAt(kind) <= EventLoop.monotonicNow()
@@ -101,6 +111,9 @@ final class DiskScheduler {
         budget.setLimit(limit)
         scheduleDispatch()
     }
+
+    /// Called every second.
+    func observe(expiringWrites: SweepWork) { budget.observe(expiringWrites: expiringWrites) }
 
     /// Called every `LatencyWindow.slice`.
     func advance(strain: UInt32) {

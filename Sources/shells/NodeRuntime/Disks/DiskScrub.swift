@@ -1,11 +1,12 @@
 // The check of one disk's data at rest: that what nobody reads can still be read.
 //
-// It runs on a thread of its own and reads at a pace. What was found, and when everything was last
-// found whole, outlives the process in the file `scrub` of the data directory.
+// It runs on a thread of its own and reads what the disk's scheduler grants. The time of the last success
+// outlives the process in the file `scrub` of the data directory.
 
 import EventLoop
 import Glibc
 import KVBase
+import NodeCore
 import ReplicatedLog
 import StorageAPI
 import Synchronization
@@ -25,6 +26,12 @@ final class DiskScrub: ScrubPace {
     /// What the thread does at this moment.
     private enum Phase { case idle, resting, reading, checking }
 
+    /// From the thread to the scheduler.
+    private struct Usage: Sendable {
+        var bytes: Int
+        var wantsGrant: Bool
+    }
+
     private struct State {
         var phase = Phase.idle
         var outcome: Outcome?
@@ -34,36 +41,46 @@ final class DiskScrub: ScrubPace {
         var allBytes: UInt64 = 0
         /// Rises with every step.
         var steps: UInt64 = 0
-        /// Before then nothing is read: what was read before takes until then at the wanted pace.
-        var nextRead = Instant.origin
+        /// Of the last grant; 0 while the thread waits for the next.
+        var grantedBytes = 0
+        /// Read and not yet charged.
+        var usedBytes = 0
+        var usage: Mailbox<Usage>?
         /// The loop wants it to end.
         var isCancelled = false
         var isClosed = false
-        /// Requests take too long: read at a quarter of the pace.
-        var isStrained = false
         var record: ScrubRecord
         var isRunning = false
+
+        var shouldStop: Bool { isCancelled || isClosed }
     }
 
     private let directory: String
-    private let bytesPerSecond: UInt64
     private let worker: WorkerThread
     private let state: Mutex<State>
+    /// Signalled after a grant, and when the check should stop.
+    private let wakeUp = Semaphore()
 
-    private static let strainedShare: UInt64 = 4
-    private static let napMax = Nanoseconds.milliseconds(50)
-
-    /// Blocking: reads the record of earlier checks, and begins one. `bytesPerSecond` is above zero.
-    init(
-        disk index: Int, directory: String, bytesPerSecond: UInt64
-    ) throws(DatabaseError) {
+    /// Blocking: reads the record of earlier checks, and begins one.
+    init(disk index: Int, directory: String) throws(DatabaseError) {
         self.directory = directory
-        self.bytesPerSecond = bytesPerSecond
-        worker = try WorkerThread(name: "disk\(index)-scrub")
+        worker = try WorkerThread(name: "disk\(index)-scrub", isBackground: true)
         state = Mutex(State(record: ScrubRecord.open(in: directory)))
     }
 
     // MARK: The loop's side
+
+    /// Call before the first `start`.
+    func attach(_ loop: EventLoop, _ scheduler: DiskScheduler) {
+        let mailbox = loop.makeMailbox(capacity: 1 << 16) { [unowned self] (reports: [Usage]) in
+            for usage in reports {
+                scheduler.charge(.scrub, bytes: usage.bytes)
+                guard usage.wantsGrant else { continue }
+                scheduler.request(.scrub) { [self] grant in wake { $0.grantedBytes = grant.bytes } }
+            }
+        }
+        state.withLock { $0.usage = mailbox }
+    }
 
     /// Starts a check of engines and log; `ended` is called on the scrub's thread. False when one is
     /// under way.
@@ -83,6 +100,7 @@ final class DiskScrub: ScrubPace {
         guard starts else { return false }
         worker.submit { [self] in
             let outcome = run(engines, log)
+            returnGrant(wantsNext: false)
             state.withLock { state in
                 state.isRunning = false
                 state.phase = .idle
@@ -93,15 +111,20 @@ final class DiskScrub: ScrubPace {
         return true
     }
 
-    func setStrained(_ isStrained: Bool) { state.withLock { $0.isStrained = isStrained } }
-
     /// Ends the check under way soon; it did not succeed.
-    func cancel() { state.withLock { $0.isCancelled = true } }
+    func cancel() {
+        if isRunning { wake { $0.isCancelled = true } }
+    }
 
     /// Ends the check under way and the thread; waits for both. No check starts any more.
     func close() {
-        state.withLock { $0.isClosed = true }
+        wake { $0.isClosed = true }
         worker.finish()
+    }
+
+    private func wake(after change: (inout State) -> Void) {
+        state.withLock { change(&$0) }
+        wakeUp.signal()
     }
 
     // MARK: Looking
@@ -162,25 +185,11 @@ final class DiskScrub: ScrubPace {
     }
 
     func willRead(_ bytes: Int) -> Bool {
-        while true {
-            let now = EventLoop.monotonicNow()
-            let (rest, ends) = state.withLock { state -> (Nanoseconds, Bool) in
-                if state.isCancelled || state.isClosed { return (.zero, true) }
-                guard now < state.nextRead else {
-                    let pace =
-                        state.isStrained
-                        ? max(1, bytesPerSecond / Self.strainedShare) : bytesPerSecond
-                    let time = Double(bytes) / Double(pace) * 1e9
-                    state.nextRead = now + Nanoseconds(UInt64(time))
-                    state.phase = .reading
-                    return (.zero, false)
-                }
-                state.phase = .resting
-                return (state.nextRead - now, false)
-            }
-            if ends { return false }
-            if rest == .zero { return true }
-            Self.sleep(min(rest, Self.napMax))
+        if state.withLock({ $0.usedBytes >= $0.grantedBytes }) { returnGrant(wantsNext: true) }
+        while state.withLock({ $0.grantedBytes == 0 && !$0.shouldStop }) { wakeUp.wait() }
+        return state.withLock { state in
+            state.phase = .reading
+            return !state.shouldStop
         }
     }
 
@@ -188,16 +197,19 @@ final class DiskScrub: ScrubPace {
         state.withLock { state in
             state.doneBytes += UInt64(bytes)
             state.allBytes += UInt64(bytes)
+            state.usedBytes += bytes
             state.steps += 1
             state.phase = .checking
         }
     }
 
-    private static func sleep(_ duration: Nanoseconds) {
-        var time = timespec(
-            tv_sec: Int(duration.count / 1_000_000_000),
-            tv_nsec: Int(duration.count % 1_000_000_000))
-        nanosleep(&time, nil)
+    private func returnGrant(wantsNext: Bool) {
+        let (mailbox, bytes) = state.withLock { state in
+            state.phase = .resting
+            state.grantedBytes = 0
+            return (state.usage, exchange(&state.usedBytes, with: 0))
+        }
+        _ = mailbox?.post(Usage(bytes: bytes, wantsGrant: wantsNext))
     }
 }
 

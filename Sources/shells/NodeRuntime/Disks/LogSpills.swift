@@ -133,6 +133,7 @@ final class LogSpills {
             case .success(let entries):
                 let bytes = entries.reduce(0) { $0 + $1.payload.count }
                 metrics.spillBytesRead.increment(by: UInt64(bytes))
+                replica.disk.scheduler.didCatchUp(bytes: bytes)
                 replica.step(.spill(.read(request, entries)))
             case .failure(let error) where error.fault?.isPassing == true:
                 replica.node.loop.schedule(after: .milliseconds(100)) { [weak replica] in

@@ -61,7 +61,6 @@ struct RequestTimes {
 
     /// How long requests take, in percent of what a copy may make them take.
     var strain: UInt32 { latency.strain }
-    var isStrained: Bool { strain > 100 }
 
     /// A chunk of a copy was read or logged here, in a copy that is not at its slowest.
     mutating func noteDisturbance(at now: Instant) { disturbedUntil = now + .seconds(2) }

@@ -28,16 +28,12 @@ extension NodeServer {
         }
         keepRanges()
         collectGarbage()
-        sweep()
-        expireRecords()
         tickTimer?.restart(after: ticks.end(work: nextWork) - self.now)
     }
 
     /// Upkeep takes a step with each tick. That it has begun is found out by the next one, whenever that is.
     private var nextWork: Instant {
-        guard ranges.isEmpty, garbage.isEmpty, !tombstones.isAtWork, expiries.isEmpty else {
-            return .origin
-        }
+        guard ranges.isEmpty, garbage.isEmpty else { return .origin }
         return replicas.elements.reduce(.distantFuture) { min($0, $1.restsUntil) }
     }
 }

@@ -85,8 +85,8 @@ final class NodeServer: LoopService {
 
     // Upkeep.
     var garbage = GarbageCollection()
-    var tombstones = SweepPace()
-    var expiries = ExpirySweep()
+    private lazy var tombstones = TombstoneSweep(self)
+    private(set) lazy var expiries = ExpirySweep(self)
     var survey = ShardSurvey()
     var digests = ShardDigests()
     /// Calls back what waits for the surveyors and listers of the disks.
@@ -301,6 +301,7 @@ final class NodeServer: LoopService {
             disk.spills.enforceLimits(on: disk, of: self)
             disk.reclaimIfDue()
             disk.relieveTree()
+            tombstones.resume(on: disk)
             if let warning = disk.log.takeWarning() { log.warning(warning) }
             if disk.engineFigures.unflushedBytes > Self.unflushedBytesMax { checkpoint(disk) }
         }

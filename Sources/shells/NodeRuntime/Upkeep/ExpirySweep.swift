@@ -1,6 +1,6 @@
 // Giving back the space of records, and of fields of small hashes, whose deadline has passed.
 //
-// The leader finds them and logs their removal, at a pace. No replica deletes one by itself, so all hold the same.
+// The leader finds them and logs their removal. No replica deletes one by itself, so all hold the same.
 
 import EventLoop
 import KVBase
@@ -10,91 +10,83 @@ import ShardCore
 import StorageAPI
 import ValueCore
 
-/// Shards with such records, as they were counted last, and how far they are swept.
-struct ExpirySweep {
-    struct Place {
+/// Owned by the loop. Each disk has one step at a time, and its shards take turns.
+final class ExpirySweep {
+    private struct Place {
         var group: GroupID
         var shard: ShardID
         /// A routed key.
         var from: Bytes = []
     }
 
-    /// What each removal costs the loops of all replicas, several times over. A hash that loses fields is read and
-    /// written anew.
-    private static let restPerRecord = Nanoseconds.microseconds(50)
-    private static let restPerByte = Nanoseconds(10)
-
-    private var places: [Place] = []
-    /// In `places`.
+    private unowned let node: NodeServer
+    /// By `Disk.index`. The first of each has a step that waits for the scheduler or is under way.
+    private var queues: [Int: ArraySlice<Place>] = [:]
+    /// Those in `queues`.
     private var shards: Set<ShardID> = []
-    private var pace = SweepPace()
 
-    var isEmpty: Bool { places.isEmpty }
+    init(_ node: NodeServer) { self.node = node }
 
-    mutating func add(_ shard: ShardID, of group: GroupID) {
-        if shards.insert(shard).inserted { places.append(Place(group: group, shard: shard)) }
+    /// The survey has found something expired in the shard.
+    func add(_ shard: ShardID, of replica: GroupReplica) {
+        guard shards.insert(shard).inserted else { return }
+        let disk = replica.disk
+        queues[disk.index, default: []].append(Place(group: replica.group, shard: shard))
+        if queues[disk.index]?.count == 1 { requestStep(on: disk) }
     }
 
-    /// Where to look now.
-    func next(at now: Instant) -> Place? { pace.isDue(at: now) ? places.first : nil }
-
-    mutating func begin() { pace.begin() }
-
-    /// These were found at the first place, which goes on at the routed key `next`; nil: it is done with.
-    mutating func end(
-        since began: Instant, at now: Instant, isStrained: Bool, found: [SweepSlice.Found],
-        next: Bytes?
-    ) {
-        let bytes = found.reduce(0) { $0 + $1.byteCount }
-        pace.end(
-            since: began, at: now, isStrained: isStrained,
-            restMin: Self.restPerRecord * UInt64(found.count) + Self.restPerByte * UInt64(bytes))
-        if let next { places[0].from = next } else { giveUp() }
+    private func requestStep(on disk: Disk) {
+        guard let place = queues[disk.index]?.first else { return }
+        disk.scheduler.request(.expiry) { [unowned self] grant in
+            do throws(DatabaseError) {
+                try sweep(place, on: disk, grant)
+            } catch {
+                endStep(on: disk)
+                disk.report(error)
+            }
+        }
     }
 
-    /// The first place is done with, or no longer led here.
-    mutating func giveUp() { shards.remove(places.removeFirst().shard) }
-}
-
-extension NodeServer {
-    /// Called every tick: has the next piece of a shard looked through.
-    func expireRecords() {
-        let began = now
-        guard let place = expiries.next(at: began) else { return }
-        guard let (replica, owned) = leader(of: place) else { return expiries.giveUp() }
+    private func sweep(_ place: Place, on disk: Disk, _ grant: IOGrant) throws(DatabaseError) {
+        guard let (replica, owned) = leader(of: place), replica.disk === disk else {
+            return endStep(on: disk)
+        }
         let store = replica.store
-        let time = Moment(milliseconds: versionTime / 1_000_000)
+        let time = Moment(milliseconds: node.versionTime / 1_000_000)
         let from = StorageLayout.key(store.id, owned.shard.table, place.from)
         var rest = StorageLayout.range(store.id, owned.shard.table, owned.shard.range)
         if compareBytes(rest.start, from) < 0 { rest.start = from }
         store.sizes.track(store.state, in: store.id)
         guard !rest.isEmpty, let range = store.sizes.firstExpiredRange(from: rest.start, at: time)
-        else { return expiries.giveUp() }
+        else { return endStep(on: disk) }
         let behind = range.end == rest.end ? nil : range.end
-        do throws(DatabaseError) {
-            let slice = SweepSlice(range, try store.engine.snapshot()) {
+        let view = try store.engine.snapshot()
+        node.surveys.fetch(on: disk.surveyor) {
+            SweepSlice(range, view, grant: grant) {
                 (try? $0.value.firstDeadline()).map { $0 < time } ?? false
             }
-            expiries.begin()
-            surveys.run(on: replica.disk.surveyor, slice.find) { [unowned self] in
-                let result = slice.take()
-                let next = (result.next ?? behind).map {
-                    Bytes($0[StorageLayout.keyPrefixByteCount...])
-                }
-                let isLogged = result.failure == nil && logExpiry(of: result.found, at: place)
-                expiries.end(
-                    since: began, at: now, isStrained: times.isStrained, found: result.found,
-                    next: isLogged ? next : nil)
-                if let failure = result.failure { replica.disk.report(failure) }
-            }
-        } catch {
-            expiries.giveUp()
-            replica.disk.report(error)
+        } then: { [unowned self] (slice: SweepSlice) in
+            let isLogged = slice.failure == nil && logExpiry(of: slice.found, at: place)
+            endStep(on: disk, slice.work, next: isLogged ? slice.next ?? behind : nil)
+            if let failure = slice.failure { disk.report(failure) }
         }
     }
 
+    /// `next`: the storage key at which the shard's sweep continues; nil ends it.
+    private func endStep(on disk: Disk, _ work: SweepWork = SweepWork(), next: Bytes? = nil) {
+        disk.scheduler.charge(.expiry, bytes: work.bytes, cost: work.cost)
+        guard var place = queues[disk.index]?.popFirst() else { return }
+        if let next {
+            place.from = Bytes(next[StorageLayout.keyPrefixByteCount...])
+            queues[disk.index]?.append(place)
+        } else {
+            shards.remove(place.shard)
+        }
+        requestStep(on: disk)
+    }
+
     /// False when the rest of the shard has to wait until it is counted again.
-    private func logExpiry(of found: [SweepSlice.Found], at place: ExpirySweep.Place) -> Bool {
+    private func logExpiry(of found: [SweepSlice.Found], at place: Place) -> Bool {
         guard let (replica, owned) = leader(of: place) else { return false }
         for record in found {
             // The store may have another number by now.
@@ -112,8 +104,8 @@ extension NodeServer {
         return true
     }
 
-    private func leader(of place: ExpirySweep.Place) -> (GroupReplica, OwnedShard)? {
-        guard let replica = replicas[place.group], replica.core.canPropose, !replica.isFailed,
+    private func leader(of place: Place) -> (GroupReplica, OwnedShard)? {
+        guard let replica = node.replicas[place.group], replica.core.canPropose, !replica.isFailed,
             !replica.isInstallingSnapshot, let owned = replica.store.state.shards[place.shard],
             owned.phase == .owned
         else { return nil }

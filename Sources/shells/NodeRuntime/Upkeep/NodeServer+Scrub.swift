@@ -26,7 +26,6 @@ extension NodeServer {
                 disk.scrub.cancel()
                 continue
             }
-            disk.scrub.setStrained(times.isStrained)
             if isDue(disk) { startScrub(disk, why: "due") }
         }
     }

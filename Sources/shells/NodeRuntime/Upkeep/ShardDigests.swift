@@ -11,7 +11,8 @@ import SystemdSupport
 import Threads
 
 /// One shard as a replica held it behind one entry of the log, digested piece by piece. The view
-/// ends with the last reference, which may be the surveyor's.
+/// ends with the last reference, which may be the surveyor's. It cannot be renewed between pieces: replicas are
+/// comparable only at the same log index, and each reads at its own speed.
 final class ShardDigestion: Sendable {
     struct Progress: Sendable {
         var digest = RecordDigest()
@@ -29,32 +30,42 @@ final class ShardDigestion: Sendable {
     /// `ShardDigest.floor`.
     let floor: Sequencer
     private let view: any EngineSnapshot
+    /// `StoreSizes.version` at the time of the view.
+    private let sizesVersion: UInt64
     private let end: Bytes?
     private let progress: Mutex<Progress>
 
-    init(
-        group: GroupID, replica: ReplicaID, disk: Int, owned: OwnedShard, index: LogIndex,
-        floor: Sequencer,
-        store: StoreID, view: any EngineSnapshot
-    ) {
-        self.group = group
-        self.replica = replica
+    /// Takes a view of the store as it is now.
+    init(_ owned: OwnedShard, in store: ReplicaStore, disk: Int, floor: Sequencer)
+        throws(DatabaseError)
+    {
+        view = try store.engine.snapshot()
+        group = store.group
+        replica = store.replica
         self.disk = disk
         self.owned = owned
-        self.index = index
+        index = store.state.applied.index
         self.floor = floor
-        self.view = view
-        let range = StorageLayout.range(store, owned.shard.table, owned.shard.range)
+        sizesVersion = store.sizes.version
+        let range = StorageLayout.range(store.id, owned.shard.table, owned.shard.range)
         end = range.end
         progress = Mutex(Progress(next: range.start))
     }
 
     var current: Progress { progress.withLock { $0 } }
 
-    /// Takes in the next records, about `bytesMax` of them. Returns the bytes read.
-    func digestSlice(bytesMax: Int) -> Int {
-        var progress = current
-        guard let start = progress.next else { return 0 }
+    /// For the next slice; nil unless the sizes lack its records.
+    func nextScan(for sizes: StoreSizes) -> SegmentScan? {
+        current.next.flatMap {
+            sizes.firstScan(of: KeyRange(start: $0, end: end), asOf: sizesVersion)
+        }
+    }
+
+    /// Takes in the next records, about `bytesMax` of them, and adds them to `scan`. Returns the bytes read.
+    func digestSlice(bytesMax: Int, counting scan: SegmentScan?) -> (bytes: Int, scan: SegmentScan?)
+    {
+        var (progress, scan, cpu) = (current, scan, CPUYield())
+        guard let start = progress.next else { return (0, nil) }
         progress.next = nil
         var bytes = 0
         let prefix = StorageLayout.keyPrefixByteCount
@@ -69,8 +80,11 @@ final class ShardDigestion: Sendable {
                         .storageFailed, "a record of shard \(owned.shard.id) is damaged")
                     return false
                 }
-                bytes += key.count + value.count
-                if owned.isCompared(record.version) {
+                let byteCount = key.count + value.count
+                bytes += byteCount
+                scan?.add(key, record, bytes: byteCount)
+                cpu.didProcess(bytes: byteCount)
+                if !record.isTombstone || owned.isCompared(record.version) {
                     progress.digest.add(
                         UnsafeRawBufferPointer(rebasing: key[prefix...]), record.sequencer,
                         record.body)
@@ -81,7 +95,8 @@ final class ShardDigestion: Sendable {
             progress.failure = error
         }
         self.progress.withLock { $0 = progress }
-        return bytes
+        if progress.failure == nil { scan?.finish(before: progress.next) }
+        return (bytes, scan)
     }
 }
 
@@ -128,24 +143,26 @@ extension NodeServer {
             return
         }
         let store = replica.store
+        if replica.isLeader { store.sizes.track(store.state, in: store.id) }
         digests.add(
-            ShardDigestion(
-                group: replica.group, replica: replica.id, disk: replica.disk.index, owned: owned,
-                index: store.state.applied.index, floor: replica.mark, store: store.id,
-                view: try store.engine.snapshot()))
+            try ShardDigestion(owned, in: store, disk: replica.disk.index, floor: replica.mark))
         continueDigests(on: replica.disk)
     }
 
     private func continueDigests(on disk: Disk) {
         guard nextDigestion(on: disk) != nil, digests.beginSlice(on: disk.index) else { return }
         disk.scheduler.request(.verify) { [unowned self] grant in
-            guard let digestion = nextDigestion(on: disk) else {
+            guard let digestion = nextDigestion(on: disk),
+                let store = replica(for: digestion)?.store
+            else {
                 return endSlice(on: disk, bytes: 0)
             }
             let recordsBefore = digestion.current.digest.records
+            let scan = digestion.nextScan(for: store.sizes)
             surveys.fetch(on: disk.surveyor) {
-                digestion.digestSlice(bytesMax: grant.bytes)
-            } then: { [unowned self] (bytes: Int) in
+                digestion.digestSlice(bytesMax: grant.bytes, counting: scan)
+            } then: { [unowned self] (slice: (bytes: Int, scan: SegmentScan?)) in
+                if let scan = slice.scan { store.sizes.record(scan) }
                 let progress = digestion.current
                 if let failure = progress.failure {
                     digests.remove(digestion)
@@ -155,7 +172,8 @@ extension NodeServer {
                     digests.remove(digestion)
                 }
                 endSlice(
-                    on: disk, bytes: bytes, records: Int(progress.digest.records - recordsBefore))
+                    on: disk, bytes: slice.bytes,
+                    records: Int(progress.digest.records - recordsBefore))
             }
         }
     }

@@ -40,6 +40,7 @@ extension NodeServer {
     /// Called every second.
     func surveyShards() {
         let time = Moment(milliseconds: versionTime / 1_000_000)
+        var expiring: [Int: SweepWork] = [:]
         for replica in replicas.elements {
             let store = replica.store
             guard isSurveyed(replica) else {
@@ -48,8 +49,12 @@ extension NodeServer {
             }
             store.sizes.track(store.state, in: store.id)
             store.sizes.tick(at: time)
+            expiring[replica.disk.index, default: SweepWork()].add(store.sizes.takeExpiringWrites())
             publishSizes(of: replica)
             requestSurveyStep(of: replica)
+        }
+        for disk in disks {
+            disk.scheduler.observe(expiringWrites: expiring[disk.index] ?? SweepWork())
         }
     }
 
@@ -106,7 +111,7 @@ extension NodeServer {
             let isFenced = replica.store.state.shards[id]?.phase != .owned
             if isFenced, survey.reports[id]?.epoch ?? .none > epoch { continue }
             survey.note(finding.report)
-            if finding.needsSweep { expiries.add(finding.report.shard, of: replica.group) }
+            if finding.needsSweep { expiries.add(finding.report.shard, of: replica) }
         }
     }
 }

@@ -4,6 +4,7 @@ import KVBase
 import NodeCore
 import ShardCore
 import StorageAPI
+import Threads
 
 extension StoreSizes {
     /// Called with every batch that the engine has taken.
@@ -12,8 +13,9 @@ extension StoreSizes {
         guard !isEmpty else { return }
         changes.batch.forEachOperation { operation in
             switch operation {
-            case .put(let key, let value): noteWrite(to: key, bytes: key.count + value.count)
-            case .delete(let key): noteWrite(to: key, bytes: key.count)
+            case .put(let key, let value):
+                noteWrite(to: key, value: value)
+            case .delete(let key): noteWrite(to: key, value: nil)
             case .deleteRange(let from, let to):
                 invalidate(KeyRange(start: Bytes(from), end: Bytes(to)))
             }
@@ -21,7 +23,8 @@ extension StoreSizes {
         guard changes.changedState else { return }
         // Snapshots and imports bring records that no batch names.
         if changes.entersCatalog { invalidate(.all) }
-        for owned in changes.contents.state.shards.elements where owned.isImporting {
+        for range in changes.ingested { invalidate(range) }
+        for owned in changes.contents.state.shards.elements where owned.cursor != .end {
             invalidate(
                 StorageLayout.range(changes.contents.id, owned.shard.table, owned.shard.range))
         }
@@ -45,8 +48,11 @@ extension SegmentScan {
     ) -> [SegmentScan] {
         var attempted: [SegmentScan] = []
         var room = bytesMax
+        var cpu = CPUYield()
         for var scan in scans {
-            try? scan.read(view, bytesMax: max(room, scanBytesMin))
+            try? scan.read(view, bytesMax: max(room, scanBytesMin)) { key, record in
+                cpu.didProcess(bytes: key.count + (record?.body.count ?? 0))
+            }
             attempted.append(scan)
             room -= scan.bytesRead
             if room <= 0 || scan.stop != nil { break }

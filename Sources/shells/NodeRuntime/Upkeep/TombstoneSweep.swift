@@ -8,47 +8,57 @@ import NodeCore
 import ShardCore
 import StorageAPI
 
-extension NodeServer {
-    /// Called every tick: finds the tombstones in the next piece of the oldest sweep.
-    func sweep() {
-        let began = now
-        guard tombstones.isDue(at: began) else { return }
-        guard
-            let replica = replicas.elements.first(where: {
-                !$0.store.sweeps.isEmpty && !$0.isFailed
-            }),
-            !replica.isInstallingSnapshot
-        else { return tombstones.findNothing(at: began) }
-        tombstones.begin()
-        replica.disk.scheduler.request(.scan) { [unowned self] _ in sweepPiece(of: replica) }
+/// Owned by the loop. Each disk has one step at a time.
+final class TombstoneSweep {
+    private unowned let node: NodeServer
+    /// By `Disk.index`.
+    private var busyDisks: Set<Int> = []
+
+    init(_ node: NodeServer) { self.node = node }
+
+    /// Called every second. Continues until the disk has nothing left to sweep, or a step fails.
+    func resume(on disk: Disk) {
+        guard nextReplica(on: disk) != nil, busyDisks.insert(disk.index).inserted else { return }
+        disk.scheduler.request(.scan) { [unowned self] grant in
+            guard let replica = nextReplica(on: disk) else { return endStep(on: disk) }
+            do throws(DatabaseError) {
+                try sweep(replica, grant)
+            } catch {
+                endStep(on: disk)
+                disk.report(error)
+            }
+        }
     }
 
-    private func sweepPiece(of replica: GroupReplica) {
-        let (store, began) = (replica.store, now)
-        guard replicas[replica.group] === replica, !replica.isFailed, !replica.isInstallingSnapshot,
-            !store.sweeps.isEmpty
-        else { return tombstones.findNothing(at: began) }
-        let id = store.id
-        let disk = replica.disk
-        do throws(DatabaseError) {
-            let slice = SweepSlice(store.sweeps[0], try store.engine.snapshot()) { $0.isTombstone }
-            surveys.run(on: disk.surveyor, slice.find) { [unowned self] in
-                tombstones.end(since: began, at: now, isStrained: times.isStrained)
-                guard replicas[replica.group] === replica, !replica.isFailed,
-                    !replica.isInstallingSnapshot, store.id == id
-                else { return }
-                let result = slice.take()
-                disk.scheduler.charge(.scan, bytes: result.bytesRead)
-                do throws(DatabaseError) {
-                    if let failure = result.failure { throw failure }
-                    try store.forgetTombstones(result.found.map(\.key), next: result.next)
-                } catch {
-                    disk.report(error)
-                }
+    private func nextReplica(on disk: Disk) -> GroupReplica? {
+        node.replicas.elements.first { $0.disk === disk && needsSweep($0) }
+    }
+
+    private func needsSweep(_ replica: GroupReplica) -> Bool {
+        !replica.store.sweeps.isEmpty && !replica.isFailed && !replica.isInstallingSnapshot
+            && node.replicas[replica.group] === replica
+    }
+
+    private func sweep(_ replica: GroupReplica, _ grant: IOGrant) throws(DatabaseError) {
+        let (store, disk) = (replica.store, replica.disk)
+        let (range, view) = (store.sweeps[0], try store.engine.snapshot())
+        node.surveys.fetch(on: disk.surveyor) {
+            SweepSlice(range, view, grant: grant) { $0.isTombstone }
+        } then: { [unowned self] (slice: SweepSlice) in
+            endStep(on: disk, slice.work)
+            guard needsSweep(replica), store.sweeps[0] == range else { return }
+            do throws(DatabaseError) {
+                if let failure = slice.failure { throw failure }
+                try store.forgetTombstones(slice.found.map(\.key), next: slice.next)
+                resume(on: disk)
+            } catch {
+                disk.report(error)
             }
-        } catch {
-            tombstones.findNothing(at: began)
-            disk.report(error)
         }
+    }
+
+    private func endStep(on disk: Disk, _ work: SweepWork = SweepWork()) {
+        disk.scheduler.charge(.scan, bytes: work.bytes, cost: work.cost)
+        busyDisks.remove(disk.index)
     }
 }
