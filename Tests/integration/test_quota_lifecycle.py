@@ -2,7 +2,6 @@
 
 import os
 import signal
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from conftest import BINARIES, wait_for
@@ -41,9 +40,9 @@ def test_no_old_router_serves_beside_a_quota(mixed):  # noqa: F811
     pid = cluster.pid("router-2")
     os.kill(pid, signal.SIGSTOP)
     try:
-        cluster.kill(*CONTROLLERS)
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(cluster.start, CONTROLLERS))
+        for name in CONTROLLERS:
+            kvctl(cluster, f"playground stop {name}")
+            cluster.start(name)
         wait_for(lambda: kvctl(cluster, "upgrade finish --yes"))
         kvctl(cluster, "quota set --table t --bytes 10")
         wait_for(lambda: is_refused(new, "HGET t k"))
