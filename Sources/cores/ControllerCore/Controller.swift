@@ -49,6 +49,7 @@ public struct Controller: Sendable {
     public internal(set) var security: Security
     var desk = SecurityDesk()
     public internal(set) var quotas: Quotas
+    var pendingAdmissions: PendingAdmissions
     var log: DecisionLog
     var chronicle: Chronicle
     /// The wall clock as the shell last told it.
@@ -107,6 +108,7 @@ public struct Controller: Sendable {
         leftovers = Leftovers(durable.retired, durable.former)
         security = durable.security
         quotas = Quotas(durable.quotas)
+        pendingAdmissions = PendingAdmissions(durable.admissions)
         log = DecisionLog(durable.decisions, durable.auditHead)
         chronicle = Chronicle(durable.decisions)
         maintenances = StoredMaintenances(durable)
@@ -119,9 +121,6 @@ public struct Controller: Sendable {
         }
         for (group, nomination) in durable.nominations {
             groups.update(group) { $0.nomination = nomination }
-        }
-        for pending in durable.admissions {
-            nodes.update(pending.node) { $0.pendingIncarnation = pending.incarnation }
         }
         for id in durable.held { nodes.update(id) { $0.isHeld = true } }
         ignoredSettings = adopt(durable.settings)

@@ -50,6 +50,9 @@ import Testing
                 domain: FailureDomain(kind: .zone, name: "a"), isAvoidable: isAvoidable,
                 groups: [GroupID(1)]))
         #expect(finding.isNotice != isAvoidable)
-        #expect(!finding.affectsStatus)
+        #expect(!finding.severity.affectsStatus)
+        #expect(finding.severity.name == (isAvoidable ? "warning" : "notice"))
+        let verdict = FindingSeverity.verdict(of: [.notice, finding.severity])
+        #expect(verdict == (isAvoidable ? "degraded" : "healthy"))
     }
 }

@@ -11,11 +11,11 @@ struct PendingAdmission: Hashable, Sendable {
     let node: NodeID
     let incarnation: UInt64
 
-    var put: MetadataChange {
+    fileprivate var put: MetadataChange {
         .put(key: Self.key(node), value: Bytes("\(incarnation)".utf8), lease: .none)
     }
 
-    static func key(_ node: NodeID) -> Bytes { prefix + "\(node.rawValue)".utf8 }
+    fileprivate static func key(_ node: NodeID) -> Bytes { prefix + "\(node.rawValue)".utf8 }
 }
 
 extension PendingAdmission {
@@ -26,5 +26,28 @@ extension PendingAdmission {
             let incarnation = UInt64(String(decoding: record.value, as: UTF8.self))
         else { return nil }
         self.init(node: NodeID(id), incarnation: incarnation)
+    }
+}
+
+/// The caller stores the change that each mutation returns.
+struct PendingAdmissions: Sendable {
+    /// For look-up only.
+    private var incarnations: [NodeID: UInt64] = [:]
+
+    init(_ stored: [PendingAdmission]) {
+        for admission in stored { incarnations[admission.node] = admission.incarnation }
+    }
+
+    func incarnation(of node: NodeID) -> UInt64? { incarnations[node] }
+
+    mutating func add(_ node: NodeID, incarnation: UInt64) -> MetadataChange {
+        incarnations[node] = incarnation
+        return PendingAdmission(node: node, incarnation: incarnation).put
+    }
+
+    /// Nil if the node has none.
+    mutating func remove(_ node: NodeID) -> MetadataChange? {
+        guard incarnations.removeValue(forKey: node) != nil else { return nil }
+        return .delete(key: PendingAdmission.key(node))
     }
 }

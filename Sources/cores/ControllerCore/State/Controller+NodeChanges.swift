@@ -132,8 +132,8 @@ extension Controller {
         transaction.changes += [
             .delete(key: StoreKey.node(id)), .delete(key: StoreKey.held(id)),
             .delete(key: StoreKey.weight(id)), .delete(key: StoreKey.maintenance(id)),
-            .delete(key: PendingAdmission.key(id)),
         ]
+        if let change = pendingAdmissions.remove(id) { transaction.changes.append(change) }
         let left = leftovers.retired(on: id)
         for replica in left {
             transaction.changes.append(.delete(key: StoreKey.retired(replica.replica)))

@@ -37,8 +37,7 @@ extension Controller {
             if registration.node == .none {
                 admission.record.id = IDAllocators.take(&ids.node)
                 transaction.changes.append(
-                    PendingAdmission(node: admission.record.id, incarnation: admission.incarnation)
-                        .put)
+                    pendingAdmissions.add(admission.record.id, incarnation: admission.incarnation))
             }
             transaction.put(ids)
         }
@@ -56,9 +55,6 @@ extension Controller {
         _ admission: Admission, now: Instant, into effects: inout ControllerEffects
     ) {
         nodes.keep(admission, now: now)
-        if admission.isNew {
-            nodes.update(admission.record.id) { $0.pendingIncarnation = admission.incarnation }
-        }
         if let old = admission.renamed {
             outbox.publish(.node(old))
             decide(
@@ -75,10 +71,9 @@ extension Controller {
 
     /// A heartbeat shows that the node has stored its id.
     mutating func confirmAdmission(of id: NodeID, into effects: inout ControllerEffects) {
-        guard nodes[id]?.pendingIncarnation != nil else { return }
-        nodes.update(id) { $0.pendingIncarnation = nil }
+        guard let change = pendingAdmissions.remove(id) else { return }
         var transaction = MetadataTransaction()
-        transaction.changes = [.delete(key: PendingAdmission.key(id))]
+        transaction.changes = [change]
         store(transaction, then: .nothing, into: &effects)
     }
 
@@ -151,11 +146,9 @@ extension Controller {
     /// registration comes back without an identity, but with its incarnation.
     private func knownNode(_ registration: NodeRegistration) -> NodeStatus? {
         if registration.node != .none { return nodes[registration.node] }
-        guard let named = nodes.named(registration.name),
-            named.pendingIncarnation ?? named.incarnation == registration.incarnation,
-            registration.incarnation != 0
-        else { return nil }
-        return named
+        guard let named = nodes.named(registration.name) else { return nil }
+        let incarnation = pendingAdmissions.incarnation(of: named.record.id) ?? named.incarnation
+        return incarnation != 0 && incarnation == registration.incarnation ? named : nil
     }
 
     private func objection(to registration: NodeRegistration, now: Instant) -> DatabaseError? {

@@ -20,8 +20,6 @@ public struct NodeStatus: Sendable {
     /// Nil while it is not connected.
     public fileprivate(set) var connection: ConnectionID?
     public internal(set) var incarnation: UInt64 = 0
-    /// Of its `PendingAdmission`, while that is stored.
-    var pendingIncarnation: UInt64?
     /// Of its program; nil while this controller has not heard it.
     public internal(set) var levels: LevelRange?
     public internal(set) var version = ""

@@ -10,7 +10,7 @@ extension ControllerServer {
     func showStatus(_ call: AdminCall) throws(DatabaseError) {
         let views = try views()
         let (doctor, routers) = (examination(for: call, views), routers)
-        let findings = doctor.findings.filter(\.affectsStatus)
+        let findings = doctor.findings.filter(\.severity.affectsStatus)
         call.succeed(
             StatusView(
                 cluster: hex(views.controller.cluster),
@@ -23,9 +23,10 @@ extension ControllerServer {
                         name: router.name, resp: router.addresses.first ?? "",
                         admin: router.addresses.count > 1 ? router.addresses[1] : "")
                 }.sorted { ($0.name, $0.resp) < ($1.name, $1.resp) },
-                verdict: findings.isEmpty ? "healthy" : doctor.verdict, isWhole: doctor.isWhole,
+                verdict: FindingSeverity.verdict(of: findings.map(\.severity)),
+                isWhole: doctor.isWhole,
                 findings: findings.map(\.text),
-                notices: doctor.findings.filter { !$0.affectsStatus }.map(\.text),
+                notices: doctor.findings.filter { !$0.severity.affectsStatus }.map(\.text),
                 upgrade: Nullable(views.upgradeNews)))
     }
 

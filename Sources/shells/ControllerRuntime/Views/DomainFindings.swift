@@ -3,12 +3,10 @@
 import ControllerCore
 
 extension FindingView {
-    private static let domainRiskCode = "RK036"
-
     init(_ risk: DomainRisk) {
         let kind = risk.domain.kind.rawValue
         self.init(
-            code: Self.domainRiskCode, severity: risk.isAvoidable ? "warning" : "notice",
+            code: "RK036", severity: FindingSeverity(risk),
             text: "\(risk.domain.description) holds a majority of the replicas of "
                 + "\(risk.groupList): there is no quorum without it",
             advice: risk.isAvoidable
@@ -18,10 +16,6 @@ extension FindingView {
                 : "no layout of these nodes avoids that: add nodes, so that at least three \(kind)s share the replicas"
         )
     }
-
-    /// Whether it counts for the verdict of `kvctl status`. Scripts wait for that verdict after a replacement and
-    /// between the restarts of an upgrade, so a layout that may need new hardware must not hold it back.
-    var affectsStatus: Bool { !isNotice && code != Self.domainRiskCode }
 }
 
 extension ClusterViews {

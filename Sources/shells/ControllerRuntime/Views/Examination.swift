@@ -5,11 +5,14 @@ import KVBase
 import SecurityCore
 import ShardCore
 
+extension FindingSeverity: Encodable {
+    public func encode(to encoder: any Encoder) throws { try name.encode(to: encoder) }
+}
+
 struct FindingView: Encodable {
     /// Never given to another kind of finding.
     var code: String
-    /// `critical`, `warning`, or `notice`: nothing is wrong, but somebody may want to act.
-    var severity: String
+    var severity: FindingSeverity
     var text: String
     /// What to do.
     var advice: String
@@ -17,6 +20,10 @@ struct FindingView: Encodable {
     var runbook: String
 
     init(code: String, severity: String, text: String, advice: String) {
+        self.init(code: code, severity: FindingSeverity(name: severity), text: text, advice: advice)
+    }
+
+    init(code: String, severity: FindingSeverity, text: String, advice: String) {
         self.code = code
         self.severity = severity
         self.text = text
@@ -24,7 +31,7 @@ struct FindingView: Encodable {
         runbook = "Runbooks/\(code).md"
     }
 
-    var isNotice: Bool { severity == "notice" }
+    var isNotice: Bool { severity == .notice }
 
     /// About a daemon that keeps coming. `reason`: as it is told, with what helps behind a semicolon.
     static func refused(_ name: String, _ reason: String) -> FindingView {
@@ -255,14 +262,10 @@ extension ClusterViews {
             findings.append(split)
         }
         findings += controller.keyspaceExcesses(now: now).map(FindingView.outgrownKeyspace)
-        let order = ["critical", "warning", "notice"]
         // A lost node comes before the groups that lack it.
         let ranked = findings.filter { $0.code == "RK020" } + findings.filter { $0.code != "RK020" }
-        findings = order.flatMap { severity in ranked.filter { $0.severity == severity } }
-        let verdict =
-            findings.contains { $0.severity == "critical" }
-            ? "unavailable"
-            : findings.contains { $0.severity == "warning" } ? "degraded" : "healthy"
+        findings = ranked.sorted { $0.severity > $1.severity }
+        let verdict = FindingSeverity.verdict(of: findings.map(\.severity))
         return DoctorView(verdict: verdict, isWhole: isWhole, findings: findings)
     }
 

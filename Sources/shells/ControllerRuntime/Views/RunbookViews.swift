@@ -164,7 +164,7 @@ extension ClusterViews {
             return all.isEmpty || all.contains { $0.name == name }
         }
         let all = findings.map {
-            Matter.Case(code: $0.code, severity: $0.severity, text: $0.text, advice: $0.advice)
+            Matter.Case(code: $0.code, severity: $0.severity.name, text: $0.text, advice: $0.advice)
         }
         let over = Set(decisions.filter { $0.kind == .relief }.map(\.cause))
         let alerts = decisions.filter {
