@@ -183,6 +183,20 @@ struct StoreSizesTests {
         }
     }
 
+    @Test(arguments: [true, false])
+    func aLargePartOfACountedShardIsReportedWithoutReading(isCounted: Bool) throws {
+        let world = try Surveyed()
+        try world.write(0..<300, bytes: 71)
+        world.tick()
+        for _ in 0..<(isCounted ? 100 : 3) { world.step() }
+        let epoch = world.shards[0].shard.epoch
+        try world.run(.split(first, epoch, at: world.routed(205), into: ShardID(9)))
+        try world.run(.fence(first, epoch.next(), to: GroupID(7)))
+        world.store.sizes.track(world.store.state, in: world.store.id)
+        world.store.sizes.reportInheritedSize(of: first)
+        #expect(world.store.sizes.takeFindings().map(\.report.bytes) == (isCounted ? [20_000] : []))
+    }
+
     @Test func aFormerLeaderStopsTracking() throws {
         let world = try Surveyed()
         try world.write(0..<10, bytes: 71)

@@ -39,6 +39,8 @@ public struct StoreSizes: Sendable {
         /// Cut from a tracked shard, and not reported since. It gets a pass even if it is fenced by then, because the
         /// controller has only an estimate of what it moves.
         var isNewPart = false
+        /// Cut from a shard that was counted, so that it lacks only the segment with the cut.
+        var hasInheritedCount = false
 
         var isSurveyed: Bool { owned.phase == .owned || isNewPart && !owned.isImporting }
     }
@@ -131,7 +133,10 @@ public struct StoreSizes: Sendable {
             } else {
                 let segments = ShardSegments(
                     range, owned.partitioning, former: former.map(\.segments), version: version)
-                tracked.append(Entry(owned: owned, segments: segments, isNewPart: !former.isEmpty))
+                var entry = Entry(owned: owned, segments: segments, isNewPart: !former.isEmpty)
+                entry.hasInheritedCount =
+                    former.count == 1 && former.flatMap(\.segments.all).allSatisfy(\.isCounted)
+                tracked.append(entry)
             }
         }
         entries = tracked.sorted {
@@ -240,6 +245,19 @@ public struct StoreSizes: Sendable {
                 range.contains($0) ? $0 : nil
             }
         }
+    }
+
+    /// Reports a part that was just cut off, without reading. With eight segments or more, the one with the cut hardly
+    /// matters.
+    public mutating func reportInheritedSize(of id: ShardID) {
+        guard let entry = entries.first(where: { $0.owned.shard.id == id }), entry.isNewPart,
+            entry.hasInheritedCount, entry.segments.all.count >= 8
+        else { return }
+        let report = ShardReport(
+            shard: id, epoch: entry.owned.shard.epoch,
+            bytes: entry.segments.all.reduce(0) { $0 + UInt64(clamping: $1.bytes) },
+            records: entry.segments.all.reduce(0) { $0 + UInt64(clamping: $1.records) })
+        findings.append(Finding(report: report, needsSweep: false))
     }
 
     public mutating func takeFindings() -> [Finding] { exchange(&findings, with: []) }

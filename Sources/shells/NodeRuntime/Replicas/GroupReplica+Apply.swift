@@ -148,7 +148,9 @@ extension GroupReplica {
         }
         if isLeader, case .shard(let command) = applied.command {
             switch command {
-            case .fence(let shard, _, _): node.load.leave(shard, from: group)
+            case .fence(let shard, _, _):
+                node.load.leave(shard, from: group)
+                node.publishSize(ofFenced: shard, in: self)
             case .activate(let shard, _, _, _): node.load.come(shard.id, to: group, now: node.now)
             default: break
             }

@@ -58,6 +58,14 @@ extension NodeServer {
         }
     }
 
+    /// The time estimate of a move needs the shard's size, and under load a pass can take as long as the copy.
+    func publishSize(ofFenced shard: ShardID, in replica: GroupReplica) {
+        let store = replica.store
+        store.sizes.track(store.state, in: store.id)
+        store.sizes.reportInheritedSize(of: shard)
+        publishSizes(of: replica)
+    }
+
     private func isSurveyed(_ replica: GroupReplica) -> Bool {
         replicas[replica.group] === replica && replica.isLeader && !replica.isFailed
     }
