@@ -36,21 +36,7 @@ public struct ChangeList: Sendable {
     public init() {}
 
     public init(_ changes: some Sequence<RecordChange>) {
-        for change in changes {
-            change.key.withUnsafeBytes { key in
-                func add(_ record: UnsafeRawBufferPointer?) {
-                    append(
-                        Change(
-                            table: change.table, key: key, sequencer: change.sequencer,
-                            record: record))
-                }
-                if let record = change.record {
-                    record.withUnsafeBytes { add($0) }
-                } else {
-                    add(nil)
-                }
-            }
-        }
+        for change in changes { change.withUnsafeChange { append($0) } }
     }
 
     public var byteCount: Int { bytes.count }

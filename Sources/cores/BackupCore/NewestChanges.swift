@@ -70,5 +70,12 @@ public struct NewestChanges {
 
 extension RecordChange {
     /// About what it takes in memory.
-    public var byteCount: Int { key.count + (record?.count ?? 0) + 96 }
+    public var byteCount: Int { key.count + (record?.count ?? 0) + Self.overheadBytes }
+
+    fileprivate static let overheadBytes = 96
+}
+
+extension ChangeList.Change {
+    /// The `byteCount` of a copy.
+    public var byteCount: Int { key.count + (record?.count ?? 0) + RecordChange.overheadBytes }
 }

@@ -20,4 +20,24 @@ public struct RecordChange: Hashable, Sendable {
         self.sequencer = sequencer
         self.record = record
     }
+
+    public init(copying change: ChangeList.Change) {
+        self.init(
+            table: change.table, key: Bytes(change.key), sequencer: change.sequencer,
+            record: change.record.map { Bytes($0) })
+    }
+
+    /// The bytes are valid only inside `body`.
+    public func withUnsafeChange<Failure: Error>(
+        _ body: (ChangeList.Change) throws(Failure) -> Void
+    ) throws(Failure) {
+        try key.withUnsafeBufferPointer { (key) throws(Failure) in
+            try (record ?? []).withUnsafeBufferPointer { (bytes) throws(Failure) in
+                try body(
+                    ChangeList.Change(
+                        table: table, key: UnsafeRawBufferPointer(key), sequencer: sequencer,
+                        record: record == nil ? nil : UnsafeRawBufferPointer(bytes)))
+            }
+        }
+    }
 }

@@ -10,17 +10,18 @@ public struct StateMerge {
     /// `changes`: those that count, in order of keys, one for each (`NewestChanges`).
     public init(_ changes: [RecordChange]) { self.changes = changes }
 
-    /// Takes the next record of a page; `emit` is given what stands up to it.
-    public mutating func pass(_ record: RecordChange, _ emit: (RecordChange) -> Void) {
+    /// Emits the changes up to the key of a page's next record. Returns whether that record is unchanged, and so follows them.
+    public mutating func advance(to key: UnsafeRawBufferPointer, _ emit: (RecordChange) -> Void)
+        -> Bool
+    {
         while next < changes.count {
-            let change = changes[next]
-            let order = compareBytes(change.key, record.key)
+            let order = changes[next].key.withUnsafeBytes { compareBytes($0, key) }
             guard order <= 0 else { break }
+            if changes[next].record != nil { emit(changes[next]) }
             next += 1
-            if change.record != nil { emit(change) }
-            if order == 0 { return }
+            if order == 0 { return false }
         }
-        emit(record)
+        return true
     }
 
     /// No page has another record.

@@ -14,19 +14,13 @@ public enum Zstd {
     public static func compress(
         _ bytes: Bytes, level: Int32 = levelDefault
     ) throws(DatabaseError) -> Bytes {
-        var output = Bytes(repeating: 0, count: ZSTD_compressBound(bytes.count))
-        let capacity = output.count
-        let count = output.withUnsafeMutableBytes { target in
-            bytes.withUnsafeBytes { source in
-                ZSTD_compress(
-                    target.baseAddress, capacity, source.baseAddress, source.count, level)
-            }
+        let (output, count) = Self.output(capacity: ZSTD_compressBound(bytes.count)) {
+            ZSTD_compress($0, $1, bytes, bytes.count, level)
         }
         guard ZSTD_isError(count) == 0 else {
             throw DatabaseError(
                 .storageFailed, "compression: \(String(cString: ZSTD_getErrorName(count)))")
         }
-        output.removeLast(output.count - count)
         return output
     }
 
@@ -36,13 +30,21 @@ public enum Zstd {
             ZSTD_getFrameContentSize($0.baseAddress, $0.count)
         }
         guard declared == UInt64(byteCount) else { return nil }
-        var output = Bytes(repeating: 0, count: byteCount)
-        let count = output.withUnsafeMutableBytes { target in
-            bytes.withUnsafeBytes { source in
-                ZSTD_decompress(
-                    target.baseAddress, byteCount, source.baseAddress, source.count)
-            }
+        let (output, count) = Self.output(capacity: byteCount) {
+            ZSTD_decompress($0, $1, bytes, bytes.count)
         }
         return ZSTD_isError(count) == 0 && count == byteCount ? output : nil
+    }
+
+    /// `write` gets a buffer and its size, and returns a byte count or an error code.
+    private static func output(capacity: Int, _ write: (UnsafeMutableRawPointer?, Int) -> Int) -> (
+        Bytes, result: Int
+    ) {
+        var result = 0
+        let bytes = Bytes(unsafeUninitializedCapacity: capacity) { buffer, count in
+            result = write(buffer.baseAddress, capacity)
+            count = ZSTD_isError(result) == 0 ? result : 0
+        }
+        return (bytes, result)
     }
 }

@@ -76,18 +76,7 @@ struct ObjectWriter {
     }
 
     mutating func add(_ change: RecordChange) throws(DatabaseError) {
-        try change.key.withRawBytes { (key) throws(DatabaseError) in
-            guard let record = change.record else {
-                return try add(
-                    ChangeList.Change(
-                        table: change.table, key: key, sequencer: change.sequencer, record: nil))
-            }
-            try record.withRawBytes { (record) throws(DatabaseError) in
-                try add(
-                    ChangeList.Change(
-                        table: change.table, key: key, sequencer: change.sequencer, record: record))
-            }
-        }
+        try change.withUnsafeChange { (change) throws(DatabaseError) in try add(change) }
     }
 
     /// No more rows come: their parts are whole now.
@@ -118,11 +107,11 @@ struct ObjectWriter {
 
     private mutating func endBlock() throws(DatabaseError) {
         guard blockRows > 0 else { return }
-        let plain = block.take()
+        defer { block.removeAll() }
         let place = blocks.count - 1
-        let stored = try cipher.seal(plain, number: UInt32(place), level: level)
+        let stored = try cipher.seal(block.bytes, number: UInt32(place), level: level)
         blocks[place].bytes = UInt32(stored.count)
-        blocks[place].plainBytes = UInt32(plain.count)
+        blocks[place].plainBytes = UInt32(block.count)
         blocks[place].checksum = crc32c(stored)
         blocks[place].rows = blockRows
         parts[parts.count - 1].bytes += UInt64(stored.count)

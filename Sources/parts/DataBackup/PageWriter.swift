@@ -1,6 +1,7 @@
 // Writes a page, record by record.
 
 import BackupCore
+import Compression
 import KVBase
 import NodeCore
 import ReplicationCore
@@ -17,7 +18,7 @@ public struct PageWriter {
         self.header = header
         object = ObjectWriter(
             ObjectID(.page, of: archive.seal.cluster, at: now), archive.seal,
-            hasStreams: header.table.isStream)
+            hasStreams: header.table.isStream, level: Zstd.levelFast)
     }
 
     /// About what it would be now, compressed.

@@ -35,18 +35,26 @@ struct RowCursor {
 
     /// In order of table, key and sequencer; nil at the end.
     mutating func next() throws(DatabaseError) -> RecordChange? {
+        var found: RecordChange?
+        _ = try read { row in
+            found = RecordChange(copying: row)
+            return false
+        }
+        return found
+    }
+
+    /// Passes rows without copying them, until `body` returns false. Returns false if the rows ended first.
+    mutating func read(while body: (ChangeList.Change) -> Bool) throws(DatabaseError) -> Bool {
         while true {
             if offset == rows.count {
-                guard !places.isEmpty else { return nil }
+                guard !places.isEmpty else { return false }
                 try fetch()
             }
-            let change: RecordChange
             do throws(DatabaseError) {
-                change = try read()
+                if try readFetched(while: body) { return true }
             } catch {
                 throw StoredObject.damaged(object.id.name, error.message)
             }
-            if range.contains(change.key) { return change }
         }
     }
 
@@ -67,21 +75,25 @@ struct RowCursor {
         places = end..<places.upperBound
     }
 
-    private mutating func read() throws(DatabaseError) -> RecordChange {
-        let (change, count) = try rows.withRawBytes { (buffer) throws(DatabaseError) in
+    private mutating func readFetched(while body: (ChangeList.Change) -> Bool) throws(DatabaseError)
+        -> Bool
+    {
+        let (isStopped, count) = try rows.withRawBytes { (buffer) throws(DatabaseError) in
             var reader = ByteReader(UnsafeRawBufferPointer(rebasing: buffer[offset...]))
-            let keyCount = Int(try reader.readUInt32())
-            let recordCount = try reader.readUInt32()
-            let sequencer = try reader.readSequencer()
-            let key = Bytes(try reader.readRaw(keyCount))
-            let record =
-                recordCount == Self.deleted ? nil : Bytes(try reader.readRaw(Int(recordCount)))
-            return (
-                RecordChange(table: table, key: key, sequencer: sequencer, record: record),
-                reader.offset
-            )
+            while offset + reader.offset < buffer.count {
+                let keyCount = Int(try reader.readUInt32())
+                let recordCount = try reader.readUInt32()
+                let sequencer = try reader.readSequencer()
+                let key = try reader.readRaw(keyCount)
+                let record =
+                    recordCount == Self.deleted ? nil : try reader.readRaw(Int(recordCount))
+                let row = ChangeList.Change(
+                    table: table, key: key, sequencer: sequencer, record: record)
+                if range.contains(key), !body(row) { return (true, reader.offset) }
+            }
+            return (false, reader.offset)
         }
         offset += count
-        return change
+        return isStopped
     }
 }

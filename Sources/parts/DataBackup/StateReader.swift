@@ -38,13 +38,24 @@ public struct StateReader {
     /// then, and the next plan leaves it out.
     public mutating func next(_ bytesMax: Int) throws(DatabaseError) -> [RecordChange] {
         var records: [RecordChange] = []
+        try read(bytesMax) { records.append(RecordChange(copying: $0)) }
+        return records
+    }
+
+    /// Like `next`, without a copy of each record.
+    public mutating func read(_ bytesMax: Int, into emit: (ChangeList.Change) -> Void)
+        throws(DatabaseError)
+    {
         var bytes = 0
         var surplus = exchange(&self.surplus, with: [])
         defer { self.surplus = surplus.isEmpty ? [] : surplus }
+        func takeRow(_ row: ChangeList.Change) {
+            guard bytes < bytesMax else { return surplus.append(RecordChange(copying: row)) }
+            emit(row)
+            bytes += row.byteCount
+        }
         func take(_ record: RecordChange) {
-            guard bytes < bytesMax else { return surplus.append(record) }
-            records.append(record)
-            bytes += record.byteCount
+            if bytes < bytesMax { record.withUnsafeChange(takeRow) } else { surplus.append(record) }
         }
         while bytes < bytesMax, let record = surplus.popFirst() { take(record) }
         while bytes < bytesMax, !isDone {
@@ -52,8 +63,16 @@ public struct StateReader {
                 try begin(at: nil)
                 continue
             }
-            if let record = try nextOfPage(in: pass) {
-                merge.pass(record, take)
+            if rows == nil { rows = try nextPage(in: pass) }
+            if var rows = rows.take() {
+                let isStopped = try archive.noting(plan.pieces[piece - 1].page?.name ?? "") {
+                    () throws(DatabaseError) in
+                    try rows.read { row in
+                        if merge.advance(to: row.key, take) { takeRow(row) }
+                        return bytes < bytesMax
+                    }
+                }
+                if isStopped { self.rows = rows }
                 continue
             }
             merge.finish(take)
@@ -64,7 +83,6 @@ public struct StateReader {
                 isDone = true
             }
         }
-        return records
     }
 
     /// Looks through all changes for the newest of the next keys.
@@ -87,15 +105,8 @@ public struct StateReader {
         rows = nil
     }
 
-    private mutating func nextOfPage(in pass: KeyRange) throws(DatabaseError) -> RecordChange? {
+    private mutating func nextPage(in pass: KeyRange) throws(DatabaseError) -> RowCursor? {
         while true {
-            if rows != nil {
-                let row = try archive.noting(plan.pieces[piece - 1].page?.name ?? "") {
-                    () throws(DatabaseError) in try rows?.next()
-                }
-                if let row { return row }
-                rows = nil
-            }
             guard piece < plan.pieces.count else { return nil }
             let next = plan.pieces[piece]
             piece += 1
@@ -104,7 +115,7 @@ public struct StateReader {
                 start: compareBytes(next.range.start, pass.start) < 0
                     ? pass.start : next.range.start,
                 end: [next.range.end, pass.end].compactMap { $0 }.min { compareBytes($0, $1) < 0 })
-            rows = try archive.reading(page.name) { (object) throws(DatabaseError) in
+            return try archive.reading(page.name) { (object) throws(DatabaseError) in
                 RowCursor(object, plan.table, range, fetchBytes: Self.fetchBytes)
             }
         }

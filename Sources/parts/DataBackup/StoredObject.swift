@@ -129,6 +129,9 @@ struct StoredObject {
                     piece, number: UInt32(place), plainBytes: Int(block.plainBytes))
             else { throw Self.damaged(id.name, "block \(place) does not match its checksum") }
             if places.count == 1 { return plain }
+            if rows.isEmpty {
+                rows.reserveCapacity(blocks[places].reduce(0) { $0 + Int($1.plainBytes) })
+            }
             rows += plain
         }
         return rows

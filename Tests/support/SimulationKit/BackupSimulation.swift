@@ -280,7 +280,10 @@ public struct BackupSimulation {
                 guard let page = piece.page else { continue }
                 for record in objects[page.name] ?? []
                 where piece.range.contains(record.key) && newest.range.contains(record.key) {
-                    merge.pass(record) { found.append($0) }
+                    let isUnchanged = record.key.withUnsafeBytes { key in
+                        merge.advance(to: key) { found.append($0) }
+                    }
+                    if isUnchanged { found.append(record) }
                 }
             }
             merge.finish { found.append($0) }

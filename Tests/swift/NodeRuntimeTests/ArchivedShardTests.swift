@@ -27,14 +27,14 @@ import Testing
         func open(_ range: KeyRange) -> ArchivedShard.Records {
             openings.withLock { $0.append(range.start) }
             var rest = records.filter { range.contains($0.key) }[...]
-            return { [self] (count) throws(DatabaseError) in
+            return { [self] (count, emit) throws(DatabaseError) in
                 let number = calls.withLock { calls in
                     calls += 1
                     return calls
                 }
                 guard number % failing != 0 else { throw DatabaseError(.unavailable, "a test") }
                 defer { rest = rest.dropFirst(count) }
-                return Array(rest.prefix(count))
+                for record in rest.prefix(count) { record.withUnsafeChange(emit) }
             }
         }
     }

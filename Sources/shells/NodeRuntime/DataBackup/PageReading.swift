@@ -92,7 +92,9 @@ final class PageReading: Sendable {
         if isOfStream {
             key += StreamKey.ofRecord(UnsafeRawBufferPointer(rebasing: storageKey[4...]))
         } else {
-            key.append(contentsOf: storageKey[StorageLayout.keyPrefixByteCount...])
+            key.append(
+                contentsOf: UnsafeRawBufferPointer(
+                    rebasing: storageKey[StorageLayout.keyPrefixByteCount...]))
         }
     }
 

@@ -18,7 +18,9 @@ final class ArchiveListing: Sendable {
         _ records: ArchivedRecords, _ range: KeyRange
     ) throws(DatabaseError) -> ArchivedShard.Records {
         var reader = StateReader(archive, try plan(records, range))
-        return reading { (bytesMax) throws(DatabaseError) in try reader.next(bytesMax) }
+        return reading { (bytesMax, emit) throws(DatabaseError) in
+            try reader.read(bytesMax, into: emit)
+        }
     }
 
     /// The same of a table without a leader, from `start` on. `range`: all of a virtual range.
@@ -27,13 +29,15 @@ final class ArchiveListing: Sendable {
     ) throws(DatabaseError) -> ArchivedShard.Records {
         var reader = CopiesReader(
             archive, try copies(records, range), of: records.table, from: start)
-        return reading { (bytesMax) throws(DatabaseError) in try reader.next(bytesMax) }
+        return reading { (bytesMax, emit) throws(DatabaseError) in
+            for record in try reader.next(bytesMax) { record.withUnsafeChange(emit) }
+        }
     }
 
     private func reading(_ next: @escaping ArchivedShard.Records) -> ArchivedShard.Records {
-        { [self] (bytesMax) throws(DatabaseError) in
+        { [self] (bytesMax, emit) throws(DatabaseError) in
             do throws(DatabaseError) {
-                return try next(bytesMax)
+                try next(bytesMax, emit)
             } catch {
                 forget()
                 throw error

@@ -12,8 +12,8 @@ import Threads
 final class ArchiveReads {
     /// Each merges objects in memory.
     private static let readersMax = 4
-    /// A reader holds three chunks, unpacked.
-    private static let chunkBytesMax = 1 << 20
+    /// A reader holds three chunks.
+    private static let chunkBytesMax = 2 << 20
     /// When nobody asked for so long the shard rests, went, or is led elsewhere.
     private static let idleTime = Nanoseconds.seconds(5)
     /// After a failure, twice as long each time.

@@ -4,27 +4,41 @@ import BackupCore
 import KVBase
 import NodeCore
 import ShardCore
+import StorageAPI
 import Synchronization
 import ValueCore
 
 /// Reads ahead of whoever logs the records, by one chunk at least.
 final class ArchivedShard: Sendable {
     /// Gives the next records, about so many bytes of them; none at the end.
-    typealias Records = (_ bytesMax: Int) throws(DatabaseError) -> [RecordChange]
+    typealias Records = (_ bytesMax: Int, _ emit: (ChangeList.Change) -> Void) throws(DatabaseError)
+        -> Void
     /// Of the routed keys in a range, in order.
     typealias Opening = @Sendable (KeyRange) throws(DatabaseError) -> Records
 
     struct Chunk: Sendable {
         /// The cursor that it was asked for.
-        var from: Bytes
-        var records: [ShardRecords.Record]
+        var from: Bytes = []
+        var blocks: [RecordBlock] = []
+        var summary = SliceSummary(end: .end)
         /// As in `ShardRecords`.
         var to: Bytes?
+
+        var lastKey: Bytes { blocks.last?.lastKey ?? from }
+
+        var records: [ShardRecords.Record] {
+            blocks.flatMap { block in
+                guard let records = try? ShardBlocks.records(of: block) else {
+                    preconditionFailure("each record was validated before it was packed")
+                }
+                return records
+            }
+        }
     }
 
     private struct State {
         var next: Records?
-        var ahead: [[ShardRecords.Record]] = []
+        var ahead: [Chunk] = []
         /// Asked for again when it could not be logged.
         var last: Chunk?
     }
@@ -87,8 +101,10 @@ final class ArchivedShard: Sendable {
             state.next = try open(KeyRange(start: cursor, end: range.end))
         }
         try fill(&state, bytesMax: bytesMax)
-        let records = state.ahead.isEmpty ? [] : state.ahead.removeFirst()
-        let chunk = Chunk(from: cursor, records: records, to: state.ahead.first?.first?.routedKey)
+        var chunk = state.ahead.isEmpty ? Chunk() : state.ahead.removeFirst()
+        chunk.from = cursor
+        chunk.to = state.ahead.first?.blocks.first?.firstKey
+        chunk.summary.end = CopyPosition(after: chunk.lastKey, before: chunk.to)
         state.last = chunk
         return chunk
     }
@@ -96,7 +112,7 @@ final class ArchivedShard: Sendable {
     /// The cursor lies behind the last chunk, and not behind what comes next.
     private func goesOn(from cursor: Bytes, _ last: Chunk?) -> Bool {
         guard let last, let to = last.to else { return false }
-        return compareBytes(last.records.last?.routedKey ?? last.from, cursor) < 0
+        return compareBytes(last.lastKey, cursor) < 0
             && compareBytes(cursor, to) <= 0
     }
 
@@ -107,16 +123,11 @@ final class ArchivedShard: Sendable {
                 guard !isGivenUp.load(ordering: .relaxed) else {
                     throw DatabaseError(.unavailable, "nobody wants the records any more")
                 }
-                let changes = try next(bytesMax)
-                guard !changes.isEmpty else {
+                guard let chunk = try pack(next, bytesMax: bytesMax) else {
                     state.next = nil
                     return
                 }
-                var records: [ShardRecords.Record] = []
-                for change in changes where isWanted(change.key) {
-                    records.append(try record(change))
-                }
-                if !records.isEmpty { state.ahead.append(records) }
+                if !chunk.blocks.isEmpty { state.ahead.append(chunk) }
             }
         } catch {
             state = State()
@@ -124,28 +135,43 @@ final class ArchivedShard: Sendable {
         }
     }
 
-    private func isWanted(_ routedKey: Bytes) -> Bool {
-        keys == .all
-            || routedKey.withUnsafeBytes {
-                keys.contains(UnsafeRawBufferPointer(rebasing: $0.dropFirst(prefix)))
+    /// The wanted ones of the next records; nil at the end.
+    private func pack(_ next: @escaping Records, bytesMax: Int) throws(DatabaseError) -> Chunk? {
+        var blocks: [RecordBlock] = []
+        let writer = BlockWriter(bytesMax: .max) { blocks.append($0) }
+        var summary = SliceSummary(end: .end)
+        var value = ByteWriter()
+        var isAtEnd = true
+        var damaged: TableID?
+        try next(bytesMax) { change in
+            isAtEnd = false
+            guard keys.contains(UnsafeRawBufferPointer(rebasing: change.key.dropFirst(prefix)))
+            else { return }
+            guard let body = validBody(of: change) else {
+                damaged = change.table
+                return
             }
+            value.removeAll()
+            value.write(change.sequencer)
+            value.writeRaw(body)
+            value.bytes.withUnsafeBytes { writer.append(key: change.key, value: $0) }
+            summary.count(change.key, valueBytes: value.count, isTombstone: false)
+        }
+        if let damaged {
+            throw DatabaseError(
+                .storageFailed, "the backup has an invalid record of table \(damaged)")
+        }
+        writer.flush()
+        return isAtEnd ? nil : Chunk(blocks: blocks, summary: summary)
     }
 
-    /// Replicas stop at a record in their log that none can be, so it does not get there.
-    private func record(
-        _ change: RecordChange
-    ) throws(DatabaseError) -> ShardRecords.Record {
-        let body = change.record ?? []
-        let isSound = body.withUnsafeBytes { bytes in
-            StoredRecord(change.sequencer, body: bytes)?.isTombstone == false
-        }
-        guard isSound, change.key.count <= Limits.keyBytesMax + 2,
+    /// An invalid record in the log would stop every replica.
+    private func validBody(of change: ChangeList.Change) -> UnsafeRawBufferPointer? {
+        guard let body = change.record,
+            StoredRecord(change.sequencer, body: body)?.isTombstone == false,
+            change.key.count <= Limits.keyBytesMax + 2,
             !isLed || body.count <= 1 + Limits.valueBytesMax + StoredValue.overheadMax
-        else {
-            throw DatabaseError(
-                .storageFailed, "the backup has a record of table \(change.table) that is none")
-        }
-        return ShardRecords.Record(
-            routedKey: change.key, sequencer: change.sequencer, body: body)
+        else { return nil }
+        return body
     }
 }

@@ -77,23 +77,8 @@ struct ShardBlocks: Sendable {
     }
 
     init(_ chunk: ArchivedShard.Chunk) {
-        var blocks: [RecordBlock] = []
-        let last = chunk.records.last?.routedKey ?? chunk.from
-        var summary = SliceSummary(end: CopyPosition(after: last, before: chunk.to))
-        let writer = BlockWriter(bytesMax: .max) { blocks.append($0) }
-        var value = ByteWriter()
-        for record in chunk.records {
-            value.removeAll()
-            value.write(record.sequencer)
-            value.writeRaw(record.body)
-            record.routedKey.withUnsafeBytes { key in
-                value.bytes.withUnsafeBytes { writer.append(key: key, value: $0) }
-                summary.count(key, valueBytes: value.count, isTombstone: false)
-            }
-        }
-        writer.flush()
-        self.blocks = blocks
-        self.summary = summary
+        blocks = chunk.blocks
+        summary = chunk.summary
     }
 
     /// Unpacks a block for the log.
