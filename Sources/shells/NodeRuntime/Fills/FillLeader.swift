@@ -64,6 +64,8 @@ final class FillLeader {
 
     func didProgress(_ target: ReplicaID, lease: UInt64, view: LogIndex, bytes: UInt64) {
         guard var order = orders[target], order.lease.id == lease else { return }
+        // The controller times the copy by when its progress arrives.
+        if bytes > order.bytes ?? 0 { replica.node.controllers.reportSoon() }
         (order.heard, order.bytes) = (replica.node.now, bytes)
         orders[target] = order
         let index = min(max(view, order.lease.floor), replica.core.commit)

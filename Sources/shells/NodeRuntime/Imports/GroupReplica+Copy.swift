@@ -35,6 +35,8 @@ extension GroupReplica {
         var account = account(of: owned)
         account.bytes += bytes
         account.records += records
+        // The controller times the copy by when its progress arrives. Small steps are too frequent for that.
+        if bytes >= 2 << 20 { node.controllers.reportSoon() }
         copies.accounts.set(account, for: owned.shard.id)
     }
 

@@ -205,6 +205,8 @@ final class GroupReplica {
         step(.message(from: from, message))
         // It proves how old the state is, for stale reads, once that is applied.
         if case .heartbeat = message, backlog.isDue { markDirty() }
+        // A replacement waits for the follower's new position.
+        if case .snapshotInstalled = message { node.controllers.reportSoon() }
     }
 
     /// Whether an append is as good as lost, because too much waits for the engine, or its records would take the room
