@@ -40,8 +40,10 @@ def check_total(cluster, operation, records):
     end, last = samples[-1]
     assert last["step"] == "done", last
     during = {one["bytesDone"]: (at, one) for at, one in samples if size / 4 <= (one.get("bytesDone") or 0) < size * 2 / 3}
-    print("seconds left, estimated and real:", [(one["secondsLeft"], round(end - at, 1)) for at, one in during.values()])
+    print("ms left, estimated and real:", [(one["millisecondsLeft"], int((end - at) * 1e3)) for at, one in during.values()])
     assert during[max(during)][1]["bytesTotal"] == pytest.approx(size, rel=0.1)
+    assert all(one["millisecondsLeft"] is not None for _, one in samples if one["step"] in ("verifying", "writing"))
+    assert last["millisecondsLeft"] is None
 
 
 def test_the_total_of_a_restore_is_not_that_of_its_compressed_backup(cluster):

@@ -81,14 +81,16 @@ def operate(cluster: Cluster, command: list[object], size: int,
         step_starts.setdefault(status["step"], time.time())
         share = (status.get("bytesDone") or 0) / size
         if first_estimate is None and share >= 0.25 and status.get("secondsLeft") is not None:
-            first_estimate = time.time(), status["secondsLeft"], min(share, 1)
+            # Older releases have whole seconds only.
+            milliseconds = status.get("millisecondsLeft", status["secondsLeft"] * 1e3)
+            first_estimate = time.time(), milliseconds / 1e3, min(share, 1)
         observe(status)
     assert status["step"] == "done", f"{status}\n{cluster.log_tails()}"
     end, estimate = status["endedAt"] / 1e3, "none"
     if first_estimate:
         moment, predicted, share = first_estimate
         if (left := end - moment) > 0:
-            estimate = f"{predicted} s for {left:.1f} s ({predicted / left - 1:+.0%}) at {share:.0%}"
+            estimate = f"{predicted:.1f} s for {left:.1f} s ({predicted / left - 1:+.0%}) at {share:.0%}"
     step_ends = [*step_starts.values(), end][1:]
     steps = (f"{step} {stop - start:.1f}" for (step, start), stop in zip(step_starts.items(), step_ends, strict=True))
     return Outcome(end - status["startedAt"] / 1e3, estimate, ", ".join(steps))

@@ -193,6 +193,18 @@ private final class CopyBench {
 
     // MARK: Estimates
 
+    @Test func aReplacementOfUnknownSizeHasOnlyARateUntilPaused() throws {
+        let cluster = try CopyBench()
+        func estimate() throws -> TimeEstimate {
+            let status = try #require(cluster.operation)
+            return cluster.bench.controller.timeEstimate(of: status, now: cluster.bench.now)
+        }
+        cluster.copy(for: 5)
+        #expect(try estimate() == TimeEstimate(bytesPerSecond: 2 << 20, milliseconds: nil))
+        cluster.ask(.pause(OperationID(1)))
+        #expect(try estimate() == TimeEstimate())
+    }
+
     @Test func theRateIgnoresPausesAndTheTimeBetweenSlices() {
         var progress = CopyProgress()
         var now = Instant.origin
@@ -215,8 +227,9 @@ private final class CopyBench {
         progress.reach(50_000_000, records: 50, now: at(500))
         #expect(progress.bytes(ofRecords: 200) == 200_000_000)
         #expect(progress.pace(now: at(500))?.bytesPerSecond == 100_000_000)
-        #expect(progress.pace(now: at(800))?.unreported == 30_000_000)
-        #expect(progress.pace(now: at(5_000))?.unreported == 50_000_000, "it may have stalled")
+        #expect(progress.unreportedTime(now: at(800)) == .milliseconds(300))
+        #expect(
+            progress.unreportedTime(now: at(5_000)) == .milliseconds(500), "it may have stalled")
         progress.interrupt()
         progress.reach(60_000_000, now: at(9_000))
         #expect(progress.pace(now: at(9_000)) == nil)
@@ -234,11 +247,17 @@ private final class CopyBench {
     @Test func plansCountVerificationAndParallelDisks() {
         var rates = CopyRates()
         #expect(rates.seconds(toMove: 1 << 30) == nil)
-        (rates.shard, rates.replica) = (32 << 20, 32 << 20)
-        #expect(rates.seconds(toMove: 1 << 30) == 48)
-        rates.didVerify(128 << 20, in: .seconds(1))
-        rates.didVerify(1_000, in: .seconds(1))
+        let pace = CopyPace(bytesPerSecond: 32 << 20)
+        (rates.move, rates.fill) = (pace, pace)
         #expect(rates.seconds(toMove: 1 << 30) == 40)
+        rates.didVerify(256 << 20, copiedAt: pace, in: .seconds(1))
+        rates.didVerify(1_000, copiedAt: pace, in: .seconds(1))
+        #expect(rates.seconds(toMove: 1 << 30) == 36)
+        rates.move?.isThrottled = true
+        #expect(rates.seconds(toMove: 1 << 30) == 48)
+        rates.didVerify(1 << 30, copiedAt: rates.move, in: .seconds(16))
+        rates.move = pace
+        #expect(rates.seconds(toMove: 1 << 30) == 36, "a throttled verification is no sample")
         let disks: [UInt8] = [0, 1, 2, 0]
         let plans = disks.map {
             Replacement(

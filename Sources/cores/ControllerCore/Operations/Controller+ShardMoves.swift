@@ -116,6 +116,7 @@ extension Controller {
                     status.reachedAt = now
                 }
                 operations.copy(id, now: now) {
+                    $0.isThrottled = report.isThrottled
                     $0.count(bytes: report.storedBytes, records: report.records, now: now)
                 }
             }

@@ -25,7 +25,7 @@ extension Controller {
         case .agree(let replicas, let digest):
             // Only an undisturbed verification predicts the next one. A reversal verifies more than it copied.
             if status.progress.verifications <= 1, !status.progress.wasPaused, !work.isTurned {
-                operations.didVerify(work.bytes, in: now - status.reachedAt)
+                operations.didVerify(work.bytes, of: record.id, in: now - status.reachedAt)
             }
             advance(
                 record, to: .finishing,

@@ -380,6 +380,7 @@ extension Controller {
         let records = reports.reduce(progress.records ?? 0) { $0 + $1.records }
         let isPaused = operations[id]?.record.isPaused == true
         operations.copy(id, now: now) { progress in
+            progress.isThrottled = reports.contains(where: \.isThrottled)
             progress.reach(copied, records: records, now: now)
             if isPaused { progress.interrupt() }
         }

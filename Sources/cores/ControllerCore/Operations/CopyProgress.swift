@@ -32,16 +32,39 @@ public struct CopyProgress: Sendable {
     private var began: Instant?
     /// Between the last two arrivals.
     private var interval = Nanoseconds.zero
+    /// From `began` to the first arrival. Slices queue up behind it, so the next intervals alone are too short.
+    private var first = Span()
+    private var throttledBytes: UInt64 = 0
+    /// The first slice takes about this many times as long as a later one.
+    private let firstSliceCost: UInt64
+    /// Whether client latency holds the copy back at present.
+    var isThrottled = false
 
-    init(began: Instant? = nil) { self.began = began }
+    init(_ kind: OperationRecord.Kind = .replaceReplica, began: Instant? = nil) {
+        self.began = began
+        switch kind {
+        // Pulling and ingesting overlap for all slices but the first.
+        case .split, .move, .merge: firstSliceCost = 2
+        // The backup is listed and its first objects are read, too.
+        case .restoreTable, .drill: firstSliceCost = 4
+        // A new replica reports a slice as soon as it is pulled.
+        default: firstSliceCost = 1
+        }
+    }
 
     /// So much is there.
     mutating func reach(_ reached: UInt64, now: Instant) {
         guard reached > bytes else { return }
         defer { (bytes, advancedAt) = (reached, now) }
         interval = now - (advancedAt ?? began ?? now)
-        guard let advancedAt else { return }
+        if isThrottled { throttledBytes += reached - bytes }
+        guard let advancedAt else {
+            let time = Nanoseconds(interval.count / firstSliceCost)
+            first = began == nil ? Span() : Span(time: time, bytes: reached)
+            return
+        }
         if newer.time >= Self.spanMin, newer.time * 4 >= runningTime {
+            if older.bytes > 0 { first = Span() }
             (older, newer) = (newer, Span())
         }
         runningTime = runningTime + (now - advancedAt)
@@ -69,24 +92,29 @@ public struct CopyProgress: Sendable {
     /// The bytes of `count` records like those copied so far; nil if either number is zero.
     func bytes(ofRecords count: UInt64) -> UInt64? {
         guard records > 0, count > 0 else { return nil }
-        let (total, overflows) = (bytes / records).multipliedReportingOverflow(by: count)
-        return overflows ? nil : total
+        let product = bytes.multipliedFullWidth(by: count)
+        return product.high < records ? records.dividingFullWidth(product).quotient : nil
     }
 
-    /// What a time estimate rests on. A short copy has few arrivals, so until they give a rate it is timed from its
-    /// beginning. `unreported`: the bytes that have probably been copied since the last arrival.
-    public func pace(now: Instant) -> (bytesPerSecond: UInt64, unreported: UInt64)? {
-        guard let advancedAt, now - advancedAt <= Self.silenceMax,
-            let rate = bytesPerSecond(now: now)
-                ?? began.flatMap({ CopyRates.rate(of: bytes, in: advancedAt - $0) })
-        else { return nil }
-        return (rate, rate / 1_000 * (min(now - advancedAt, interval).count / 1_000_000))
+    /// Like `bytesPerSecond`, but available from the first arrival on.
+    func pace(now: Instant) -> CopyPace? {
+        rate(over: [first, older, newer], now: now).map {
+            CopyPace(
+                bytesPerSecond: $0, recordBytes: bytes(ofRecords: 1),
+                isThrottled: throttledBytes > bytes / 2)
+        }
     }
+
+    /// How long the copy has probably worked since the last arrival. If the next one is overdue, it may have stalled.
+    func unreportedTime(now: Instant) -> Nanoseconds { min(now - (advancedAt ?? now), interval) }
 
     /// Nil while the copy stands still, or was not watched long enough.
-    public func bytesPerSecond(now: Instant) -> UInt64? {
+    public func bytesPerSecond(now: Instant) -> UInt64? { rate(over: [older, newer], now: now) }
+
+    private func rate(over spans: [Span], now: Instant) -> UInt64? {
         guard let advancedAt, now - advancedAt <= Self.silenceMax else { return nil }
-        return CopyRates.rate(of: older.bytes + newer.bytes, in: older.time + newer.time)
+        return CopyPace.rate(
+            of: spans.reduce(0) { $0 + $1.bytes }, in: spans.reduce(.zero) { $0 + $1.time })
     }
 }
 

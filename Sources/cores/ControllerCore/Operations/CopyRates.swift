@@ -1,68 +1,86 @@
-// Measured rates of copies and verifications, and the time estimates that follow from them.
+// Measured rates of copies and verifications, and how long each phase of an operation takes at those rates.
 
 import KVBase
 import ShardCore
 
-/// Rates are bytes per second, of the newest work that could be timed; nil when there was none.
-public struct CopyRates: Sendable {
-    var shard: UInt64?
-    var replica: UInt64?
-    private var verification: UInt64?
+struct CopyRates: Sendable {
+    /// A new replica reports what it has pulled. It still has to ingest the last slices and become a voter.
+    static let millisecondsToJoin: UInt64 = 200
+    /// To verify a record takes about as long as to verify so many more bytes.
+    private static let recordCost: UInt64 = 128
 
-    /// With fewer bytes, fixed costs such as waiting for a heartbeat dominate a short time.
-    private static let significantBytes: UInt64 = 8 << 20
-    /// Keeps the arithmetic from overflowing, whatever nodes report.
-    private static let bytesMax: UInt64 = 1 << 50
+    /// Of the newest copy of each kind that could be timed.
+    var move: CopyPace?
+    var fill: CopyPace?
+    var restore: CopyPace?
+    /// Of the newest unthrottled verification, in units of `cost`.
+    private var verification: CopyPace?
 
-    /// Nil if the sample is too small.
-    static func rate(of bytes: UInt64, in time: Nanoseconds) -> UInt64? {
-        guard time >= .milliseconds(bytes < significantBytes ? 900 : 250) else { return nil }
-        return max(1, min(bytes, bytesMax) * 1_000 / (time.count / 1_000_000))
+    var shard: UInt64? { move?.bytesPerSecond }
+    var replica: UInt64? { fill?.bytesPerSecond }
+
+    mutating func didVerify(_ bytes: UInt64, copiedAt pace: CopyPace?, in time: Nanoseconds) {
+        guard let pace, !pace.isThrottled, bytes >= CopyPace.significantBytes,
+            let rate = CopyPace.rate(of: Self.cost(bytes, pace), in: time)
+        else { return }
+        verification = CopyPace(bytesPerSecond: rate)
     }
 
-    mutating func didVerify(_ bytes: UInt64, in time: Nanoseconds) {
-        guard bytes >= Self.significantBytes else { return }
-        verification = Self.rate(of: bytes, in: time) ?? verification
+    // MARK: Phases
+
+    /// Under client load, a disk's scheduler gives a verification twice the rate of a copy. Otherwise it runs at
+    /// full speed, because `copy.rate` does not apply to it.
+    func milliseconds(toVerify bytes: UInt64, copiedAt pace: CopyPace?) -> UInt64 {
+        let unthrottled = milliseconds(toRead: bytes, pace)
+        guard let pace else { return unthrottled }
+        let half = pace.milliseconds(for: bytes) / 2
+        if pace.isThrottled { return half }
+        // The default rate is too low for fast hardware.
+        return verification == nil ? min(unthrottled, half * 2 / 3) : unthrottled
     }
 
-    /// To copy some bytes at `rate`, and then to verify some.
-    public func seconds(toCopy bytes: UInt64, at rate: UInt64, verify verified: UInt64 = 0)
-        -> UInt64
-    {
-        Self.rounded(
-            milliseconds: Self.milliseconds(for: bytes, at: rate)
-                + millisecondsToVerify(verified, copiedAt: rate))
+    /// The last step of a restore, which backs up `bytes` of the new table. An unlimited restore takes three times
+    /// as long as that, and up to eight times as long as a verification. Any further time was spent waiting for the
+    /// scheduler, and the backup will wait as long.
+    func milliseconds(toBackUp bytes: UInt64, copiedAt pace: CopyPace?) -> UInt64 {
+        let copy = pace?.milliseconds(for: bytes) ?? 0
+        let working = pace?.isThrottled == true ? 0 : 8 * milliseconds(toRead: bytes, pace)
+        return max(DataBackup.lagMax.millisecondsRoundedUp, copy / 3, copy - min(copy, working))
     }
 
-    /// Of a verification that has run for `elapsed`.
-    public func seconds(toVerify bytes: UInt64, after elapsed: Nanoseconds) -> UInt64 {
-        let total = millisecondsToVerify(bytes, copiedAt: shard ?? 0)
-        return Self.rounded(milliseconds: total - min(total, elapsed.count / 1_000_000))
+    private func milliseconds(toRead bytes: UInt64, _ pace: CopyPace?) -> UInt64 {
+        (verification ?? CopyPace(bytesPerSecond: 128 << 20))
+            .milliseconds(for: Self.cost(bytes, pace))
     }
+
+    private static func cost(_ bytes: UInt64, _ pace: CopyPace?) -> UInt64 {
+        let bytes = min(bytes, CopyPace.bytesMax)
+        return bytes + bytes / max(1, pace?.recordBytes ?? .max) * recordCost
+    }
+
+    // MARK: Plans; nil until a copy was timed
 
     /// To copy and verify a shard.
     func seconds(toMove bytes: UInt64) -> UInt64? {
-        bytes == 0 ? 0 : shard.map { seconds(toCopy: bytes, at: $0, verify: bytes) }
+        guard bytes > 0 else { return 0 }
+        guard let move else { return nil }
+        return TimeEstimate.seconds(
+            move.milliseconds(for: bytes) + milliseconds(toVerify: bytes, copiedAt: move))
+    }
+
+    /// To copy, verify and back up a table.
+    func seconds(toRestore bytes: UInt64) -> UInt64? {
+        guard bytes > 0 else { return 0 }
+        guard let pace = restore ?? move else { return nil }
+        return TimeEstimate.seconds(
+            pace.milliseconds(for: bytes) + milliseconds(toVerify: bytes, copiedAt: pace)
+                + milliseconds(toBackUp: bytes, copiedAt: pace))
     }
 
     /// To fill new replicas: one at a time on each disk, and `parallelMax` in all.
     func seconds(toFill plans: [Replacement], parallelMax: UInt64) -> UInt64? {
         let byDisk = Dictionary(plans.map { ($0.new, $0.bytes) }, uniquingKeysWith: +).values
         let longest = max(byDisk.max() ?? 0, byDisk.reduce(0, +) / parallelMax)
-        return longest == 0 ? 0 : replica.map { seconds(toCopy: longest, at: $0) }
-    }
-
-    /// Until one was timed, it is assumed to take half of the copy's time, since it only reads. A slow copy
-    /// is probably held back by `copy.rate`, which does not apply to it.
-    private func millisecondsToVerify(_ bytes: UInt64, copiedAt rate: UInt64) -> UInt64 {
-        Self.milliseconds(for: bytes, at: verification ?? max(2 * rate, 32 << 20))
-    }
-
-    private static func milliseconds(for bytes: UInt64, at rate: UInt64) -> UInt64 {
-        min(bytes, bytesMax) * 1_000 / max(1, rate)
-    }
-
-    private static func rounded(milliseconds: UInt64) -> UInt64 {
-        max(1, (milliseconds + 500) / 1_000)
+        return longest == 0 ? 0 : fill.map { TimeEstimate.seconds($0.milliseconds(for: longest)) }
     }
 }

@@ -66,6 +66,18 @@ struct RestoreProgress: Sendable {
 
     var isDone: Bool { waiting.isEmpty && underWay.isEmpty }
 
+    /// About when the last copy ended; nil while a shard is still to be copied.
+    var copiedAt: Instant? {
+        let isCopied = parts.allSatisfy { $0.phase == .verifying || $0.phase == .finishing }
+        return waiting.isEmpty && isCopied ? parts.map(\.since).max() : nil
+    }
+
+    /// How much of `total` is verified after the last copy. Earlier shards are verified while others are copied.
+    func bytesVerifiedLast(of total: UInt64) -> UInt64 {
+        (total - min(total, bytes)).share(
+            UInt64(underWay.count), of: UInt64(underWay.count + waiting.count))
+    }
+
     mutating func begin(_ part: Part, now: Instant) {
         var part = part
         part.since = now

@@ -73,28 +73,33 @@ extension Controller {
 
     // MARK: How long copies take
 
-    public var copyRates: CopyRates { operations.rates }
-
-    /// The bytes that a move or a restore will have copied in the end, as far as is known now.
+    /// The bytes that a move or a restore is expected to copy in all; 0 if unknown. The copy may exceed them.
     public func expectedBytes(of status: OperationStatus) -> UInt64 {
-        var expected: UInt64 = 0
+        let copied = status.copied
         if let restore = status.record.restore {
-            // The size of the backup says little: it is compressed.
-            expected = status.copied.bytes(ofRecords: status.expectedRecords) ?? restore.bytes
-        } else if let work = status.record.work {
-            // The plan of a split only estimates the part. The source counts it after the cut.
-            expected = shards.size(of: work.moving)?.bytes ?? work.bytes
+            guard status.restore?.copiedAt == nil else { return copied.bytes }
+            // A drill has counted the live table. The size of the backup says little: it is compressed.
+            let records = restore.proofs.reduce(status.expectedRecords) { $0 &+ $1.records }
+            return copied.bytes(ofRecords: records) ?? restore.bytes
         }
-        return max(expected, status.copied.bytes)
+        guard let work = status.record.work else { return 0 }
+        if shards.copies[work.moving]?.isWhole == true { return copied.bytes }
+        // The plan of a split only estimates the part. The source reports it after the cut.
+        return shards.size(of: work.moving)?.bytes ?? work.bytes
     }
 
     /// About how many seconds it takes to copy and verify a shard's records; nil when no copy was timed.
     public func secondsToCopy(shardBytes: UInt64) -> UInt64? {
-        copyRates.seconds(toMove: shardBytes)
+        operations.rates.seconds(toMove: shardBytes)
+    }
+
+    /// Likewise to restore a table.
+    public func secondsToRestore(bytes: UInt64) -> UInt64? {
+        operations.rates.seconds(toRestore: bytes)
     }
 
     /// Likewise to fill the new replicas of these plans.
     public func secondsToCopy(replicas plans: [Replacement]) -> UInt64? {
-        copyRates.seconds(toFill: plans, parallelMax: runtime[.replacementsMax])
+        operations.rates.seconds(toFill: plans, parallelMax: runtime[.replacementsMax])
     }
 }

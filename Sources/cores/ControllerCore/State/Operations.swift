@@ -29,6 +29,8 @@ public struct OperationStatus: Sendable {
     public internal(set) var reachedAt: Instant
     /// Of the step's copy, if it makes one.
     public fileprivate(set) var copied = CopyProgress()
+    /// Outlasts the step: the durations of later steps follow from it.
+    fileprivate(set) var lastCopy: (bytes: UInt64, pace: CopyPace)?
     var newReplica = NewReplicaWatch()
     /// When the new replica is next told its sources.
     var nameSourcesAt = Instant.origin
@@ -63,9 +65,6 @@ public struct OperationStatus: Sendable {
         let step = isStoring ? storing : record.step
         return step == .cancelled || step == .failed ? nil : storingNew ?? record.new
     }
-
-    /// Of a restore: the bytes of the shards that are complete.
-    public var verifiedBytes: UInt64 { restore?.bytes ?? 0 }
 
     var isProposed: Bool { record.step == .proposed }
 
@@ -169,6 +168,7 @@ struct Operations: RecordKeeper, Sendable {
     mutating func begin(_ record: OperationRecord, for request: RequestID?, now: Instant) {
         var status = OperationStatus(record: record, reachedAt: now)
         status.mayHaveSent = false
+        status.copied = CopyProgress(record.kind, began: now)
         if let request { status.requests = [request] }
         records.set(status, for: record.id)
         index(record)
@@ -217,7 +217,7 @@ struct Operations: RecordKeeper, Sendable {
             status.note = ""
             status.reached = 0
             status.reachedAt = now
-            status.copied = CopyProgress(began: now)
+            status.copied = CopyProgress(record.kind, began: now)
             status.newReplica = NewReplicaWatch()
             status.progress = ShardProgress()
             status.restore = nil
@@ -245,18 +245,23 @@ struct Operations: RecordKeeper, Sendable {
         }
     }
 
-    mutating func didVerify(_ bytes: UInt64, in time: Nanoseconds) {
-        rates.didVerify(bytes, in: time)
+    mutating func didVerify(_ bytes: UInt64, of id: OperationID, in time: Nanoseconds) {
+        rates.didVerify(bytes, copiedAt: records[id]?.lastCopy?.pace, in: time)
     }
 
     /// Something of its copy has arrived.
     mutating func copy(_ id: OperationID, now: Instant, _ body: (inout CopyProgress) -> Void) {
         records.update(id) { status in
             body(&status.copied)
-            guard status.record.restore == nil,
-                let pace = status.copied.bytesPerSecond(now: now)
-            else { return }
-            if status.record.work == nil { rates.replica = pace } else { rates.shard = pace }
+            guard let pace = status.copied.pace(now: now) else { return }
+            status.lastCopy = (status.copied.bytes, pace)
+            // A single arrival says too little about other copies.
+            guard status.copied.bytesPerSecond(now: now) != nil else { return }
+            switch (status.record.restore, status.record.work) {
+            case (.some, _): rates.restore = pace
+            case (nil, .some): rates.move = pace
+            case (nil, nil): rates.fill = pace
+            }
         }
     }
 

@@ -243,7 +243,7 @@ extension ControllerServer {
             job,
             result.map { request in
                 RestorePlanView(
-                    request, seconds: controller?.secondsToCopy(shardBytes: request.bytes))
+                    request, seconds: controller?.secondsToRestore(bytes: request.bytes))
             })
     }
 

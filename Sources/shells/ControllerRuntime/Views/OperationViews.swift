@@ -29,9 +29,10 @@ struct OperationView: Encodable {
     var bytesDone: UInt64?
     var bytesTotal: UInt64?
     var recordsDone: UInt64?
-    /// The recent rate of the copy under way, and the time until all is copied and verified; null while unknown.
+    /// The recent rate of the copy under way, and the time until the operation ends; null while unknown.
     var bytesPerSecond = Nullable<UInt64>(nil)
     var secondsLeft = Nullable<UInt64>(nil)
+    var millisecondsLeft = Nullable<UInt64>(nil)
     /// The copy rests because requests on the nodes involved take too long.
     var throttled: Bool?
     var percent: Int
@@ -58,6 +59,12 @@ struct RestoreView: Encodable {
 }
 
 extension OperationView {
+    mutating func show(_ estimate: TimeEstimate) {
+        bytesPerSecond.value = estimate.bytesPerSecond
+        secondsLeft.value = estimate.seconds
+        millisecondsLeft.value = estimate.milliseconds
+    }
+
     /// A third each: the records are encoded, the bytes stored, and read back.
     mutating func show(_ storing: BackupProgress) {
         let (third, done, total): (Int, Int, Int)
@@ -179,6 +186,7 @@ extension ClusterViews {
                     until: controller.releaseTime(of: former.record), note: former.note)
             })
         view.undo = controller.wayBack(of: record.id)
+        view.show(controller.timeEstimate(of: status, now: now))
         if record.step == .done { view.percent = 100 }
         switch record.kind {
         case .replaceReplica, .addReplica:
@@ -218,10 +226,8 @@ extension ClusterViews {
         switch status.record.step {
         case .copying:
             view.bytesDone = status.copied.bytes
-            let total = controller.expectedBytes(of: status)
-            view.bytesTotal = total
+            view.bytesTotal = max(controller.expectedBytes(of: status), status.copied.bytes)
             view.percent = percent(status.copied.bytes, of: view.bytesTotal ?? 0, below: 98)
-            addPace(of: [status], verifying: total - min(total, status.verifiedBytes), to: &view)
         case .naming, .writing: view.percent = 99
         default: break
         }
@@ -246,7 +252,6 @@ extension ClusterViews {
         view.bytesDone = record.step == .swapping ? total : status.copied.bytes
         view.percent =
             record.step == .swapping ? 99 : percent(status.copied.bytes, of: held, below: 100)
-        addPace(of: [status], to: &view)
         guard
             let leader = controller.groups[record.group]?.reports.compactMap({ $0 })
                 .filter({ $0.role == .leader }).max(by: { $0.term < $1.term }),
@@ -258,20 +263,6 @@ extension ClusterViews {
 
     private func percent(_ done: UInt64, of total: UInt64, below limit: Int) -> Int {
         total == 0 ? 0 : Int(min(Double(limit - 1), Double(done) / Double(total) * 100))
-    }
-
-    /// How fast the copies go together, and how long the rest takes. A copy that is held has neither.
-    private func addPace(
-        of copies: [OperationStatus], verifying: UInt64 = 0, to view: inout OperationView
-    ) {
-        let paces = copies.compactMap { $0.copied.pace(now: now) }
-        let pace = paces.reduce(0) { $0 + $1.bytesPerSecond }
-        guard !view.paused, pace > 0 else { return }
-        view.bytesPerSecond.value = pace
-        guard let done = view.bytesDone, let total = view.bytesTotal, done < total else { return }
-        let reached = min(total, paces.reduce(done) { $0 + $1.unreported })
-        view.secondsLeft.value = controller.copyRates.seconds(
-            toCopy: total - reached, at: pace, verify: verifying)
     }
 
     private func view(_ work: ShardWork) -> WorkView {
@@ -297,19 +288,14 @@ extension ClusterViews {
             view.bytesDone = copied.bytes
             view.recordsDone = copied.records
             view.throttled = report?.isThrottled
-            if report?.isWhole == true {
-                view.bytesTotal = copied.bytes
-            } else if isKnown || controller.expectedBytes(of: status) > copied.bytes {
-                view.bytesTotal = controller.expectedBytes(of: status)
+            let expected = controller.expectedBytes(of: status)
+            if isKnown || expected > copied.bytes || report?.isWhole == true {
+                view.bytesTotal = max(expected, copied.bytes)
             }
             view.percent = percent(copied.bytes, of: view.bytesTotal ?? 0, below: 98)
-            addPace(of: [status], verifying: view.bytesTotal ?? 0, to: &view)
         case .verifying, .finishing, .merging:
             view.bytesDone = work.bytes
             view.percent = record.step == .verifying ? 98 : 99
-            guard record.step == .verifying, !record.isPaused else { break }
-            view.secondsLeft.value = controller.copyRates.seconds(
-                toVerify: work.bytes, after: now - status.reachedAt)
         case .done: view.bytesDone = work.bytes
         default: view.bytesDone = 0
         }
@@ -329,10 +315,8 @@ extension ClusterViews {
             total += controller.bytes(of: group.record.id)
         }
         let open = parts.filter { !$0.record.isFinished }
-        var longest: UInt64 = 0
         for running in open {
             let part = self.view(running)
-            longest = max(longest, part.secondsLeft.value ?? 0)
             done += part.bytesDone ?? 0
             // It may have more than was counted.
             let held = controller.bytes(of: running.record.group)
@@ -347,8 +331,8 @@ extension ClusterViews {
         view.bytesDone = done
         view.bytesTotal = total
         view.percent = percent(done, of: total, below: 100)
-        addPace(of: open, to: &view)
-        view.secondsLeft.value = view.secondsLeft.value.map { max($0, longest) }
+        let estimates = open.map { controller.timeEstimate(of: $0, now: now) }
+        view.show(TimeEstimate(parallel: estimates, bytesLeft: total - min(total, done)))
     }
 
     /// Of a rebalance: steps that have ended, of all that were foreseen last.

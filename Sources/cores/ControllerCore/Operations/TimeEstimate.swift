@@ -1,0 +1,94 @@
+// How long an operation has left: the rest of its copy, and the phases that follow.
+
+import KVBase
+import ShardCore
+
+public struct TimeEstimate: Equatable, Sendable {
+    /// Nil unless a copy is advancing.
+    public var bytesPerSecond: UInt64?
+    /// Until the operation ends; nil while unknown.
+    public var milliseconds: UInt64?
+
+    public var seconds: UInt64? { milliseconds.map(Self.seconds) }
+
+    static func seconds(_ milliseconds: UInt64) -> UInt64 { max(1, (milliseconds + 500) / 1_000) }
+}
+
+extension TimeEstimate {
+    /// Of a running copy of `total` bytes. `following`: the milliseconds of the later phases.
+    init(_ copy: CopyProgress, total: UInt64, now: Instant, following: (CopyPace) -> UInt64) {
+        guard let pace = copy.pace(now: now) else { return }
+        bytesPerSecond = pace.bytesPerSecond
+        // A copy that has passed its total may go on for any time.
+        guard copy.bytes <= total else { return }
+        let rest = pace.milliseconds(for: total - copy.bytes)
+        let unreported = copy.unreportedTime(now: now).millisecondsRoundedUp
+        milliseconds = rest - min(rest, unreported) + following(pace)
+    }
+
+    /// Of a later phase that is expected to take `phase` milliseconds.
+    init(phase: UInt64, elapsed: Nanoseconds, following: UInt64 = 0) {
+        milliseconds = phase - min(phase, elapsed.millisecondsRoundedUp) + following
+    }
+
+    /// Of parallel copies. `bytesLeft` includes those that have not started.
+    public init(parallel parts: [TimeEstimate], bytesLeft: UInt64) {
+        let rate = parts.reduce(0) { $0 + min($1.bytesPerSecond ?? 0, CopyPace.bytesMax) }
+        guard rate > 0 else { return }
+        bytesPerSecond = rate
+        let all = bytesLeft > 0 ? CopyPace(bytesPerSecond: rate).milliseconds(for: bytesLeft) : nil
+        milliseconds = (parts.map(\.milliseconds) + [all]).compactMap { $0 }.max()
+    }
+}
+
+extension Controller {
+    /// Empty for an operation that is paused, or copies nothing itself.
+    public func timeEstimate(of status: OperationStatus, now: Instant) -> TimeEstimate {
+        let (record, rates) = (status.record, operations.rates)
+        guard !record.isFinished, !operations.isHeldBack(record) else { return TimeEstimate() }
+        if let restore = record.restore { return timeEstimate(of: status, restore, now: now) }
+        switch (record.step, record.work) {
+        case (.catchingUp, nil):
+            return TimeEstimate(status.copied, total: bytes(of: record.group), now: now) { _ in
+                CopyRates.millisecondsToJoin
+            }
+        case (.copying, .some):
+            let total = expectedBytes(of: status)
+            return TimeEstimate(status.copied, total: total, now: now) {
+                rates.milliseconds(toVerify: total, copiedAt: $0)
+            }
+        case (.verifying, let work?):
+            return TimeEstimate(
+                phase: rates.milliseconds(toVerify: work.bytes, copiedAt: status.lastCopy?.pace),
+                elapsed: now - status.reachedAt)
+        default: return TimeEstimate()
+        }
+    }
+
+    private func timeEstimate(of status: OperationStatus, _ work: TableRestore, now: Instant)
+        -> TimeEstimate
+    {
+        let (rates, last) = (operations.rates, status.lastCopy)
+        func backup(_ bytes: UInt64, _ pace: CopyPace?) -> UInt64 {
+            guard status.record.kind != .drill else { return 0 }
+            return rates.milliseconds(toBackUp: hasDataBackup ? bytes : 0, copiedAt: pace)
+        }
+        if let last, [.naming, .writing].contains(status.record.step) {
+            return TimeEstimate(
+                phase: backup(last.bytes, last.pace), elapsed: now - status.reachedAt)
+        }
+        guard status.record.step == .copying, let progress = status.restore else {
+            return TimeEstimate()
+        }
+        let total = expectedBytes(of: status)
+        let verified = tables[work.table]?.quorum == nil ? progress.bytesVerifiedLast(of: total) : 0
+        if let since = progress.copiedAt {
+            return TimeEstimate(
+                phase: rates.milliseconds(toVerify: verified, copiedAt: last?.pace),
+                elapsed: now - since, following: backup(total, last?.pace))
+        }
+        return TimeEstimate(status.copied, total: total, now: now) {
+            rates.milliseconds(toVerify: verified, copiedAt: $0) + backup(total, $0)
+        }
+    }
+}

@@ -1,0 +1,110 @@
+// Time estimates, replayed against progress that real clusters reported.
+
+import KVBase
+import ShardCore
+import Testing
+
+@testable import ControllerCore
+
+private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(milliseconds) }
+
+@Suite struct TimeEstimateTests {
+    /// Times are in milliseconds since the operation started.
+    struct Trace: Sendable {
+        var kind: OperationRecord.Kind
+        var recordBytes: UInt64
+        var began: UInt64
+        var ended: UInt64
+        var times: [UInt64]
+        var kilobytes: [UInt64]
+    }
+
+    /// From `make bench-operations` on two busy cores. The second split ran under client load.
+    static let traces = [
+        Trace(
+            kind: .replaceReplica, recordBytes: 141, began: 122, ended: 10_581,
+            times: [928, 1396, 2173, 2825, 2974, 3452, 4030, 4796, 5252, 5748, 6787, 9808],
+            kilobytes: [
+                8633, 17267, 25900, 34534, 43167, 51801, 60434, 69068, 77702, 86335, 94969, 141_000,
+            ]),
+        Trace(
+            kind: .split, recordBytes: 141, began: 43, ended: 12_182,
+            times: [4667, 5295, 6026, 7105, 8168, 9090, 9593],
+            kilobytes: [8893, 26526, 35419, 44312, 53206, 62099, 70500]),
+        Trace(
+            kind: .split, recordBytes: 141, began: 247, ended: 44_673,
+            times: [9998, 13630, 18387, 22949, 28490, 34331, 36918, 38254],
+            kilobytes: [8893, 18438, 27828, 37729, 46768, 56197, 65597, 70500]),
+        Trace(
+            kind: .restoreTable, recordBytes: 116, began: 0, ended: 35_232,
+            times: [12748, 13696, 13865, 15486, 16542, 17150, 17638, 18336, 19339, 26563],
+            kilobytes: [7423, 14847, 29695, 37119, 44543, 51967, 59391, 66814, 74238, 116_000]),
+    ]
+
+    @Test(arguments: traces)
+    func estimatesInTheSecondQuarterAreWithinThirtyPercent(trace: Trace) throws {
+        let (rates, total) = (CopyRates(), try #require(trace.kilobytes.last) * 1_000)
+        var copy = CopyProgress(trace.kind, began: at(trace.began))
+        var percents: [UInt64] = []
+        for (time, kilobytes) in zip(trace.times, trace.kilobytes) {
+            let bytes = kilobytes * 1_000
+            copy.reach(bytes, records: bytes / trace.recordBytes, now: at(time))
+            guard (total / 4...total / 2).contains(bytes) else { continue }
+            let estimate = TimeEstimate(copy, total: total, now: at(time)) { pace in
+                guard !trace.kind.bringsReplica else { return CopyRates.millisecondsToJoin }
+                return rates.milliseconds(toVerify: total, copiedAt: pace)
+                    + (trace.kind == .split
+                        ? 0 : rates.milliseconds(toBackUp: total, copiedAt: pace))
+            }
+            percents.append(try #require(estimate.milliseconds) * 100 / (trace.ended - time))
+        }
+        #expect(!percents.isEmpty && percents.allSatisfy { $0 >= 70 && $0 <= 130 }, "\(percents)")
+    }
+
+    @Test func theEstimateCountsDownUntilAReportIsOverdue() {
+        var copy = CopyProgress(began: at(0))
+        copy.reach(1_000, now: at(1_000))
+        let left = [1_000, 1_400, 5_000, 20_000].map { (time: UInt64) in
+            TimeEstimate(copy, total: 4_000, now: at(time)) { _ in 50 }.milliseconds
+        }
+        #expect(left == [3_050, 2_650, 2_050, nil])
+    }
+
+    @Test func aSlowStartIsForgotten() {
+        var copy = CopyProgress(.move, began: at(0))
+        for second: UInt64 in 1...12 { copy.reach(second * 1_000, now: at((60 + second) * 1_000)) }
+        #expect(copy.pace(now: at(72_000))?.bytesPerSecond == 1_000)
+    }
+
+    @Test func aRateLimitSlowsTheBackupButNotTheVerification() {
+        let (rates, pace) = (CopyRates(), CopyPace(bytesPerSecond: 1 << 20))
+        #expect(rates.milliseconds(toVerify: 128 << 20, copiedAt: pace) == 1_000)
+        #expect(rates.milliseconds(toBackUp: 128 << 20, copiedAt: pace) == 120_000)
+        #expect(rates.milliseconds(toBackUp: 0, copiedAt: pace) == 2_000)
+    }
+
+    @Test func onlyTheLastShardsOfARestoreAreVerifiedAfterItsCopy() {
+        var progress = RestoreProgress([2, 3, 4].map { .init(ShardID($0), .taking) })
+        progress.begin(.init(ShardID(1), .verifying), now: at(7))
+        #expect(progress.bytesVerifiedLast(of: 400) == 100 && progress.copiedAt == nil)
+        (progress.waiting, progress.bytes) = ([], 300)
+        #expect(progress.bytesVerifiedLast(of: 400) == 100 && progress.copiedAt == at(7))
+    }
+
+    @Test func parallelCopiesEndWithTheSlowest() {
+        let parts = [
+            TimeEstimate(bytesPerSecond: 100, milliseconds: 9_000),
+            TimeEstimate(bytesPerSecond: 900, milliseconds: 1_000), TimeEstimate(),
+        ]
+        #expect(TimeEstimate(parallel: parts, bytesLeft: 1_800).seconds == 9)
+        #expect(TimeEstimate(parallel: parts, bytesLeft: 20_000).seconds == 20)
+        #expect(TimeEstimate(parallel: [TimeEstimate()], bytesLeft: 1) == TimeEstimate())
+    }
+
+    @Test func extremeFiguresDoNotOverflow() throws {
+        var rates = CopyRates()
+        rates.move = CopyPace(bytesPerSecond: 0, recordBytes: 0)
+        rates.didVerify(8 << 20, copiedAt: rates.move, in: .seconds(1 << 32))
+        #expect(try #require(rates.seconds(toRestore: .max)) > CopyPace.bytesMax)
+    }
+}
