@@ -45,6 +45,16 @@ import Testing
         simulation.follower.activeTables.contains { $0.table.name == "old" }
     }
 
+    @Test func aRestoredShardCountsOnceInTheProgress() throws {
+        let simulation = Self.cluster(seed: 1)
+        simulation.operate(1, .restoreTable(Self.wanted))
+        simulation.run(for: .seconds(10))
+        let controller = try #require(simulation.controller)
+        let status = try #require(controller.storedOperations.last { $0.record.restore != nil })
+        let shards = controller.shards.elements.count { $0.table == status.record.restore?.table }
+        #expect(shards > 0 && status.lastCopy?.bytes == UInt64(shards) * 1_000)
+    }
+
     @Test func eachReplicaSendsItsOwnLog() {
         let simulation = Self.cluster(seed: 1, nodes: 6)
         let groups = simulation.store.durable.groups.filter { !$0.group.isLed }

@@ -180,8 +180,8 @@ extension Controller {
                 return giveUp(status.record, as: .failed, text, now: now, into: &effects)
             }
         }
-        notePace(of: id, now: now)
         for shard in whole { endPart(shard.id, of: id) }
+        notePace(of: id, now: now)
         let isDone = operations[id]?.restore?.isDone == true
         guard isDone || !whole.isEmpty else { return }
         if status.record.kind == .drill {
@@ -345,6 +345,11 @@ extension Controller {
     ) -> PartState {
         switch compare(shard, in: shard.group, above: part.verified?.above ?? .none) {
         case .agree(_, let digest):
+            let bytes = shards.copies[shard.id]?.bytes ?? 0
+            operations.update(id) { status in
+                status.restore?.records? += digest.records
+                status.restore?.bytes += bytes
+            }
             if isDrill, let proof = part.proof {
                 guard proof.digest == digest.digest, proof.records == digest.records else {
                     return .isWrong(
@@ -354,11 +359,6 @@ extension Controller {
                             + "live table had \(proof.records) with \(hex(proof.digest))")
                 }
                 return .isWhole(shard)
-            }
-            let bytes = shards.copies[shard.id]?.bytes ?? 0
-            operations.update(id) { status in
-                status.restore?.records? += digest.records
-                status.restore?.bytes += bytes
             }
             enter(.finishing, part.shard, of: id, now: now)
         case .differ(let text): return .isWrong(text)
@@ -371,13 +371,13 @@ extension Controller {
         return .goesOn
     }
 
-    /// For whoever wants to know how long it takes still.
+    /// Adds up the finished shards and those under way.
     private mutating func notePace(of id: OperationID, now: Instant) {
         guard let progress = operations[id]?.restore else { return }
         let reports = progress.underWay.elements.filter { $0.phase != .finishing }
             .compactMap { shards.copies[$0.shard] }
         let copied = reports.reduce(progress.bytes) { $0 + $1.bytes }
-        let records = reports.reduce(progress.records ?? 0) { $0 + $1.records }
+        let records = progress.records.map { reports.map(\.records).reduce($0, +) } ?? 0
         let isPaused = operations[id]?.record.isPaused == true
         operations.copy(id, now: now) { progress in
             progress.isThrottled = reports.contains(where: \.isThrottled)

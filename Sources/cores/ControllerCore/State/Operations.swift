@@ -30,7 +30,7 @@ public struct OperationStatus: Sendable {
     /// Of the step's copy, if it makes one.
     public fileprivate(set) var copied = CopyProgress()
     /// Outlasts the step: the durations of later steps follow from it.
-    fileprivate(set) var lastCopy: (bytes: UInt64, pace: CopyPace)?
+    fileprivate(set) var lastCopy: (bytes: UInt64, pace: CopyPace?)?
     var newReplica = NewReplicaWatch()
     /// When the new replica is next told its sources.
     var nameSourcesAt = Instant.origin
@@ -253,7 +253,7 @@ struct Operations: RecordKeeper, Sendable {
     mutating func copy(_ id: OperationID, now: Instant, _ body: (inout CopyProgress) -> Void) {
         records.update(id) { status in
             body(&status.copied)
-            guard let pace = status.copied.pace(now: now) else { return }
+            let pace = status.copied.pace(now: now) ?? status.lastCopy?.pace
             status.lastCopy = (status.copied.bytes, pace)
             // A single arrival says too little about other copies.
             guard status.copied.bytesPerSecond(now: now) != nil else { return }
