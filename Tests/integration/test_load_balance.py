@@ -4,6 +4,8 @@ Shares of requests come from the nodes' own counters, so they depend neither on 
 speed of the machine.
 """
 
+import json
+import os
 import random
 import statistics
 import subprocess
@@ -48,6 +50,7 @@ def bench_flags(cluster, table, *flags):
 def bench(cluster, table, *flags):
     result = run("kvbench", *bench_flags(cluster, table, *flags))
     assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout
 
 
 @contextmanager
@@ -142,25 +145,44 @@ def test_a_few_costly_scans_are_spread(tmp_path):
             scanning.result()
 
 
-def test_three_saturated_nodes_get_three_groups(tmp_path):
+def groups_of(cluster, table):
+    return {shard["group"] for shard in cluster.json("shards", table)["shards"]}
+
+
+def spread_over_three_nodes(cluster, table):
+    kvctl(cluster, "table", "create", table, "--split", key(RECORDS // 3), "--split", key(2 * RECORDS // 3))
+    for shard in cluster.json("shards", table)["shards"]:
+        kvctl(cluster, "move", shard["id"], "--to", "new", "--wait")
+    leaders = {group["id"]: group["leader"] for group in cluster.json("groups")["groups"]}
+    for node, group in zip(("node-1", "node-2", "node-3"), groups_of(cluster, table), strict=True):
+        if leaders[group] != node:
+            kvctl(cluster, "transfer", group, node, "--wait")
+
+
+def test_saturated_nodes_on_one_host_get_no_needless_groups(tmp_path):
+    """Also prints the put rate against fixed layouts, which means something only on a quiet machine."""
+    puts = ("--workload", "put", "--connections", 64)
     with playground(tmp_path, "--nodes", 3) as cluster:
         bench(cluster, "t", "--workload", "load")
-        with load(cluster, "t", "--workload", "put", "--pipeline", 4):
-            wait_for(lambda: min(shares(cluster, 10_000)) > 0.5, 180, "requests on all nodes")
-            # Longer than `split.sustain`, so that a further round of splits would show.
-            time.sleep(45)
-            parts = shares(cluster, 10_000)
-        groups = {shard["group"] for shard in cluster.json("shards", "t")["shards"]}
-        print(f"{len(groups)} groups, shares of the puts: {parts}")
-        assert len(groups) == 3, kvctl(cluster, "why", "--limit", 100)
+
+        def has_decided():
+            return len(groups_of(cluster, "t")) > 1 or "all nodes run on one host" in cluster.kvctl("doctor").stdout
+        with load(cluster, "t", *puts):
+            wait_for(has_decided, 120, "a split, or the reason for none")
+            # Long enough for another round.
+            time.sleep(30)
+        groups = len(groups_of(cluster, "t"))
+        # With more cores, the leader may saturate one of them.
+        assert groups <= (1 if len(os.sched_getaffinity(0)) <= 2 else 3), kvctl(cluster, "why", "--limit", 100)
 
         for rule in ("split.hot", "rebalance"):
             kvctl(cluster, "config", "set", rule, "off")
-        kvctl(cluster, "table", "create", "whole")
-        seconds = {"t": [], "whole": []}
-        for table in 3 * list(seconds):
-            began = time.monotonic()
-            bench(cluster, table, "--workload", "put", "--requests", 10_000)
-            seconds[table].append(time.monotonic() - began)
-        ratio = statistics.median(seconds["whole"]) / statistics.median(seconds["t"])
-        print(f"put rate against a table in one group: {ratio:.2f}")
+        spread_over_three_nodes(cluster, "three")
+        for table in ("one", "three"):
+            bench(cluster, table, "--workload", "load")
+        rates = {"t": [], "one": [], "three": []}
+        for table in 3 * [*rates, *reversed(rates)]:
+            rates[table].append(json.loads(bench(cluster, table, *puts, "--duration", "2s", "--json"))["throughput"])
+        chosen, one, three = map(statistics.median, rates.values())
+        print(f"puts/s: {chosen:.0f} in the controller's {groups} group(s), {one:.0f} in one, {three:.0f} in three; "
+              f"{chosen / max(one, three):.2f} of the best fixed layout")

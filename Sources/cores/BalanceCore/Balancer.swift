@@ -35,6 +35,11 @@ public struct Balancer: Sendable {
     /// `firstCheckID` must exceed the ids of earlier controllers: the wall clock in milliseconds does.
     public init(firstCheckID: UInt64) { nextCheckID = firstCheckID }
 
+    /// Counts a copy of an earlier controller, which ended `age` ago, towards the budget.
+    public mutating func charge(_ bytes: Int, age: Nanoseconds, now: Instant) {
+        budget.charge(bytes, age: age, now: now)
+    }
+
     /// Call once a second, and also when a step has ended, so that the next starts without a pause.
     public mutating func evaluate(
         _ snapshot: LoadSnapshot, shards: any ShardSource, now: Instant

@@ -1,10 +1,14 @@
 // When balancing starts and stops. All ratios are in thousandths.
 
-enum Thresholds {
+public enum Thresholds {
     /// Of the target level: a node above this starts a round.
     static let start = 1_100
     /// Of the target level: a round relieves nodes down to this. The gap to `start` is the hysteresis.
     static let stop = 1_035
+    /// Of the target level: no data is copied for a node below this.
+    static let copy = 1_045
+    /// Of the target level: what a copy is sized to leave. Cuts are imprecise, and a surplus would have to move back.
+    static let aim = 1_025
     /// Of the node's level: what a round must gain to be worth starting.
     static let roundGain = 50
     /// Of the node's level: what a split must gain. A replica move must gain twice as much.
@@ -17,5 +21,5 @@ enum Thresholds {
     /// Of one core: a node that uses this much is busy whatever its estimated cost.
     static let busyCPU = 500
     /// Of one core: a node that uses this much is overloaded even if all others are too.
-    static let saturatedCPU = 850
+    public static let saturatedCPU = 850
 }

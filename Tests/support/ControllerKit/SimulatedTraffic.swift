@@ -16,6 +16,10 @@ struct SimulatedTraffic {
 
     /// In order of keys, each once.
     var keys: [Key]
+    /// Whether the requests are writes rather than reads.
+    var isWriting = false
+    /// What every node reports.
+    var vitals: NodeVitals?
 
     /// `count` keys under `prefix`, alike.
     static func even(
@@ -74,7 +78,8 @@ struct SimulatedTraffic {
         let hottest = inside.max { $0.rate < $1.rate }
         let percent = rate == 0 ? 0 : (hottest?.rate ?? 0) * 100 / rate
         return ShardLoad(
-            shard: shard.id, epoch: shard.epoch, reads: UInt32(rate), writes: 0,
+            shard: shard.id, epoch: shard.epoch, reads: isWriting ? 0 : UInt32(rate),
+            writes: isWriting ? UInt32(rate) : 0,
             median: half(of: inside) { $0.rate }, hottest: percent >= 10 ? hottest?.key : nil,
             hottestPercent: percent >= 10 ? UInt8(percent) : 0,
             spread: spread(of: inside) { $0.rate })
@@ -104,11 +109,14 @@ struct SimulatedTraffic {
     func load(of node: ClusterSimulation.SimNode, _ states: [GroupID: SimulatedGroup])
         -> LoadReport
     {
-        var report = LoadReport(groups: [], shards: [])
+        var report = LoadReport(groups: [], shards: [], vitals: vitals)
         for group in node.leads.keys.sorted() {
             let loads = Self.serving(states[group]).map { load(of: $0) }
             let rate = loads.reduce(0) { $0 + $1.operations }
-            report.groups.append(GroupLoad(group: group, reads: UInt32(rate), writes: 0))
+            report.groups.append(
+                GroupLoad(
+                    group: group, reads: isWriting ? 0 : UInt32(rate),
+                    writes: isWriting ? UInt32(rate) : 0))
             report.shards += loads.filter { $0.operations > 0 }
         }
         report.shards.sort { ($1.operations, $0.shard) < ($0.operations, $1.shard) }

@@ -123,6 +123,24 @@ import Testing
         #expect(cluster.snapshot.groups.contains { $0.leader == NodeID(3) })
     }
 
+    @Test func aFollowerThatIsNotReadyIsNotTried() {
+        let cluster = ModelCluster(
+            nodes: 3, groups: [[1, 2, 3], [1, 2, 3]], shards: 2, loaded: 2)
+        for group in 0..<2 { cluster.snapshot.groups[group].unready = [NodeID(2)] }
+        cluster.run(20, Traffic(rate: 600, writing: 0))
+        #expect(cluster.steps.count == 1)
+        #expect(cluster.snapshot.groups.contains { $0.leader == NodeID(3) })
+    }
+
+    @Test func anEarlierCopyCountsForTheRestOfItsHour() {
+        for (bytes, age) in [(1, 10), (20, 3_595), (300, 3_600)] {
+            cluster.balancer.charge(bytes, age: .seconds(UInt64(age)), now: cluster.now)
+        }
+        #expect(cluster.balancer.budgetUsed == 21)
+        cluster.run(5)
+        #expect(cluster.balancer.budgetUsed == 1)
+    }
+
     @Test func anotherOperationIsNamedAsTheObstacle() {
         cluster.snapshot.groups[0].isBusy = true
         cluster.run(20, busy)

@@ -61,6 +61,48 @@ import Testing
         ControllerSimulationTests.expectConverged(simulation, "spread")
     }
 
+    @Test func aNewControllerClosesThePredictionAndGoesOn() {
+        let simulation = busyShard()
+        simulation.run(for: .seconds(30)) { !HotShardTests.operations(simulation).isEmpty }
+        simulation.crashController()
+        simulation.run(for: .seconds(120))
+        let checks = simulation.store.durable.decisions.compactMap(\.check)
+        #expect(
+            checks.map(\.verdict) == [.pending, .inconclusive, .pending, .met], why(simulation))
+        #expect(Set(checks.map(\.id)).count == 2)
+        #expect(rates(simulation).allSatisfy { $0 <= 3_680 }, why(simulation))
+    }
+
+    @Test func aNewControllerKeepsWithinTheBudget() {
+        let simulation = busyShard(("balance.budget", "40MiB"))
+        simulation.run(for: .seconds(30))
+        simulation.crashController()
+        simulation.run(for: .seconds(60))
+        let stayed = simulation.rates()[GroupID(1), default: 0] / 100
+        #expect((56..<96).contains(stayed), why(simulation))
+        #expect(simulation.controller?.overloads.first?.obstacle == .budget, why(simulation))
+    }
+
+    @Test(arguments: ["saturated", "reads", "split.rate", "rebalance"])
+    func writesOnOneHostStayTogether(until change: String) {
+        var traffic = SimulatedTraffic.even(96, rate: 100, bytes: 1 << 20)
+        (traffic.isWriting, traffic.vitals) = (true, NodeVitals(cpu: 600))
+        let simulation = HotShardTests.cluster(seed: 87, traffic, rate: nil) {
+            $0.hosts = ["127.0.0.1", "127.0.0.1", "127.0.0.2"]
+        }
+        simulation.run(for: .seconds(25))
+        #expect(HotShardTests.operations(simulation).isEmpty, why(simulation))
+        #expect(simulation.controller?.overloads.map(\.obstacle) == [.sharedHost])
+        switch change {
+        case "saturated": simulation.traffic?.vitals?.cpu = 950
+        case "reads": simulation.traffic?.isWriting = false
+        case "split.rate": ask(simulation, .configure(name: change, value: "5000"))
+        default: ask(simulation, .rebalance)
+        }
+        simulation.run(for: .seconds(60)) { simulation.store.durable.shards.count > 1 }
+        #expect(simulation.store.durable.shards.count > 1, why(simulation))
+    }
+
     @Test func busyLeadersAreTransferredAndStay() {
         let simulation = busyLeaders()
         for _ in 0..<3 {
@@ -143,6 +185,21 @@ import Testing
         #expect(throws: DatabaseError.self) {
             try admission.admit(.shard(plan, reason: ""), isRelief: true, in: controller)
         }
+    }
+
+    @Test func aSingleKeyIsNotTakenForHalfOfItsShard() throws {
+        let simulation = HotShardTests.cluster(seed: 88, .even(100, bytes: 1 << 20), rate: nil)
+        simulation.run(for: .seconds(3))
+        // No more sizes are reported.
+        simulation.traffic = nil
+        for key in ["k00060\0", "k00060"] {
+            ask(
+                simulation,
+                .split(SplitRequest(table: "t", shard: ShardID(1), at: Bytes(key.utf8), to: nil)))
+            simulation.run(for: .seconds(2))
+        }
+        let size = try #require(simulation.controller?.shards.size(of: ShardID(3)))
+        #expect((1..<3 << 20).contains(size.bytes))
     }
 
     @Test func aNewGroupIsLedByTheChosenNode() {

@@ -12,6 +12,13 @@ import Testing
         #expect(score.misses == [], "\n\(Score.heading)\n\(score)\n\(score.command)")
     }
 
+    /// Appending tails beside reads, and a large group without writes that the count of replicas could move.
+    @Test(arguments: [(3, 3), (3, 13), (6, 17)])
+    func mixedLoadsMoveFewBytes(nodes: Int, seed: Int) {
+        let score = Scenario.mix.run(nodes: nodes, seed: UInt64(seed))
+        #expect(score.misses == [], "\n\(Score.heading)\n\(score)\n\(score.command)")
+    }
+
     @Test func aSeedRepeatsItsRun() {
         func decisions(seed: UInt64) -> [String] {
             var lines: [String] = []

@@ -48,9 +48,17 @@ struct LoadAverage: Sendable {
 
     /// Follows a shard from this group to another.
     mutating func give(_ moved: Load, to other: inout LoadAverage) {
-        let whole = max(load.leader, moved.leader)
-        let recentPart = recent.scaled(moved.leader, of: whole)
-        let longPart = long.scaled(moved.leader, of: whole)
+        let whole = load
+        // The shard may have all of the group's writes, or none.
+        func part(of mean: Load) -> Load {
+            Load(
+                leader: mean.leader.scaled(moved.leader, of: max(whole.leader, moved.leader)),
+                follower: mean.follower.scaled(
+                    moved.follower, of: max(whole.follower, moved.follower)),
+                requests: mean.requests.scaled(
+                    moved.requests, of: max(whole.requests, moved.requests)))
+        }
+        let (recentPart, longPart) = (part(of: recent), part(of: long))
         (recent, other.recent) = (recent - recentPart, other.recent + recentPart)
         (long, other.long) = (long - longPart, other.long + longPart)
         (samples, other.samples) = (0, 0)

@@ -61,14 +61,13 @@ struct ShardWatch: Sendable {
     /// The thousandths of the load that will stay beyond the last cut; nil if keys are not accessed
     /// in order.
     func tailShare(of shard: LoadedShard, _ keys: KeyProfile) -> Int? {
-        // A follower does three fifths of a leader's work for a write, and none for a read.
-        let writes = min(1_000, shard.load.follower.scaled(5_000, of: 3 * shard.load.leader))
+        let writes = shard.load.writeShare
         // Writes beyond the last record that was counted are a further sign.
         let beyond = keys.cuts.first { $0.bytesBelow >= 1_000 }.map { 1_000 - $0.loadBelow } ?? 0
         let signs = beyond >= 100 && writes >= beyond / 2 ? 1 : 0
         if let entry = entries[shard.id], entry.rises + signs >= Self.risesMin,
             let firstNew = keys.cuts.first(where: { compareBytes($0.key, entry.anchor) > 0 }),
-            firstNew.loadBelow <= 900
+            firstNew.loadBelow <= 900 || signs > 0
         {
             return max(writes, 1_000 - firstNew.loadBelow)
         }

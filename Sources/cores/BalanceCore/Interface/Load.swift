@@ -16,6 +16,10 @@ public struct Load: Hashable, Sendable {
         self.requests = requests
     }
 
+    /// The thousandths of the leader cost that writes cause. A follower does three fifths of a leader's work for a
+    /// write, and none for a read.
+    public var writeShare: Int { min(1_000, follower.scaled(5_000, of: 3 * leader)) }
+
     static func + (a: Load, b: Load) -> Load {
         Load(
             leader: a.leader + b.leader, follower: a.follower + b.follower,

@@ -43,6 +43,8 @@ public struct LoadSnapshot: Sendable {
         /// not count.
         public var isBusy = false
         public var mayTransferLeader = true
+        /// Followers that cannot become the leader now.
+        public var unready: [NodeID] = []
         public var mayMoveReplica = true
         /// Bytes of shards that it can take; nil if it may take none.
         public var room: Int? = .max

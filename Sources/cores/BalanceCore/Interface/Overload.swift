@@ -13,6 +13,10 @@ public enum Obstacle: Hashable, Sendable {
     case held(ShardID)
     /// No cut is known that divides the shard's load.
     case indivisible(ShardID)
+    /// A `split.rate` that the operator has set decides what happens to the shard.
+    case splitRate
+    /// All nodes run on one host, where more groups would only make writes slower.
+    case sharedHost
     case budget
     /// An earlier round did not bring what it predicted.
     case backoff(until: Instant)

@@ -24,8 +24,6 @@ struct Layout: Sendable {
         var leader: Int?
         /// A step of the plan forms it.
         var isPlanned = false
-        /// Members to which a transfer has just failed.
-        var unready: [Int] = []
         /// Busy with an operation that is not the balancer's, and may take any time.
         var isTaken = false
 
@@ -151,12 +149,6 @@ struct Layout: Sendable {
 
     mutating func update(_ group: GroupID, _ change: (inout LoadSnapshot.Group) -> Void) {
         if let index = index(of: group) { change(&groups[index].facts) }
-    }
-
-    mutating func exclude(_ node: NodeID, asLeaderOf group: GroupID) {
-        if let node = index(of: node), let group = index(of: group) {
-            groups[group].unready.append(node)
-        }
     }
 
     /// Takes in the balancer's running steps.

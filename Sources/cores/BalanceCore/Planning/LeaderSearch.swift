@@ -56,7 +56,8 @@ struct LeaderSearch {
                 cost(of: index) > layout.negligible * 2
             else { return [] }
             return group.members.filter {
-                $0 != node && layout.nodes[$0].facts.mayLead && !group.unready.contains($0)
+                $0 != node && layout.nodes[$0].facts.mayLead
+                    && !group.facts.unready.contains(layout.id($0))
             }
             .map { (index, node, $0) }
         }

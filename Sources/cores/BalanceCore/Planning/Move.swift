@@ -71,7 +71,7 @@ struct CopyPrice {
             layout.groups[$0].leader == node && !layout.isIdle($0)
         }
         let bytes = led.reduce(0) { $0 + layout.groups[$1].facts.bytes }
-        overhead = max(1_024, bytes.scaled(layout.target, of: 200 * layout.level(node)))
+        overhead = max(1_024, bytes.scaled(layout.target, of: 350 * layout.level(node)))
     }
 
     func merit(relief: Int, bytes: Int, operations: Int) -> Int {

@@ -11,33 +11,56 @@ struct PieceSearch {
     let permits: Permits
     let price: CopyPrice
 
-    /// A piece may exceed what is wanted by a little, which saves a second move.
-    private var costMax: Int { receiver.wanted + min(receiver.wanted / 2, layout.target / 30) }
-
     func best(of shards: [ShardModel]) -> Move? {
         var best: (merit: Int, piece: Piece)?
         for (index, shard) in shards.enumerated()
         where shard.id != .none || permits.horizon == .forecast {
             let whole = (cost: shard.cost, bytes: shard.segments.reduce(0) { $0 + $1.bytes })
-            for piece in runs(of: shard, index) + partials(of: shard, index) {
+            let wanted = wanted(of: shard)
+            for piece in runs(of: shard, index, wanted) + partials(of: shard, index, wanted) {
                 // What cannot be divided goes first, while there are nodes with room for it.
                 let isAtom = shard.segments[piece.range].contains {
                     $0.obstacle != nil && $0.cost > layout.leaderTarget / 3
                 }
-                let useful =
-                    isAtom ? 2 * piece.cost : min(piece.cost, 2 * receiver.wanted - piece.cost)
+                let surplus = shard.isTail(piece.range) ? 0 : max(0, piece.cost - wanted)
+                let useful = isAtom ? 2 * piece.cost : piece.cost - 2 * surplus
                 let merit = price.merit(
-                    relief: max(1, useful),
+                    relief: max(1, useful.scaled(-effect(of: shard.load(of: piece), on: node))),
                     bytes: shard.isHotKey(piece)
                         ? piece.bytes / 8 : Self.rankedBytes(of: piece, in: whole),
                     operations: 1 + 4 * splits(for: piece, of: shard))
-                if merit > best?.merit ?? -1, isWorthMoving(piece, of: shard) {
+                if merit > best?.merit ?? -1, isWorthMoving(piece, of: shard, wanted) {
                     best = (merit, piece)
                 }
             }
         }
         return best.map { move($0.piece, of: shards[$0.piece.shard], merit: $0.merit) }
     }
+
+    /// How moving `load` changes a node's cost, in thousandths of the leader cost that moves. A member of both
+    /// groups goes on applying the writes, so these count for less than reads.
+    private func effect(of load: Load, on node: Int) -> Int {
+        func cost(leader: Int?, _ members: [Int]) -> Int {
+            node == leader ? load.leader : members.contains(node) ? load.follower : 0
+        }
+        let change =
+            cost(leader: receiver.leader, receiver.members)
+            - cost(leader: source.leader, source.members)
+        return change.scaled(1_000, of: load.leader)
+    }
+
+    /// The leader cost to take from this shard. The receiver's figure assumes the whole group's share of writes.
+    private func wanted(of shard: ShardModel) -> Int {
+        guard filling != .share, source.leader == node else { return receiver.wanted }
+        func limit(_ node: Int) -> Int {
+            receiver.wanted.scaled(
+                effect(of: source.load, on: node), of: effect(of: shard.mixWithoutTail, on: node))
+        }
+        return max(1, min(limit(node), limit(receiver.leader)))
+    }
+
+    /// A piece may exceed what is wanted by a little, which saves a second move.
+    private func costMax(_ wanted: Int) -> Int { wanted + min(wanted / 2, layout.target / 30) }
 
     /// A piece that looks only a little denser than its shard has probably just drawn more samples.
     private static func rankedBytes(of piece: Piece, in whole: (cost: Int, bytes: Int)) -> Int {
@@ -47,7 +70,7 @@ struct PieceSearch {
 
     // MARK: Candidates
 
-    private func runs(of shard: ShardModel, _ index: Int) -> [Piece] {
+    private func runs(of shard: ShardModel, _ index: Int, _ wanted: Int) -> [Piece] {
         var pieces: [Piece] = []
         let count = shard.segments.count
         for lower in 0..<count {
@@ -58,10 +81,13 @@ struct PieceSearch {
                 if shard.segments[upper].obstacle != nil {
                     atom = max(atom, shard.segments[upper].cost)
                 }
-                let mayOvershoot = filling == .lastResort || atom > layout.leaderTarget
+                // A tail has next to no bytes, but only until it is cut off and left to grow.
+                let mayOvershoot =
+                    filling == .lastResort || atom > layout.leaderTarget
+                    || shard.isTail(lower..<upper + 1)
                 // A script has no second pass, so it makes do with the segments that it has.
                 let isCoarse = permits.horizon == .script && filling == .lastResort
-                let fits = cost <= costMax || mayOvershoot && cost <= atom.scaled(1_020)
+                let fits = cost <= costMax(wanted) || mayOvershoot && cost <= atom.scaled(1_020)
                 guard isCoarse ? cost <= shard.segments[lower].cost * 3 / 2 : fits else { break }
                 if lower == 0, upper == count - 1, shard.moveObstacle != nil { continue }
                 // A script can go on only with the lower part, which keeps the id.
@@ -76,16 +102,16 @@ struct PieceSearch {
     }
 
     /// Parts of segments that are too large to move whole.
-    private func partials(of shard: ShardModel, _ index: Int) -> [Piece] {
+    private func partials(of shard: ShardModel, _ index: Int, _ wanted: Int) -> [Piece] {
         guard
             permits.horizon == .forecast || permits.horizon == .next && refinement(of: shard) != nil
         else { return [] }
         return shard.segments.enumerated().compactMap { position, segment in
-            guard segment.obstacle == nil, segment.cost > costMax else { return nil }
+            guard segment.obstacle == nil, segment.cost > costMax(wanted) else { return nil }
             return Piece(
                 group: source.id, shard: index, range: position..<position + 1,
-                cost: receiver.wanted,
-                bytes: segment.bytes.scaled(receiver.wanted, of: segment.cost), isPartial: true)
+                cost: wanted,
+                bytes: segment.bytes.scaled(wanted, of: segment.cost), isPartial: true)
         }
     }
 
@@ -99,7 +125,7 @@ struct PieceSearch {
         Shift(load, from: source, to: receiver.members, leader: receiver.leader)
     }
 
-    private func isWorthMoving(_ piece: Piece, of shard: ShardModel) -> Bool {
+    private func isWorthMoving(_ piece: Piece, of shard: ShardModel, _ wanted: Int) -> Bool {
         let load = shard.load(of: piece)
         guard permits.splits || splits(for: piece, of: shard) == 0,
             piece.bytes <= min(receiver.bytesMax, permits.bytes),
@@ -114,7 +140,7 @@ struct PieceSearch {
         guard relief > least,
             relief >= (level / 30).scaled(piece.bytes, of: max(piece.bytes, source.facts.bytes))
         else { return false }
-        guard piece.cost <= costMax else {
+        guard piece.cost <= costMax(wanted) else {
             return shift.relieves(node, by: load.leader / 20 + layout.nodes[node].error, in: layout)
         }
         // A follower of the receiver may be as busy as this node: its own turn comes next.
@@ -145,7 +171,7 @@ struct PieceSearch {
         }
         return Move(
             node: layout.load(of: node), steps: steps,
-            merit: merit.scaled(-shift(load)[node], of: load.leader), piece: piece,
+            merit: merit, piece: piece,
             cutsTail: shard.hasTail,
             refinement: piece.isPartial ? refinement(of: shard) : nil)
     }

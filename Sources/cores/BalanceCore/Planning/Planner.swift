@@ -83,7 +83,9 @@ struct Planner {
         if permits.leaders, let move = LeaderSearch(layout: layout, node: node).best() {
             return move
         }
-        guard permits.shards || permits.replicas else { return nil }
+        guard permits.shards || permits.replicas,
+            layout.level(node) >= layout.target.scaled(Thresholds.copy)
+        else { return nil }
         // Where most nodes stay idle anyway, the last percent would only cost more groups.
         if layout.mean < layout.target / 2, layout.level(node) < layout.target * 2 { return nil }
         let sources = sources(on: node)
@@ -92,7 +94,11 @@ struct Planner {
             if mustWait(for: [main.id]) { return nil }
             if permits.shards, main.leader != node, isShrinking(main) { return nil }
         }
-        for filling in Filling.allCases {
+        // Where every node is in every group, no follower cost is to come, so the last steps can go by level.
+        let goesByLevel =
+            layout.level(node) < layout.target.scaled(1_300)
+            && sources.allSatisfy { $0.members.count >= layout.eligible.count }
+        for filling in Filling.allCases where filling != .share || !goesByLevel {
             var moves =
                 permits.shards ? sources.compactMap { shardMove(from: $0, node, filling) } : []
             if permits.replicas, let move = replicaMove(node, filling, rivals: moves) {

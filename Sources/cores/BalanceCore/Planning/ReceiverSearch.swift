@@ -111,7 +111,8 @@ struct ReceiverSearch {
         }
         let whole = shift(source.load.leader, to: receiver)
         guard whole[node] < 0 else { return 0 }
-        let excess = layout.nodes[node].cost - layout.cost(atLevel: layout.target, on: node)
+        let aim = layout.target.scaled(Thresholds.aim)
+        let excess = layout.nodes[node].cost - layout.cost(atLevel: aim, on: node)
         let fitting =
             whole[receiver.leader] > 0 ? room.scaled(1_000, of: whole[receiver.leader]) : 1_000
         let share = min(
@@ -143,7 +144,7 @@ struct ReceiverSearch {
         let group = layout.groups[index]
         let mayChangeLeader =
             permits.leaders && group.facts.mayTransferLeader && layout.isIdle(index)
-            && !group.unready.contains(leader)
+            && !group.facts.unready.contains(layout.id(leader))
         guard group.id != source.id, group.facts.kind == source.facts.kind, group.leader != nil,
             group.leader == leader || mayChangeLeader && !group.facts.isBusy,
             // A busy group may have room again when its operation ends: that is no reason for a new one.
@@ -164,8 +165,9 @@ struct ReceiverSearch {
         let bytes = source.facts.bytes.scaled(
             layout.target / 2, of: max(layout.target, source.load.leader))
         guard permits.splits, layout.accepts(leader, bytes: bytes) else { return nil }
+        let full = nodesWithEnoughReplicas()
         let others = layout.eligible.filter { layout.accepts($0, bytes: bytes) }
-            .map { (node: $0, burden: burden(on: $0)) }
+            .map { (node: $0, burden: burden(on: $0) + (full.contains($0) ? layout.target : 0)) }
         var members = [leader]
         while members.count < source.facts.members.count {
             let ranks = others.lazy.filter { !members.contains($0.node) }.map {
@@ -181,6 +183,21 @@ struct ReceiverSearch {
             members: members, leader: leader,
             bytesMax: members.map { layout.nodes[$0].facts.room }.min() ?? 0,
             requestsMax: permits.groupRateMax)
+    }
+
+    /// The nodes that will have their share of the replicas once every node leads a group. Given more, they would
+    /// have a whole replica copied away by the rule that counts replicas.
+    private func nodesWithEnoughReplicas() -> Set<Int> {
+        let toLead = Set(layout.eligible).subtracting(layout.groups.lazy.compactMap(\.leader))
+        let replicas =
+            layout.groups.reduce(0) { $0 + $1.members.count }
+            + max(1, toLead.count) * source.members.count
+        return Set(
+            layout.eligible.filter {
+                let count = layout.nodes[$0].groups.count + (toLead.contains($0) ? 1 : 0)
+                return count * 1_000
+                    >= replicas.scaled(layout.nodes[$0].weight, of: layout.eligible.count)
+            })
     }
 
     /// Ranks followers. Those that lead nothing yet come first among equals: otherwise the last node to

@@ -76,6 +76,12 @@ struct ShardModel: Sendable {
         return piece.range.count == 1 && segments.count > 1
     }
 
+    func isTail(_ range: Range<Int>) -> Bool { hasTail && range.lowerBound == 1 }
+
+    var mixWithoutTail: Load {
+        hasTail ? Load(leader: mix.leader, follower: 0, requests: mix.requests) : mix
+    }
+
     func load(of piece: Piece) -> Load {
         var load = mix.scaled(piece.cost, of: mix.leader)
         if hasTail { load.follower = piece.range.contains(1) ? mix.follower : 0 }

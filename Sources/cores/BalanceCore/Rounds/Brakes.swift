@@ -4,20 +4,24 @@ import KVBase
 
 /// The bytes copied in the last hour.
 struct CopyBudget: Sendable {
-    /// At most one entry per minute.
-    private var entries: [(at: Instant, bytes: Int)] = []
+    private static let period = Nanoseconds.seconds(3_600)
+
+    /// Copies that end within a minute share an entry.
+    private var entries: [(expiry: Instant, bytes: Int)] = []
 
     var used: Int { entries.reduce(0) { $0 + $1.bytes } }
 
-    mutating func charge(_ bytes: Int, now: Instant) {
-        if let last = entries.last, now - last.at < .seconds(60) {
+    mutating func charge(_ bytes: Int, age: Nanoseconds = .zero, now: Instant) {
+        guard bytes > 0, age < Self.period else { return }
+        let expiry = now + Nanoseconds(Self.period.count - age.count)
+        if let last = entries.last, expiry >= last.expiry, expiry - last.expiry < .seconds(60) {
             entries[entries.count - 1].bytes += bytes
-        } else if bytes > 0 {
-            entries.append((now, bytes))
+        } else {
+            entries.append((expiry, bytes))
         }
     }
 
-    mutating func expire(now: Instant) { entries.removeAll { now - $0.at >= .seconds(3_600) } }
+    mutating func expire(now: Instant) { entries.removeAll { now >= $0.expiry } }
 }
 
 /// A pause that doubles with every round that fails to deliver.
@@ -68,7 +72,8 @@ struct RefusedSteps: Sendable {
                 catalog.barred[shard] = .refused(reason)
             }
             switch (step.action, step.action.destination) {
-            case (.transferLeader(_, let to), _): layout.exclude(to, asLeaderOf: step.group)
+            case (.transferLeader(_, let to), _):
+                layout.update(step.group) { $0.unready.append(to) }
             case (.moveReplica, _): layout.update(step.group) { $0.mayMoveReplica = false }
             // Busy rather than full, so that no group is formed in its place.
             case (_, .group(let id)): layout.update(id) { $0.isBusy = true }

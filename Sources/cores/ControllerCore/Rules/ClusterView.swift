@@ -33,6 +33,7 @@ protocol ClusterView {
     var dataBackup: DataBackup { get }
     var histories: SortedRecords<ShardID, ShardHistory> { get }
     var leaderTransfers: LeaderTransfers { get }
+    var log: DecisionLog { get }
     var refusals: Refusals { get }
     /// For what other rules publish.
     var rules: RuleSet { get }

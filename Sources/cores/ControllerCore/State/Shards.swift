@@ -139,7 +139,11 @@ public struct Shards: RecordKeeper, Sendable {
             let whole = reports[changed[0].id], whole.epoch < changed[0].epoch
         {
             let (lower, upper) = (changed[0], changed[1])
-            let below = bytesBelow(upper.range.start, in: lower.id) ?? KeySpread.whole / 2
+            // The cut that isolates a hot key follows another, so the keys are not known yet.
+            let below =
+                upper.range.end == upper.range.start + [0]
+                ? KeySpread.whole - KeySpread.whole / max(1, whole.records)
+                : bytesBelow(upper.range.start, in: lower.id) ?? KeySpread.whole / 2
             let (bytes, records) = (whole.bytes.share(below), whole.records.share(below))
             estimate(lower, bytes: bytes, records: records)
             estimate(upper, bytes: whole.bytes - bytes, records: whole.records - records)

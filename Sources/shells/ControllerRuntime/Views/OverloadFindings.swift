@@ -64,6 +64,13 @@ extension Obstacle {
                 "no cut is known that divides the load of shard \(shard)",
                 "see kvctl who; split the shard at a key of your choice, or \(limit)"
             )
+        case .splitRate:
+            ("split.rate decides when its shards are split", "lower or reset split.rate")
+        case .sharedHost:
+            (
+                "all nodes run on one host, where spreading writes over more groups would slow them down",
+                "add nodes on other hosts; to spread the writes anyway: kvctl rebalance"
+            )
         case .budget:
             (
                 "the hourly budget for moving data does not cover the next step",

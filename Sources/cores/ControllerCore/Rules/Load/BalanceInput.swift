@@ -6,18 +6,20 @@ import ShardCore
 
 /// Valid for one evaluation.
 struct BalanceInput {
-    /// Marks shards that a set `split.rate` keeps from the balancer.
-    static let leftToSplitRate = Obstacle.refused("split.rate decides when these shards are split")
-
     private let cluster: any ClusterView
     private let scope: CopyScope
+    private let host: SharedHost
     private let holds: ShardHolds
     /// For `kvctl rebalance`, in place of waiting times and holds.
     private let requested: RebalanceLimits?
 
-    init(_ cluster: any ClusterView, scope: CopyScope, requested: RebalanceLimits? = nil) {
+    init(
+        _ cluster: any ClusterView, scope: CopyScope, host: SharedHost = SharedHost(),
+        requested: RebalanceLimits? = nil
+    ) {
         self.cluster = cluster
         self.scope = scope
+        self.host = host
         self.requested = requested
         holds = ShardHolds(cluster)
     }
@@ -35,7 +37,7 @@ struct BalanceInput {
     private var policy: BalancePolicy {
         let runtime = cluster.runtime
         var policy = BalancePolicy(
-            busyCost: Self.busyCost(in: cluster), budget: Int(runtime[.balanceBudget]))
+            busyCost: Self.busyCost(in: cluster), budget: Int(clamping: runtime[.balanceBudget]))
         policy.relief = mode(of: .hotShard)
         policy.rebalance = mode(of: .rebalance)
         policy.groupRateMax = runtime.explicit(.splitRate).map { Int($0) }
@@ -75,7 +77,7 @@ struct BalanceInput {
             var node = LoadSnapshot.Node(
                 id: id, weight: Int(status.weight), zone: domains.id(of: .zone, at: id),
                 host: domains.id(of: .host, at: id))
-            let room = status.disks.compactMap(room).max()
+            let room = status.disks.compactMap(cluster.roomForCopy).max()
             // A node with the weight 0 or a full disk gets no replicas, but goes on leading and may need relief.
             if status.weight == 0, status.replicas > 0 {
                 node.weight = Int(NodeStatus.defaultWeight)
@@ -121,10 +123,14 @@ struct BalanceInput {
             group.isBusy = busy.contains(id)
             group.mayTransferLeader =
                 !fixedLeaders.contains(id) && !cluster.successors(in: status).isEmpty
+            for (index, node) in group.members.enumerated()
+            where group.mayTransferLeader && node != group.leader {
+                if !cluster.canTakeOver(index, in: status) { group.unready.append(node) }
+            }
             group.mayMoveReplica =
                 isHealthy && !fixedReplicas.contains(id)
                 && cluster.unrest(in: status, within: quiet) == nil
-            group.room = isHealthy ? room(in: status) : nil
+            group.room = isHealthy && status.lacking == 0 ? cluster.roomForShards(in: status) : nil
             return group
         }
     }
@@ -140,37 +146,6 @@ struct BalanceInput {
         load.follower = (load.leader + load.follower * (count - 1)) / count
         load.leader = load.follower
         return load
-    }
-
-    private func room(in group: GroupStatus) -> Int? {
-        let id = group.record.id
-        guard group.record.isLed, group.lacking == 0,
-            cluster.shards.count(in: id) < Limits.groupShardsMax
-        else { return nil }
-        var least = Int.max
-        if let capacity = cluster.capacity(of: id) {
-            guard !capacity.isLarge else { return nil }
-            least = Int(clamping: capacity.room)
-        }
-        for place in group.record.placements {
-            guard let disk = cluster.nodes[place.node]?.disks.dropFirst(Int(place.disk)).first
-            else { continue }
-            guard let room = room(on: disk) else { return nil }
-            least = min(least, room)
-        }
-        return least
-    }
-
-    /// The largest copy that fits; nil if none does. A step's plan also accounts for the copies under way.
-    private func room(on disk: DiskReport) -> Int? {
-        let reserve = disk.totalBytes / 100 * cluster.runtime[.disksReserved]
-        guard disk.state == .healthy,
-            disk.freeBytes >= max(reserve, ReplicaPlaces.bytesNeeded(for: 0))
-        else { return nil }
-        return Int(
-            clamping: min(
-                disk.freeBytes - reserve,
-                ReplicaPlaces.bytesFitting(onEmptyDiskOf: disk.freeBytes, reservedPercent: 0)))
     }
 }
 
@@ -200,12 +175,15 @@ extension BalanceInput: ShardSource {
                 if holds.onMove(of: id) != nil { loaded.moveObstacle = .held(id) }
                 if holds.onSplit(of: id) != nil { loaded.splitObstacle = .held(id) }
             }
+            if host.holds(loaded.load) {
+                (loaded.moveObstacle, loaded.splitObstacle) = (.sharedHost, .sharedHost)
+            }
             if !keyspace.allowsSplit(of: shard) {
                 loaded.splitObstacle = .keyspace(id)
                 if inseparable > 1 { loaded.moveObstacle = .keyspace(id) }
             }
-            if isClaimed || scope < .everything { loaded.splitObstacle = Self.leftToSplitRate }
-            if isClaimed || scope < .wholeShards { loaded.moveObstacle = Self.leftToSplitRate }
+            if isClaimed || scope < .everything { loaded.splitObstacle = .splitRate }
+            if isClaimed || scope < .wholeShards { loaded.moveObstacle = .splitRate }
             return loaded
         }
     }

@@ -27,8 +27,7 @@ extension ClusterView {
         switch step.action {
         case .transferLeader(let id, let node):
             guard let group = groups[id], let from = group.placementIndex(node: group.leader.node),
-                let to = group.placementIndex(node: node), isGood(to, in: group),
-                nodes[group.leader.node]?.hears(group.record.placements[to].replica) == true
+                let to = group.placementIndex(node: node), canTakeOver(to, in: group)
             else { throw DatabaseError(.refused, "\(name(node)) is not ready to lead group \(id)") }
             return .leader(
                 id, from: group.record.placements[from], to: group.record.placements[to],

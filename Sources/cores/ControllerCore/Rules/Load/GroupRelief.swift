@@ -225,6 +225,7 @@ struct GroupRelief {
         where other.record.id != group && other.record.state == .active && other.kind == kind {
             let id = other.record.id
             guard let rate = cluster.rate(of: id, now: cluster.now), !cluster.operations.isBusy(id),
+                cluster.roomForShards(in: other) != nil,
                 other.record.placements.allSatisfy({
                     cluster.nodes[$0.node]?.isFit(disk: $0.disk) == true
                 })

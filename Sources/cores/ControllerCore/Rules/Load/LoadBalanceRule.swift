@@ -13,8 +13,20 @@ struct LoadBalanceRule: Rule {
 
     /// A step that waits for `kvctl apply`.
     private struct Proposed: Sendable {
-        var reason: String
+        var proposal: Proposal
         var node: NodeLoad
+
+        func matches(_ record: OperationRecord) -> Bool {
+            guard record.rule == proposal.origin else { return false }
+            return switch proposal.action {
+            case .shards(let plan):
+                record.kind == plan.kind && record.work?.shard == plan.work.shard
+                    && record.work?.cut == plan.work.cut
+            case .replica(let plan): record.kind == .replaceReplica && record.old == plan.old
+            case .transferLeader(_, let node): record.kind == .transfer && record.new.node == node
+            default: false
+            }
+        }
     }
 
     private(set) var balancer = Balancer(firstCheckID: 0)
@@ -23,6 +35,7 @@ struct LoadBalanceRule: Rule {
     /// Since when load has been uneven that only existing groups may take, so that an empty one is worth keeping.
     private var unevenSince: Instant?
     private var scope = CopyScope.everything
+    private var host = SharedHost()
     /// The nodes that the open round has relieved so far.
     private var relieved: [NodeID] = []
     private var proposed = SortedRecords<GroupID, Proposed>()
@@ -31,7 +44,7 @@ struct LoadBalanceRule: Rule {
     var overloads: [Overload] {
         balancer.overloads.filter {
             $0.obstacle == .allNodesBusy
-                || scope == .everything && $0.obstacle != BalanceInput.leftToSplitRate
+                || scope == .everything && $0.obstacle != .splitRate
         }
     }
 
@@ -42,25 +55,50 @@ struct LoadBalanceRule: Rule {
     mutating func observe(_ event: RuleEvent, now: Instant) {
         if balancer.isActive { hasStepEnded = true }
         if case .groupDissolved(let group) = event { proposed.remove(group) }
+        if case .operationEnded(let record) = event, hasProposed(record) {
+            proposed.remove(record.group)
+        }
     }
 
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         guard isDue(cluster) else { return [] }
-        if evaluatedAt == nil {
-            balancer = Balancer(firstCheckID: max(1, cluster.wallClock(cluster.now)))
-        }
+        var proposals = evaluatedAt == nil ? takeOver(cluster) : []
         (evaluatedAt, hasStepEnded) = (cluster.now, false)
         // A round keeps the means that its prediction counted on.
         scope = relieved.isEmpty ? CopyScope(cluster) : max(scope, CopyScope(cluster))
-        let input = BalanceInput(cluster, scope: scope)
+        host.observe(cluster)
+        let input = BalanceInput(cluster, scope: scope, host: host)
         let output = balancer.evaluate(input.snapshot, shards: input, now: cluster.now)
         let isUneven = scope == .wholeShards && balancer.imbalance > Self.evenImbalance
         unevenSince = isUneven ? unevenSince ?? cluster.now : nil
-        var proposals = output.checks.map { note($0) }
+        proposals += output.checks.map { note($0) }
         if !output.checks.isEmpty { relieved = [] }
         var admission = StepAdmission()
         for step in output.steps { proposals += take(step, &admission, in: cluster) }
         return proposals
+    }
+
+    /// Counts the shard moves of earlier controllers towards the budget, and closes a prediction that they left open.
+    private mutating func takeOver(_ cluster: any ClusterView) -> [Proposal] {
+        let now = cluster.now
+        let last = cluster.log.decisions.last { $0.check != nil }
+        balancer = Balancer(firstCheckID: max((last?.check?.id ?? 0) + 1, cluster.wallClock(now)))
+        for status in cluster.operations.elements where !status.isProposed {
+            let record = status.record
+            guard record.rule == .hotShard || record.rule == .rebalance, record.parent == .none,
+                record.step == .done || !record.isFinished,
+                let work = record.work, work.moving != .none
+            else { continue }
+            balancer.charge(Int(clamping: work.bytes), age: cluster.age(status, now: now), now: now)
+        }
+        guard let last, var check = last.check, check.verdict == .pending else { return [] }
+        check.verdict = .inconclusive
+        return [
+            Proposal(
+                action: .note(nodes: last.nodes),
+                reason: "load balancing cannot check its prediction: the controller has changed",
+                check: check)
+        ]
     }
 
     private func isDue(_ cluster: any ClusterView) -> Bool {
@@ -99,7 +137,7 @@ struct LoadBalanceRule: Rule {
         }
         let proposal = Proposal(action: action, origin: origin, reason: reason)
         if waits {
-            proposed.set(Proposed(reason: reason, node: step.node), for: step.group)
+            proposed.set(Proposed(proposal: proposal, node: step.node), for: step.group)
             return [proposal]
         }
         let isFirst = relieved.isEmpty
@@ -133,13 +171,13 @@ struct LoadBalanceRule: Rule {
     }
 
     func hasProposed(_ record: OperationRecord) -> Bool {
-        proposed[record.group]?.reason == record.reason
+        proposed[record.group]?.matches(record) == true
     }
 
     func objection(to record: OperationRecord, in cluster: any ClusterView) -> String? {
         let node: NodeID?
         let cost: Int
-        if let own = proposed[record.group], hasProposed(record) {
+        if let own = proposed[record.group], own.matches(record) {
             (node, cost) = (own.node.id, own.node.cost)
         } else {
             // From an earlier controller, or from before `split.rate` was reset.

@@ -1,0 +1,44 @@
+// Which groups, disks and followers can take load.
+
+import KVBase
+import ShardCore
+
+extension ClusterView {
+    /// The bytes of shards that the group can take; nil if it may take none.
+    func roomForShards(in group: GroupStatus) -> Int? {
+        let id = group.record.id
+        guard group.record.isLed, shards.count(in: id) < Limits.groupShardsMax
+        else { return nil }
+        var least = Int.max
+        if let capacity = capacity(of: id) {
+            guard !capacity.isLarge else { return nil }
+            least = Int(clamping: capacity.room)
+        }
+        for place in group.record.placements {
+            guard let disk = nodes[place.node]?.disks.dropFirst(Int(place.disk)).first
+            else { continue }
+            guard let room = roomForCopy(on: disk) else { return nil }
+            least = min(least, room)
+        }
+        return least
+    }
+
+    /// The largest copy that fits; nil if none does. A step's plan also accounts for the copies under way.
+    func roomForCopy(on disk: DiskReport) -> Int? {
+        let reserve = disk.totalBytes / 100 * runtime[.disksReserved]
+        guard disk.state == .healthy,
+            disk.freeBytes >= max(reserve, ReplicaPlaces.bytesNeeded(for: 0))
+        else { return nil }
+        return Int(
+            clamping: min(
+                disk.freeBytes - reserve,
+                ReplicaPlaces.bytesFitting(onEmptyDiskOf: disk.freeBytes, reservedPercent: 0)))
+    }
+
+    /// Unlike `successors`, this ignores entries in flight. Otherwise the answer would change with every heartbeat, and
+    /// the balancer would copy data where a leader transfer suffices.
+    func canTakeOver(_ index: Int, in group: GroupStatus) -> Bool {
+        isGood(index, in: group)
+            && nodes[group.leader.node]?.hears(group.record.placements[index].replica) == true
+    }
+}

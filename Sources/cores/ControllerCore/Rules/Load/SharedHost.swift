@@ -1,0 +1,38 @@
+// Keeps writes together in a cluster that runs on one host, such as a playground.
+
+import BalanceCore
+import KVBase
+import ShardCore
+
+/// Every further group makes write batches smaller, and on one host brings no further processors. That pays off only
+/// if a node is limited by its request thread. The host's own utilization is no guide: it includes other programs.
+struct SharedHost: Sendable {
+    /// The first step relieves the thread, and the others should still follow.
+    private static let memory = Nanoseconds.seconds(60)
+
+    private var saturatedUntil = Instant.origin
+    private var holdsWrites = false
+
+    mutating func observe(_ cluster: any ClusterView) {
+        let nodes = cluster.nodes.elements.lazy.filter { !$0.record.isSpare && $0.isLive }
+        // Below level 6 nodes do not report their CPU time.
+        guard cluster.level >= .sixth, cluster.runtime.explicit(.splitRate) == nil,
+            let host = nodes.first.flatMap(Self.host),
+            nodes.allSatisfy({ Self.host(of: $0) == host })
+        else {
+            holdsWrites = false
+            return
+        }
+        if nodes.contains(where: { Int($0.vitals?.cpu ?? 0) >= Thresholds.saturatedCPU }) {
+            saturatedUntil = cluster.now + Self.memory
+        }
+        holdsWrites = cluster.now >= saturatedUntil
+    }
+
+    /// Whether a shard with this load stays whole and in its group.
+    func holds(_ load: Load) -> Bool { holdsWrites && load.writeShare >= 500 }
+
+    private static func host(of node: NodeStatus) -> String? {
+        (try? SocketAddress.parse(node.record.rpcAddress)).map { $0.isLoopback ? "" : $0.host }
+    }
+}
