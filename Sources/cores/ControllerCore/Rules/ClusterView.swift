@@ -35,8 +35,8 @@ protocol ClusterView {
     var leaderTransfers: LeaderTransfers { get }
     var log: DecisionLog { get }
     var refusals: Refusals { get }
-    /// For what other rules publish.
-    var rules: RuleSet { get }
+    /// For what other rules publish. Only `RuleSlot` writes it.
+    var rules: RuleSet { get set }
     func droppedShards(of id: GroupID) -> [Shard]
     func lateShards(of group: GroupRecord) -> [OwnerRecord]
     func isNamedByOperation(_ id: GroupID) -> Bool
