@@ -35,24 +35,31 @@ extension SimulatedFleet {
 
     // MARK: Reports
 
+    /// Calls no non-mutating method of the fleet: the compiler copies the whole fleet for each such call.
     mutating func heartbeat(of place: Int, shards: [ShardReport]) -> NodeHeartbeat {
         nodes[place].sequence += 1
         let node = nodes[place]
         let disks = disks(of: place)
-        let replicas = reports(of: place)
+        let replicas = node.reports(in: groups, now: now)
         let led = replicas.filter { $0.role == .leader }.map(\.group)
         var silent: [ReplicaID] = []
         for id in led {
-            for voter in groups[id]?.voters ?? [] where !isLive(voter.node) {
+            for voter in groups[id]?.voters ?? [] {
+                if let peer = placeOfNode[voter.node], !nodes[peer].isDead { continue }
                 silent.append(voter.replica)
             }
+        }
+        let copies = shardCopies.elements.filter { led.contains($0.group) }.map { [now] coming in
+            CopyReport(
+                shard: coming.shard, epoch: coming.epoch, isWhole: coming.copy.isWhole(now),
+                bytes: coming.copy.bytes(now), records: 0, isThrottled: false)
         }
         return NodeHeartbeat(
             node: node.id, incarnation: node.connection.number, sequence: node.sequence,
             mapRevision: .none, loopDelay: .zero, disks: disks,
             replicas: replicas, shards: shards + (traffic?.takeSizes(of: led) ?? []),
-            load: traffic?.load(of: node.id, leading: led), copies: copies(into: led),
-            digests: digests(of: place),
+            load: traffic?.load(of: node.id, leading: led), copies: copies,
+            digests: node.digests(in: groups),
             silentFollowers: silent)
     }
 
@@ -62,49 +69,7 @@ extension SimulatedFleet {
 
     /// What a node says of its replicas.
     public func reports(of place: Int) -> [ReplicaReport] {
-        // Capturing `self` would copy the whole fleet for each heartbeat.
-        nodes[place].replicas.elements.map { [groups, now] held in
-            let group = groups[held.group]
-            let learner = group?.learners.first { $0.place.replica == held.replica }
-            let isVoter = group?.voters.contains { $0.replica == held.replica } ?? false
-            let leads = group?.leader == held.replica
-            // Whoever is neither has nothing yet.
-            let isWhole = isVoter || learner?.copy.isWhole(now) ?? false
-            let last = isWhole ? group?.index ?? .none : .none
-            let term = group?.term ?? .none
-            return ReplicaReport(
-                group: held.group, replica: held.replica,
-                role: leads ? .leader : isVoter ? .follower : .learner,
-                state: learner == nil || isWhole ? .active : .restoring, term: term,
-                lastTerm: isWhole ? term : .none, lastIndex: last, commit: last, applied: last,
-                leader: group?.leader ?? .none, isServing: leads,
-                members: leads ? Self.members(of: group, now: now) : [])
-        }
-    }
-
-    private static func members(of group: SimulatedGroup?, now: Instant) -> [MemberReport] {
-        guard let group else { return [] }
-        return group.voters.map {
-            MemberReport(
-                replica: $0.replica, role: .voter, match: group.index, snapshotBytes: nil)
-        }
-            + group.learners.map { learner in
-                let isWhole = learner.copy.isWhole(now)
-                return MemberReport(
-                    replica: learner.place.replica, role: .learner,
-                    match: isWhole ? group.index : .none,
-                    snapshotBytes: isWhole ? nil : learner.copy.bytes(now))
-            }
-    }
-
-    private func digests(of place: Int) -> [ShardDigest] {
-        nodes[place].replicas.elements.flatMap { [groups] held in
-            (groups[held.group]?.digests ?? []).map { digest in
-                var own = digest
-                own.replica = held.replica
-                return own
-            }
-        }
+        nodes[place].reports(in: groups, now: now)
     }
 
     /// With what the node's replicas have by now.

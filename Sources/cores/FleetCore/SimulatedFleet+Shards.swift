@@ -48,13 +48,4 @@ extension SimulatedFleet {
             ShardHolding(shard: $0, partitioning: .range, standing: .owned)
         }
     }
-
-    /// Of shards that come to these groups.
-    func copies(into led: [GroupID]) -> [CopyReport] {
-        shardCopies.elements.filter { led.contains($0.group) }.map { [now] coming in
-            CopyReport(
-                shard: coming.shard, epoch: coming.epoch, isWhole: coming.copy.isWhole(now),
-                bytes: coming.copy.bytes(now), records: 0, isThrottled: false)
-        }
-    }
 }

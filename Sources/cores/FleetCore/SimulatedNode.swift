@@ -54,6 +54,52 @@ public struct SimulatedNode: Sendable {
         return registration
     }
 
+    func reports(in groups: SortedRecords<GroupID, SimulatedGroup>, now: Instant) -> [ReplicaReport]
+    {
+        replicas.elements.map { held in
+            let group = groups[held.group]
+            let learner = group?.learners.first { $0.place.replica == held.replica }
+            let isVoter = group?.voters.contains { $0.replica == held.replica } ?? false
+            let leads = group?.leader == held.replica
+            // Whoever is neither has nothing yet.
+            let isWhole = isVoter || learner?.copy.isWhole(now) ?? false
+            let last = isWhole ? group?.index ?? .none : .none
+            let term = group?.term ?? .none
+            return ReplicaReport(
+                group: held.group, replica: held.replica,
+                role: leads ? .leader : isVoter ? .follower : .learner,
+                state: learner == nil || isWhole ? .active : .restoring, term: term,
+                lastTerm: isWhole ? term : .none, lastIndex: last, commit: last, applied: last,
+                leader: group?.leader ?? .none, isServing: leads,
+                members: leads ? Self.members(of: group, now: now) : [])
+        }
+    }
+
+    private static func members(of group: SimulatedGroup?, now: Instant) -> [MemberReport] {
+        guard let group else { return [] }
+        return group.voters.map {
+            MemberReport(
+                replica: $0.replica, role: .voter, match: group.index, snapshotBytes: nil)
+        }
+            + group.learners.map { learner in
+                let isWhole = learner.copy.isWhole(now)
+                return MemberReport(
+                    replica: learner.place.replica, role: .learner,
+                    match: isWhole ? group.index : .none,
+                    snapshotBytes: isWhole ? nil : learner.copy.bytes(now))
+            }
+    }
+
+    func digests(in groups: SortedRecords<GroupID, SimulatedGroup>) -> [ShardDigest] {
+        replicas.elements.flatMap { held in
+            (groups[held.group]?.digests ?? []).map { digest in
+                var own = digest
+                own.replica = held.replica
+                return own
+            }
+        }
+    }
+
     /// Less than this is free on a full disk.
     private static let roomMin: UInt64 = 1 << 30
 

@@ -13,8 +13,8 @@ extension ClusterSimulation {
         recountNodes(of: controller)
     }
 
-    private func expect(_ isRight: Bool, _ what: String) {
-        if !isRight { violations.append("\(now.nanoseconds / 1_000_000) \(what)") }
+    private func expect(_ isRight: Bool, _ what: @autoclosure () -> String) {
+        if !isRight { violations.append("\(now.nanoseconds / 1_000_000) \(what())") }
     }
 
     private func recountShards(of controller: Controller) {

@@ -181,7 +181,7 @@ final class ClusterSimulation {
     var numbers: [NodeID] = []
     var security = SimulatedSecurity()
     var violations: [String] = []
-    var log: [String] = []
+    private var entries: [(at: Instant, text: () -> String)] = []
     /// Crash the controller right after this many transactions (counted over all lives).
     var crashAfterStores: Int?
     /// Whether the transaction at which it crashes is kept.
@@ -209,6 +209,11 @@ final class ClusterSimulation {
         }
         schedule(.milliseconds(1), .startController)
     }
+
+    /// The text is built only if `log` is read, so it must depend on constants alone.
+    func trace(_ text: @autoclosure @escaping () -> String) { entries.append((now, text)) }
+
+    var log: [String] { entries.map { "\($0.at.nanoseconds / 1_000_000) \($0.text())" } }
 
     // MARK: Driving
 
@@ -452,7 +457,7 @@ final class ClusterSimulation {
         case .security(let state): hear(state)
         case .securityAnswer(let request, let result): hear(result, to: request)
         case .heat: break
-        case .decided(let text): log.append("\(now.nanoseconds / 1_000_000) \(text)")
+        case .decided(let text): trace(text)
         case .admit(let connection, _), .reject(let connection, _), .send(let connection, _):
             guard let index = nodes.firstIndex(where: { $0.connection == connection }) else {
                 return

@@ -79,7 +79,7 @@ extension ClusterSimulation {
         }
         do throws(DatabaseError) {
             let effect = try held.state.apply(command, sequencer: sequencer)
-            trace("\(group) \(command)")
+            trace("[group] \(group) \(command)")
             if case .activate(_, _, from: let source, floor: _) = command, source != .none {
                 held.copiedBytes[command.shard] = 0
                 schedule(.milliseconds(1 + random.below(30)), .copyChunk(group))
@@ -91,7 +91,7 @@ extension ClusterSimulation {
             if effect.verified != nil { digest(command.shard, command.epoch, held.index, group) }
             return (nil, effect.floor)
         } catch {
-            trace("\(group) refused \(command): \(error.message)")
+            trace("[group] \(group) refused \(command): \(error.message)")
             return (error, .zero)
         }
     }
@@ -199,10 +199,6 @@ extension ClusterSimulation {
     }
 
     // MARK: Checks
-
-    private func trace(_ text: String) {
-        log.append("\(now.nanoseconds / 1_000_000) [group] \(text)")
-    }
 
     /// Holds after every event: one group at most takes writes of a key, and the map points only to
     /// groups that hold the shard or have just joined it to its neighbour.

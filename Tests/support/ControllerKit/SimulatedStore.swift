@@ -9,6 +9,8 @@ import ShardCore
 struct SimulatedStore {
     private(set) var revision: Revision = .none
     private(set) var records: [Bytes: MetadataRecord] = [:]
+    /// The records, decoded after each change.
+    private(set) var durable = decode(MetadataSnapshot(revision: .none, records: []))
     private(set) var violations: [String] = []
     /// Most bytes of a record that was stored, its key included.
     private(set) var largestRecord = 0
@@ -64,14 +66,18 @@ struct SimulatedStore {
         } catch {
             violations.append("shards of a standby: \(error)")
         }
+        durable = Self.decode(snapshot)
         check()
         return .success(revision)
     }
 
     /// The lease of a crashed controller ends.
-    mutating func endLease() { records[StoreKey.acting] = nil }
+    mutating func endLease() {
+        records[StoreKey.acting] = nil
+        durable = Self.decode(snapshot)
+    }
 
-    var durable: DurableState {
+    private static func decode(_ snapshot: MetadataSnapshot) -> DurableState {
         do { return try DurableState(snapshot) } catch { fatalError("\(error)") }
     }
 

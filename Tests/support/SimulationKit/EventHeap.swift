@@ -49,12 +49,9 @@ public struct EventHeap<Payload> {
             items[0] = last
             var parent = 0
             while true {
-                var least = parent
-                for child in [2 * parent + 1, 2 * parent + 2]
-                where child < items.count && items[child].isBefore(items[least]) {
-                    least = child
-                }
-                if least == parent { break }
+                var least = 2 * parent + 1
+                if least + 1 < items.count, items[least + 1].isBefore(items[least]) { least += 1 }
+                guard least < items.count, items[least].isBefore(items[parent]) else { break }
                 items.swapAt(parent, least)
                 parent = least
             }

@@ -11,6 +11,23 @@ struct MigrationOracle {
         var epoch: Epoch
     }
 
+    /// A shard in a group. A class, so that the checks of each key copy one reference.
+    private final class Holding {
+        let group: GroupID
+        let owned: OwnedShard
+        let records: [Bytes: MigrationRecord]
+        /// The positions of its keys in `MigrationSimulation.keys`.
+        let positions: Range<Int>
+
+        init(_ owned: OwnedShard, in group: GroupID, records: [Bytes: MigrationRecord]) {
+            (self.group, self.owned, self.records) = (group, owned, records)
+            let range = owned.shard.range
+            positions =
+                MigrationSimulation.keys.drop { !range.contains($0) }
+                .prefix { range.contains($0) }.indices
+        }
+    }
+
     struct Version {
         var sequencer: Sequencer
         /// Nil for a delete.
@@ -119,8 +136,14 @@ struct MigrationOracle {
 
     /// Together the groups hold what took effect, and one of them at most takes writes of a key.
     func check(_ groups: [MigrationReplica]) throws(Violation) {
+        let holdings = groups.flatMap { replica in
+            replica.state.shards.elements.map {
+                [group = replica.group, records = replica.records] in
+                Holding($0, in: group, records: records)
+            }
+        }
         for key in MigrationSimulation.keys {
-            let version = try effective(key, groups)
+            let version = try effective(key, holdings)
             let expected = visible(key, after: count(key))
             let found = version.map { $0.isTombstone ? .zero : $0.sequencer } ?? .zero
             guard found == expected else {
@@ -147,45 +170,46 @@ struct MigrationOracle {
 
     /// The newest version of a key by the rules that readers follow.
     private func effective(
-        _ key: Bytes, _ groups: [MigrationReplica]
+        _ key: Bytes, _ holdings: [Holding]
     ) throws(Violation) -> RecordVersion? {
-        var writer: (MigrationReplica, OwnedShard)?
-        var frozen: (MigrationReplica, OwnedShard)?
-        for group in groups {
-            let holding = group.state.shards.elements.filter { $0.shard.range.contains(key) }
-            guard holding.count <= 1 else {
-                throw Violation(description: "group \(group.group) holds key \(key) twice")
+        var writer: Holding?
+        var frozen: Holding?
+        var previous = GroupID.none
+        let position = Self.position(key)
+        for held in holdings where held.positions.contains(position) {
+            guard held.group != previous else {
+                throw Violation(description: "group \(held.group) holds key \(key) twice")
             }
-            guard let held = holding.first else { continue }
-            if case .fenced = held.phase {
-                if frozen.map({ $0.1.shard.epoch < held.shard.epoch }) ?? true {
-                    frozen = (group, held)
+            previous = held.group
+            if case .fenced = held.owned.phase {
+                if frozen.map({ $0.owned.shard.epoch < held.owned.shard.epoch }) ?? true {
+                    frozen = held
                 }
-            } else if let (other, _) = writer {
+            } else if let other = writer {
                 throw Violation(
                     description: "key \(key) may be written in groups \(other.group) and"
-                        + " \(group.group)")
+                        + " \(held.group)")
             } else {
-                writer = (group, held)
+                writer = held
             }
         }
-        guard let (group, held) = writer ?? frozen else {
+        guard let held = writer ?? frozen else {
             throw Violation(description: "no group holds key \(key)")
         }
-        let own = group.records[key]?.version
+        let own = held.records[key]?.version
         let other: GroupID
-        switch held.phase {
+        switch held.owned.phase {
         case .owned, .fenced(_, _, isWhole: true): return own
         case .fenced(let target, _, isWhole: false): other = target
         case .importing(.archive, _, _): return nil
         case .importing(.group(let source), _, _):
-            if key.withUnsafeBytes({ held.isFinal($0) }) { return own }
+            if key.withUnsafeBytes({ held.owned.isFinal($0) }) { return own }
             other = source
         }
-        let base = groups.first { $0.group == other }
-        guard let base, base.state.shards[held.shard.id] != nil else {
+        let base = holdings.first { $0.group == other && $0.owned.shard.id == held.owned.shard.id }
+        guard let base else {
             throw Violation(
-                description: "key \(key): group \(group.group) still needs group \(other), which"
+                description: "key \(key): group \(held.group) still needs group \(other), which"
                     + " gave the shard up")
         }
         return newer(own, base.records[key]?.version)

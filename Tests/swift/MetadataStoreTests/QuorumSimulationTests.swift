@@ -47,9 +47,10 @@ private final class QuorumOracle {
             guard index > 0 else { continue }
             var writer = ByteWriter()
             replica.image.encode(into: &writer)
-            let known = digests[index]
+            // In this unoptimized target, `==` on arrays takes most of the test's time.
+            let isSame = digests[index].map { compareBytes($0, writer.bytes) == 0 } ?? true
             #expect(
-                known == nil || known == writer.bytes,
+                isSame,
                 "\(controller.name) differs at entry \(index), seed \(seed)")
             digests[index] = writer.bytes
         }
