@@ -8,12 +8,33 @@ extension Controller: ClusterView {
 
     /// Evaluates the rules that are due, and executes their proposals.
     mutating func evaluateRules(into effects: inout ControllerEffects) {
-        for (index, slot) in RuleSet.order.enumerated() {
-            guard rules.takeTurn(index, settings, now: now) else { continue }
-            let (proposals, keepState) = slot.evaluate(self)
-            keepState(&rules)
+        guard rules.isAnyDue(now: now) else { return }
+        var remaining = RuleSet.order.indices
+        while let proposals = nextProposals(of: &remaining) {
             for proposal in proposals { execute(proposal, into: &effects) }
         }
+    }
+
+    /// Evaluates rules until one proposes something. They share one view, because it is a copy of the controller. The
+    /// view is released before anything is executed, so that nothing is copied on write.
+    private mutating func nextProposals(of remaining: inout Range<Int>) -> [Proposal]? {
+        guard var slot = nextDueRule(of: &remaining) else { return nil }
+        var view: any ClusterView = self
+        while true {
+            let proposals = slot.evaluate(&rules, &view)
+            guard proposals.isEmpty else { return proposals }
+            guard let next = nextDueRule(of: &remaining) else { return nil }
+            slot = next
+        }
+    }
+
+    private mutating func nextDueRule(of remaining: inout Range<Int>) -> RuleSlot? {
+        while let index = remaining.popFirst() {
+            if rules.takeTurn(index, settings, nodes: nodes, now: now) {
+                return RuleSet.order[index]
+            }
+        }
+        return nil
     }
 
     mutating func execute(_ proposal: Proposal, into effects: inout ControllerEffects) {
@@ -58,7 +79,7 @@ extension Controller: ClusterView {
 
     // MARK: Refusals
 
-    /// How often the refusal that a decision tells was the same since.
+    /// How often the refusal in this decision has recurred.
     public func repeats(of decision: UInt64) -> Int {
         refusals.list.first { $0.decision == decision }?.repeats ?? 0
     }
@@ -72,7 +93,7 @@ extension Controller: ClusterView {
             rule, subject, "\(rule.rawValue) does nothing: \(text)", now: now, into: &effects)
     }
 
-    /// Notes a refusal in the decision log, unless it says what was said before.
+    /// Logs a refusal, unless it is a repetition.
     mutating func sayOnce(
         _ rule: RuleName, _ subject: Refusals.Subject, _ text: String, nodes: [NodeID] = [],
         now: Instant, into effects: inout ControllerEffects
@@ -95,7 +116,7 @@ extension Controller: ClusterView {
         decide(text, nodes: nodes, group: group, shard: shard, now: now, into: &effects)
     }
 
-    // MARK: Words
+    // MARK: Text
 
     /// `5,210`.
     static func counted(_ number: UInt64) -> String {

@@ -543,11 +543,11 @@ import Testing
         simulation.run(for: .milliseconds(500))
         let id = try #require(simulation.operationAnswers[RequestID(1)]).get()
         let controller = { simulation.controller }
-        #expect(controller()?.mending([moved.replica], of: group.id)?.id == id)
-        #expect(controller()?.mending([lost.replica, .none], of: group.id) == nil)
+        #expect(controller()?.operation(replacing: [moved.replica], of: group.id)?.id == id)
+        #expect(controller()?.operation(replacing: [lost.replica, .none], of: group.id) == nil)
         simulation.operate(2, .pause(id))
         simulation.run(for: .milliseconds(100))
-        #expect(controller()?.mending([moved.replica], of: group.id) == nil)
+        #expect(controller()?.operation(replacing: [moved.replica], of: group.id) == nil)
     }
 
     @Test func aRefusalIsSaidAgainOnceItHasLeftTheLog() {

@@ -69,7 +69,7 @@ public struct FailureDomains: Sendable {
     public init(_ nodes: Nodes) {
         self.init(
             locations: nodes.elements.filter { $0.replicas > 0 || !$0.wasWiped }.map {
-                ($0.record.id, Location(of: $0.record))
+                ($0.record.id, $0.location)
             })
     }
 

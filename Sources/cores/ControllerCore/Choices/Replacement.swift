@@ -25,21 +25,23 @@ public struct Replacement: Sendable {
 extension Controller {
     /// Every node as a place for replicas, with what is on its way there.
     func places(now: Instant) -> ReplicaPlaces {
-        let lagging = lagging
+        // Both for look-up only.
+        let lagging = Dictionary(grouping: lagging, by: \.node)
+        let retired = Dictionary(grouping: leftovers.retired.elements, by: \.node)
         let sites = nodes.elements.map { node in
             let id = node.record.id
-            let lag = lagging.first { $0.node == id }
+            let lag = lagging[id]?.first
             let objection =
                 node.objection(now: now) ?? lag.map { "its replica of group \($0.group) lags" }
             return ReplicaPlaces.Site(
-                node: id, zone: node.record.zone, host: Location(of: node.record).host,
+                node: id, zone: node.record.zone, host: node.location.host,
                 weight: node.weight,
                 isSpare: node.record.isSpare,
                 objection: objection,
                 isLastResort: objection != nil && node.firmObjection(now: now) == nil,
                 isSlow: node.isSlow || lag != nil,
                 isReplacementDue: node.probation.isReplacementDue,
-                former: leftovers.retired(on: id).map(\.group),
+                former: retired[id]?.map(\.group) ?? [],
                 disks: (0..<Int(node.record.diskCount)).map { index in
                     guard index < node.disks.count else { return ReplicaPlaces.Disk() }
                     let disk = node.disks[index]
@@ -175,8 +177,7 @@ extension Controller {
         }
         // Only replicas that share a domain are worth a walk over all nodes.
         let kept = groups[plan.group]?.record.placements.map(\.node).filter { $0 != plan.old.node }
-        let located = ((kept ?? []) + [plan.node]).compactMap { nodes[$0]?.record }.map(
-            Location.init(of:))
+        let located = ((kept ?? []) + [plan.node]).compactMap { nodes[$0]?.location }
         let isShared = located.indices.contains {
             located[$0].overlap(with: Array(located[..<$0])) > 0
         }

@@ -177,11 +177,10 @@ struct ReplicaPlaces: Sendable {
         let others = wish.beside.compactMap { sites[$0]?.location }
         var skipped: [(node: NodeID, reason: String)] = []
         var best: (rank: Rank, place: Placement)?
-        for site in sites.elements {
+        let candidates = wish.only == .none ? sites.elements : sites[wish.only].map { [$0] } ?? []
+        for site in candidates {
             let id = site.node
-            guard id != wish.from, wish.only == .none || wish.only == id, !kept.contains(id) else {
-                continue
-            }
+            guard id != wish.from, !kept.contains(id) else { continue }
             if wish.beside.contains(id) {
                 if wish.only == id {
                     skipped.append((id, "holds another replica of group \(wish.group)"))

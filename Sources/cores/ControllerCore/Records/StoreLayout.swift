@@ -157,9 +157,11 @@ struct GroupRecord: Hashable, Sendable {
     var others: [Placement] = []
 
     /// All replicas.
-    var places: [Placement] { group.placements + others }
+    var places: [Placement] { others.isEmpty ? group.placements : group.placements + others }
 
-    var isComplete: Bool { createdMask == UInt8((1 << places.count) - 1) }
+    var isComplete: Bool {
+        createdMask == UInt8((1 << (group.placements.count + others.count)) - 1)
+    }
 
     /// Who keeps what owners cannot take, while no owner is replaced.
     var substitutes: [ReplicaID] {

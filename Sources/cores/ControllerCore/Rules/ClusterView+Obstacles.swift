@@ -73,19 +73,19 @@ extension ClusterView {
     }
 
     /// After this a group without a live majority keeps nothing else waiting.
-    private static var hopeMax: Nanoseconds { .seconds(600) }
+    private static var giveUpAfter: Nanoseconds { .seconds(600) }
 
     /// Whether the group lost its majority so long ago that it may never have one again.
     func isGivenUp(_ id: GroupID) -> Bool {
         guard let group = groups[id], !group.hasLeader, let since = group.leaderlessSince,
-            now - since >= Self.hopeMax
+            now - since >= Self.giveUpAfter
         else { return false }
         let places = group.record.placements
         return places.count { place in
             guard let node = nodes[place.node] else { return false }
-            // Nobody says since when one that is not led has lost its majority.
+            // For a leaderless group, only the silence of its nodes dates the loss of the majority.
             return node.isLive
-                || !group.record.isLed && now - node.lastHeard < Self.hopeMax
+                || !group.record.isLed && now - node.lastHeard < Self.giveUpAfter
         } <= places.count / 2
     }
 
@@ -138,8 +138,8 @@ extension ClusterView {
         }
     }
 
-    /// Whether an operator has changed where the group's replicas are a short while ago. Who empties a node leaves that
-    /// to the controller.
+    /// Whether an operator has recently placed a replica of the group. Drains do not count: the controller chooses
+    /// their targets.
     func hasPlacedReplica(of group: GroupID, now: Instant) -> Bool {
         pinnedReplicas.contains(group)
     }

@@ -4,8 +4,7 @@ import KVBase
 import ShardCore
 
 extension ClusterView {
-    /// Whether the group's leader hears a replica whose node is silent here. It knows better: what is cut
-    /// off here alone serves on.
+    /// Whether the group's leader reaches a replica whose node is down for the controller. Such a replica still serves.
     func isHeardByLeader(_ place: Placement, in group: GroupStatus) -> Bool {
         guard nodes[place.node]?.health == .down, group.isServing,
             let leader = nodes[group.leader.node], leader.isLive,
@@ -13,7 +12,7 @@ extension ClusterView {
             let index = group.placementIndex(node: group.leader.node),
             let members = group.reports[index]?.members
         else { return false }
-        // One that left already, for a new replica in its place, is not listed as silent either.
+        // A replica that was already replaced is not listed as silent either.
         return members.contains { $0.replica == place.replica } && !silent.contains(place.replica)
     }
 
@@ -23,8 +22,7 @@ extension ClusterView {
         }
     }
 
-    /// Why a live node has no replica of the group, when that has been so for long: it had it on a disk that is empty
-    /// now, or could never create it.
+    /// Why a live node has long reported no replica of the group: it lost the replica, or never created it.
     func absence(of group: GroupID, from node: NodeStatus, now: Instant) -> String? {
         guard node.isLive, node.hasReported, let status = groups[group],
             let index = status.placementIndex(node: node.record.id), status.reports[index] == nil
@@ -36,14 +34,14 @@ extension ClusterView {
         return node.record.name + (isCreated ? " has lost its replica" : " created no replica")
     }
 
-    /// Replicas of the group that are as they should be, but for that on `place`.
+    /// The group's healthy replicas, not counting the one at `place`.
     func goodReplicas(of group: GroupStatus, besides place: Placement) -> Int {
         group.record.placements.indices.count { index in
             group.record.placements[index] != place && isGood(index, in: group)
         }
     }
 
-    /// Whether a replica of the group serves well where it is.
+    /// Whether a replica is active and up to date, on a healthy node and disk.
     func isGood(_ index: Int, in group: GroupStatus) -> Bool {
         let place = group.record.placements[index]
         return nodes[place.node]?.isFit(disk: place.disk) == true
@@ -63,16 +61,16 @@ extension ClusterView {
     /// Whether the group's replicas share zones and hosts less with the one of `old` on another node.
     func isSpreadBetter(_ group: GroupStatus, without old: Placement, on node: NodeID) -> Bool {
         func location(_ id: NodeID) -> Location {
-            nodes[id].map { Location(of: $0.record) } ?? Location()
+            nodes[id]?.location ?? Location()
         }
         let others = group.record.placements.filter { $0.replica != old.replica }
             .map { location($0.node) }
         return location(node).overlap(with: others) < location(old.node).overlap(with: others)
     }
 
-    /// Whether an operation that changes a group's members is taken back for a replica that is lost there: when
-    /// it is paused or waits for its new node, or when it moves a good replica and is begun again later.
-    func givesWay(_ status: OperationStatus, to damage: Repair.Damage) -> Bool {
+    /// Whether a membership change is rolled back in favour of a repair: it is paused, its target is down, or it moves
+    /// a healthy replica and will be restarted.
+    func yields(_ status: OperationStatus, to damage: Repair.Damage) -> Bool {
         let record = status.record
         guard damage.need == .lost, record.kind.bringsReplica, !record.isCancelled,
             !status.isStoring, [.creating, .adding, .catchingUp].contains(record.step)

@@ -1,9 +1,7 @@
-// The rule that joins what a split made and nobody needs any more: two neighbours that together have
-// next to no requests and few bytes, for a long time without a break.
+// Merges two neighbouring shards that have had few requests and few bytes for a long time.
 //
-// Only seams that a split has cut are looked at, so shards that their table was created with stay
-// apart. What counts as cold lies far below what counts as hot or large, and both shards must have
-// rested, so that splits and joins do not follow each other.
+// Only boundaries made by a split are checked, so a table's initial shards stay apart. The limits for cold are far
+// below those for hot and large, so that splits and merges do not alternate.
 
 import KVBase
 import ShardCore
@@ -15,7 +13,7 @@ struct ColdShardRule: Rule {
         var upper: ShardID
     }
 
-    /// Seams looked at in one second.
+    /// Seams checked per evaluation.
     private static let seamsMax = 256
     /// Both shards together must have less than this part of `split.rate`.
     private static let coldPart: UInt64 = 10
@@ -64,7 +62,7 @@ struct ColdShardRule: Rule {
         return isWarm(seam, in: cluster) ? "they are used again" : nil
     }
 
-    /// Looks at some of the seams; joins one at most.
+    /// Checks the next seams, and proposes at most one merge.
     private mutating func watchSeams(
         _ transaction: inout MetadataTransaction, in cluster: any ClusterView
     ) -> Proposal? {
@@ -101,7 +99,7 @@ struct ColdShardRule: Rule {
                 !cluster.isRefused(.coldShards, .shard(seam.lower)),
                 isRested(seam, in: cluster)
             else { continue }
-            // One plan in a look: each walks over all shards.
+            // One plan per evaluation: each walks over all shards.
             return join(seam, numbers, in: cluster)
         }
         return nil
@@ -184,7 +182,7 @@ struct ColdShardRule: Rule {
         return true
     }
 
-    /// At most that many requests per second; nil when the leader has not told lately.
+    /// An upper bound on requests per second; nil without a recent report.
     private func rateMax(of shard: Shard, in cluster: any ClusterView) -> UInt64? {
         guard cluster.rate(of: shard.group, now: cluster.now) != nil,
             let leader = cluster.serving(shard.group)

@@ -87,7 +87,7 @@ private struct SpreadSearch {
     /// Nil if no group has any overlap.
     init?(_ cluster: any ClusterView) {
         var locations: [NodeID: Location] = [:]
-        for node in cluster.nodes.elements { locations[node.record.id] = Location(of: node.record) }
+        for node in cluster.nodes.elements { locations[node.record.id] = node.location }
         groups = cluster.groups.elements.compactMap { group in
             var rest = group.record.placements.compactMap { locations[$0.node] }
             while let last = rest.popLast() {

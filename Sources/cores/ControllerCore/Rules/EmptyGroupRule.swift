@@ -7,21 +7,21 @@ struct EmptyGroupRule: Rule {
     /// Since when groups have had no shards, while nothing was about to give them any.
     private var emptySince = SortedRecords<GroupID, Instant>()
 
-    /// Dissolves at most one group in a look: of those that have been empty for long enough the one
-    /// that was formed last.
+    /// Dissolves at most one group: the newest of those that have been empty for long enough.
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         let grace = cluster.runtime.time(.groupsEmptyAfter)
         // A group without shards in the map may have the last records of some.
         let isReconciling = cluster.operations.open.contains { $0.record.kind == .reconcile }
         var due: GroupStatus?
+        let shards = cluster.shards
         for group in cluster.groups.elements {
             let id = group.record.id
-            // Of its replicas none is left, so that `revive` does not help it either.
+            // No replica is left, so `revive` cannot help.
             let isLost =
-                cluster.isGivenUp(id)
+                !group.hasLeader && cluster.isGivenUp(id)
                 && group.record.placements.allSatisfy { cluster.nodes[$0.node]?.isLive != true }
             guard
-                cluster.shards.count(in: id) == (isLost ? cluster.droppedShards(of: id).count : 0),
+                shards.count(in: id) == (isLost ? cluster.droppedShards(of: id).count : 0),
                 group.record.state == .active, !cluster.isNamedByOperation(id),
                 isLost
                     || !(hasFormerCopy(id, in: cluster) || isReconciling
@@ -34,7 +34,7 @@ struct EmptyGroupRule: Rule {
                 emptySince.set(cluster.now, for: id)
                 continue
             }
-            // One that nobody leads any more has nothing to lose either.
+            // An empty group that lost its majority has nothing to lose either.
             guard cluster.now - since >= grace, isLost || isBackedUpWhole(group, in: cluster),
                 cluster.serves(group) || cluster.isGivenUp(id), group.attempt == nil,
                 !group.isStoring, !cluster.leaderTransfers.isPending(id),
@@ -61,7 +61,7 @@ struct EmptyGroupRule: Rule {
         return cluster.dataBackup[group.record.id]?.stored ?? .none >= leader?.commit ?? .none
     }
 
-    // MARK: Grounds to keep it
+    // MARK: Reasons to keep a group
 
     /// Groups of a kind that are kept, whether they hold shards or not: as many as are formed for the
     /// default kind, and for any other one that a table asks for.

@@ -34,18 +34,17 @@ public struct Lag: Hashable, Sendable {
     fileprivate var interruptedBytes: UInt64?
     /// No progress since then.
     var since: Instant
-    /// The newest moment of whose entries it is known to lack none; nil: none since this controller began.
+    /// The follower has all entries that the leader had at this time; nil if no such time is known.
     fileprivate var levelAt: Instant?
     /// The leader's last entry at a later moment.
     fileprivate var goal: LogIndex
     fileprivate var goalAt: Instant
-    /// As of the newest report it lacks only what its leader got just now.
+    /// It was at most `closeMax` behind at the latest report.
     fileprivate var isClose: Bool
 
-    /// What the leader got within this time may be on its way. Should the group need the follower, it stands still
-    /// for about as long.
+    /// Entries this recent may be in flight. A group that comes to depend on the follower stalls for about as long.
     fileprivate static let closeMax = Nanoseconds.seconds(2)
-    /// So many snapshots count as progress while they flow; a further one says that they lead nowhere.
+    /// This many snapshots count as progress. Further ones show that snapshots do not help.
     fileprivate static let snapshotsMax = 2
 
     /// How much longer a follower may stall that has so much of a snapshot: about what another node would need for it.
@@ -86,7 +85,7 @@ struct LagRule: Rule {
             }
             let entries = report.lastIndex.rawValue - member.match.rawValue
             guard var lag = lags[member.replica], lag.term == report.term else {
-                // Under a new leader it is judged anew, but stays what it was declared to be.
+                // A new leader restarts the measurement, but a declaration stays.
                 let before = lags[member.replica]
                 let levelAt = before.map(\.levelAt) ?? (isFirst ? nil : now)
                 let lag = Lag(
@@ -116,8 +115,12 @@ struct LagRule: Rule {
         return recovered
     }
 
-    /// Declares who has been behind for too long.
+    /// Declares followers lagging that have been behind for too long.
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
+        guard !lags.isEmpty else {
+            burdened = []
+            return []
+        }
         let patience = cluster.runtime.time(.lagAfter)
         // For look-up only.
         var behind: [GroupID: Int] = [:]
@@ -126,7 +129,7 @@ struct LagRule: Rule {
             for (index, place) in group.record.placements.enumerated() {
                 guard let lag = lags[place.replica] else { continue }
                 guard isJudged(group, index, in: cluster) else {
-                    // What ails it is another matter, or nobody leads: it is given time again.
+                    // The node has another problem, or the group has no leader.
                     lags.update(place.replica) { $0.restart(now: cluster.now) }
                     continue
                 }
@@ -192,7 +195,7 @@ struct LagRule: Rule {
 }
 
 extension Lag {
-    /// Takes in the next report of the same leader. Progress begins the time anew.
+    /// Applies the next report of the same leader. Progress restarts the timer.
     fileprivate mutating func take(
         _ member: MemberReport, _ entries: UInt64, bound: UInt64, now: Instant
     ) {

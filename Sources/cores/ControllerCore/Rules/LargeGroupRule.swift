@@ -11,7 +11,7 @@ struct LargeGroupRule: Rule {
         else {
             return []
         }
-        // One plan in a look: each walks over all shards.
+        // One plan per evaluation: each walks over all shards.
         let next = cluster.largeGroups.first { large in
             let id = large.group
             return cluster.serving(id) != nil && !cluster.operations.isBusy(id)

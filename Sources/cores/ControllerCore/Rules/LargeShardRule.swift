@@ -25,7 +25,7 @@ struct LargeShardRule: Rule {
     mutating func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         shards.removeAll { cluster.shards[$0] == nil }
         guard cluster.mode(of: .largeShard) != .off else { return [] }
-        // One plan in a look: each walks over all shards.
+        // One plan per evaluation: each walks over all shards.
         for id in shards {
             guard let shard = cluster.shards[id], let report = cluster.shards.count(of: shard),
                 cluster.hasRoomToAct(.largeShard),

@@ -16,7 +16,7 @@ struct LeaderSpreadRule: Rule {
                 $0.record.kind == .transfer && !$0.isProposed
             })
         else { return [] }
-        let pinned = cluster.pinnedLeaders
+        lazy var pinned = cluster.pinnedLeaders
         let best = cluster.leaderToMove { leader in
             guard !pinned.contains(leader.group), let group = cluster.groups[leader.group] else {
                 return false
@@ -45,8 +45,8 @@ extension ClusterView {
         gain: Int, group: GroupID, placement: Placement
     )? {
         // For look-up only.
-        var counts: [NodeID: Int] = [:]
-        for node in nodes.elements { counts[node.record.id] = node.leaders }
+        var counts = [NodeID: Int](minimumCapacity: nodes.count)
+        for pulse in nodes.pulses.elements { counts[pulse.node] = pulse.leaders }
         for request in leaderTransfers.pending {
             counts[request.to]? += 1
             if let from = groups[request.group]?.leader.node { counts[from]? -= 1 }

@@ -1,4 +1,4 @@
-// What rules would do and cannot: said once, counted, and said again when something has changed.
+// Deduplicates the reasons why rules cannot act: each is logged once, and its repetitions are counted.
 
 import KVBase
 import ShardCore
@@ -15,25 +15,25 @@ struct Refusals: Sendable {
     struct Refusal: Sendable {
         var rule: RuleName
         var subject: Subject
-        /// What it says, without figures.
+        /// The message without its figures.
         var words: String
-        /// The decision that says it.
+        /// Its number in the decision log.
         var decision: UInt64
-        /// How often it was the same since then, a minute apart at least.
+        /// Repetitions since then, counted at most once a minute.
         var repeats = 0
         /// The last time that counted.
         var at: Instant
         var saidAt: Instant
     }
 
-    /// With more of them at once the further ones are not told.
+    /// Further refusals are not logged.
     private static let countMax = 4_096
-    /// What was refused is looked at again, and counted, after this.
+    /// A rule retries after this.
     private static let interval = Nanoseconds.seconds(60)
-    /// What was not refused for so long is news again, and so is what was said so long ago and has left the log.
+    /// A refusal is logged again after a pause this long, or if its entry is this old and has left the log.
     private static let memory = Nanoseconds.seconds(3_600)
 
-    /// In the order in which they were said.
+    /// Oldest first.
     private(set) var list: [Refusal] = []
 
     /// Whether a rule is to leave something alone, because it could not act on it a moment ago.
@@ -43,8 +43,7 @@ struct Refusals: Sendable {
         }
     }
 
-    /// Whether the refusal is news, which `decision` then tells. `oldest`: the first decision that the log still
-    /// has.
+    /// Whether the refusal is to be logged, as number `decision`. `oldest` is the first decision still in the log.
     mutating func take(
         _ rule: RuleName, _ subject: Subject, _ text: String, decision: UInt64, oldest: UInt64,
         now: Instant
@@ -72,7 +71,7 @@ struct Refusals: Sendable {
         return true
     }
 
-    /// A text without its figures, which change all the time. The number of a thing is no figure.
+    /// Removes figures, which change all the time, but keeps ids.
     static func words(of text: String) -> String {
         let things = ["group", "shard", "operation", "node", "replica", "disk"]
         let units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"]

@@ -1,11 +1,10 @@
-// What repair mends, in which order, and what it leaves alone. It looks at the cluster and says what is
-// to be done; `RepairRule` turns that into proposals.
+// Plans one pass of repair: which replicas to replace or add, and in which order. `RepairRule` makes the proposals.
 
 import KVBase
 import ShardCore
 
 struct Repair: Sendable {
-    /// What is mended first stands first.
+    /// In order of priority.
     enum Need: Int, Sendable {
         /// Its node or disk is gone, or it has been ill or behind for too long.
         case lost
@@ -16,15 +15,15 @@ struct Repair: Sendable {
     struct Damage: Sendable {
         var need: Need
         var group: GroupID
-        /// `.nowhere` where one lacks.
+        /// `.nowhere` for a replica that is to be added.
         var old: Placement
         var reason: String
-        /// Good replicas that the group has beside it.
+        /// The group's other healthy replicas.
         var good = 0
-        /// When nobody could take the replica last; `.origin` when that was not tried.
+        /// When a search last found no node for the group; `.origin` for never.
         var triedAt = Instant.origin
 
-        /// What was tried in vain comes behind the others, so that it keeps none of them waiting.
+        /// Groups for which no node was found come last, so that they do not starve the others.
         static func isUrgent(_ left: Damage, _ right: Damage) -> Bool {
             (left.triedAt, left.need.rawValue, left.good, left.group, left.old.node)
                 < (right.triedAt, right.need.rawValue, right.good, right.group, right.old.node)
@@ -33,22 +32,22 @@ struct Repair: Sendable {
 
     enum Act: Sendable {
         case begin(Replacement, reason: String)
-        /// Gives the group free for what is lost there.
-        case takeBack(OperationRecord, reason: String)
+        /// Rolls back an operation that blocks the repair of its group.
+        case rollBack(OperationRecord, reason: String)
         case refuse(Damage, String)
     }
 
-    /// Why damage stays.
+    /// Why repair does not act.
     struct Wait: Hashable, Sendable {
-        /// With what operators can do about it.
+        /// Includes the remedy.
         var reason: String
-        /// How they get it repaired all the same.
+        /// How to force the repair.
         var advice: String
     }
 
     private(set) var acts: [Act] = []
     private(set) var wait: Wait?
-    /// Groups that are mended soon, and where they are damaged: other operations leave them alone.
+    /// Groups that are about to be repaired, with the node of the lost replica. Other operations avoid them.
     private(set) var claims: [(group: GroupID, node: NodeID)] = []
     /// Why the brakes stop all replacements; nil if they do not.
     private(set) var brake: String?
@@ -72,14 +71,14 @@ struct Repair: Sendable {
             damages[index].triedAt = triedAt[damages[index].group] ?? .origin
         }
         guard !damages.isEmpty else { return }
-        // Nothing is to be waited for from those that are gone and hold nothing that could be saved.
-        let nodes = cluster.nodes.elements.filter { node in
+        // A dead node does not count if it is empty, or all its groups are given up.
+        let nodes = cluster.nodes.elements.lazy.filter { node in
             node.isLive || !node.groups.allSatisfy(cluster.isGivenUp)
         }
         let brakes = Brakes(nodes, lostMax: cluster.runtime[.repairLostMax])
         if brakes.pace == .stopped {
             brake = brakes.reason
-            // A replica that a group does not have comes back with nobody, and a revived group may have one alone.
+            // No returning node brings a replica that never existed, and a revived group may have only one.
             let lacking = damages.filter { $0.need == .lacking }
             if lacking.count < damages.count {
                 wait = Wait(
@@ -93,7 +92,7 @@ struct Repair: Sendable {
             damages.sorted(by: Damage.isUrgent), isSlow: brakes.pace != .full, cluster, now: now)
     }
 
-    // MARK: What is damaged
+    // MARK: Finding damage
 
     private static func lost(
         in cluster: any ClusterView, _ heardByLeaderAt: [ReplicaID: Instant], now: Instant
@@ -101,7 +100,7 @@ struct Repair: Sendable {
         var damages: [Damage] = []
         var heard: [String] = []
         func lose(_ id: GroupID, on node: NodeStatus, _ reason: String) {
-            guard let group = cluster.groups[id], !cluster.isGivenUp(id),
+            guard let group = cluster.groups[id], group.hasLeader || !cluster.isGivenUp(id),
                 let index = group.placementIndex(node: node.record.id)
             else { return }
             let old = group.record.placements[index]
@@ -114,12 +113,14 @@ struct Repair: Sendable {
                     need: .lost, group: id, old: old, reason: reason,
                     good: cluster.goodReplicas(of: group, besides: old)))
         }
+        // For look-up only.
+        let unreported = Set(cluster.groups.select { $0.lacksReport }.map(\.record.id))
         for node in cluster.nodes.elements where !node.groups.isEmpty && !node.isInMaintenance {
             let name = node.record.name
             for (group, reason) in cluster.incurable(on: node, now: now) {
                 lose(group, on: node, reason)
             }
-            for group in node.groups {
+            for group in node.groups where unreported.contains(group) {
                 if let reason = cluster.absence(of: group, from: node, now: now) {
                     lose(group, on: node, reason)
                 }
@@ -151,8 +152,8 @@ struct Repair: Sendable {
     }
 
     private static func lacking(in cluster: any ClusterView) -> [Damage] {
-        cluster.groups.elements.filter {
-            $0.lacking > 0 && !cluster.isGivenUp($0.record.id)
+        cluster.groups.select { $0.lacking > 0 }.filter {
+            !cluster.isGivenUp($0.record.id)
         }.map { group in
             let id = group.record.id
             return Damage(
@@ -162,9 +163,10 @@ struct Repair: Sendable {
         }
     }
 
-    // MARK: What is done
+    // MARK: Planning
 
-    /// Of `replacements.max`, for a repair. The parts of one drain count once, or they could keep it waiting for hours.
+    /// The slots of `replacements.max` in use. The parts of one drain count once, or they could delay repairs for
+    /// hours.
     static func turnsTaken(by replacements: [OperationRecord]) -> Int {
         Set(replacements.map { $0.parent == .none ? $0.id : $0.parent }).count
     }
@@ -178,13 +180,13 @@ struct Repair: Sendable {
             $0.record.kind.bringsReplica && !$0.isProposed && !cluster.isHeldUp($0)
         }
         let stops = cluster.stops(of: .repair, now: now)
-        // On the members or the leaders of groups. For look-up only.
+        // Operations on the members or the leader of a group. For look-up only.
         var working: [GroupID: OperationStatus] = [:]
         for status in operations where !status.isProposed && status.record.work == nil {
             working[status.record.group] = status
         }
         var taken = open.map(\.record.new)
-        // Who takes over from whom by this look: one spare stands in for one node.
+        // The spare chosen for each lost node in this pass.
         var heirs: [NodeID: NodeID] = [:]
         // A group takes one change at a time.
         var seen: [GroupID] = []
@@ -192,8 +194,8 @@ struct Repair: Sendable {
         if isSlow {
             room = min(room, 1 - open.count { $0.record.origin == RuleName.repair.rawValue })
         }
-        var looks = cluster.settings.repairLooksMax
-        var places = cluster.places(now: now)
+        var searches = cluster.settings.repairLooksMax
+        lazy var places = cluster.places(now: now)
         for var damage in damages {
             let id = damage.group
             guard let group = cluster.groups[id], group.record.state == .active,
@@ -211,9 +213,9 @@ struct Repair: Sendable {
             }
             let running = working[id]
             if damage.need == .lost, mode == .auto { claims.append((id, damage.old.node)) }
-            if let running, !cluster.givesWay(running, to: damage) { continue }
-            guard room > 0, looks > 0, !seen.contains(id) else { continue }
-            looks -= 1
+            if let running, !cluster.yields(running, to: damage) { continue }
+            guard room > 0, searches > 0, !seen.contains(id) else { continue }
+            searches -= 1
             seen.append(id)
             let report = group.placementIndex(replica: damage.old.replica).flatMap {
                 group.reports[$0]
@@ -225,14 +227,14 @@ struct Repair: Sendable {
                 heir: heirs[damage.old.node], among: stillWorks ? places.withoutDegraded() : places)
             {
             case .failure(let error):
-                // The node of a copy that was taken back is free in a moment: a drain must not get it again.
+                // The target of a copy that was rolled back is free soon, and a drain must not get it again.
                 let isFreeSoon = cluster.leftovers.retired.elements.contains {
                     $0.group == id && cluster.nodes[$0.node]?.isLive == true
                 }
                 if !isFreeSoon { claims.removeAll { $0.group == id } }
                 acts.append(.refuse(damage, error.message))
             case .success(let plan):
-                // What is taken back leaves its place to others.
+                // An operation that is rolled back frees its target.
                 guard
                     !taken.contains(where: plan.new.sharesDisk)
                         || running?.record.new.node == plan.node
@@ -242,7 +244,7 @@ struct Repair: Sendable {
                 taken.append(plan.new)
                 if plan.isSpare { heirs[damage.old.node] = plan.node }
                 if let running {
-                    acts.append(.takeBack(running.record, reason: damage.reason))
+                    acts.append(.rollBack(running.record, reason: damage.reason))
                 } else {
                     places.take(plan.new, bytes: plan.bytes)
                     acts.append(.begin(plan, reason: damage.reason))

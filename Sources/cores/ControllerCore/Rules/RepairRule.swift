@@ -9,7 +9,7 @@ struct RepairRule: Rule {
 
     /// Nil before the first pass, and while the rule is off.
     private var last: Repair?
-    /// When no node could take a replica of a group last. For look-up only.
+    /// When a search last found no node for each group. For look-up only.
     private var triedAt: [GroupID: Instant] = [:]
     /// When leaders last heard replicas whose nodes are down for the controller. For look-up only.
     private var heardByLeaderAt: [ReplicaID: Instant] = [:]
@@ -28,7 +28,7 @@ struct RepairRule: Rule {
             last = nil
             return []
         }
-        noteWhoIsHeard(in: cluster, now: now)
+        recordLeaderContacts(in: cluster, now: now)
         let repair = Repair(of: cluster, triedAt: triedAt, heardByLeaderAt: heardByLeaderAt)
         last = repair
         triedAt = triedAt.filter { now - $0.value < Self.memory }
@@ -42,7 +42,7 @@ struct RepairRule: Rule {
             case .begin(let plan, let reason):
                 if cluster.mode(of: .repair) == .auto { triedAt[plan.group] = nil }
                 propose(.replica(plan), reason)
-            case .takeBack(let record, let reason):
+            case .rollBack(let record, let reason):
                 propose(.abandon(record), "repair goes first: \(reason)")
             case .refuse(let damage, let reason):
                 triedAt[damage.group] = now
@@ -74,16 +74,15 @@ struct RepairRule: Rule {
         if case .groupDissolved(let group) = event { triedAt[group] = nil }
     }
 
-    /// A leader that has just begun has heard nobody yet, and any follower may be late once. So the grace of such a
-    /// replica counts from when a leader heard it last.
-    private mutating func noteWhoIsHeard(in cluster: any ClusterView, now: Instant) {
+    /// A new leader has heard no follower yet, and any follower may be late once. So `repair.after` counts from the
+    /// last contact with any leader.
+    private mutating func recordLeaderContacts(in cluster: any ClusterView, now: Instant) {
         let grace = cluster.runtime.time(.repairAfter)
         heardByLeaderAt = heardByLeaderAt.filter { now - $0.value < grace }
-        for node in cluster.nodes.elements where node.health == .down {
-            for place in cluster.placesHeardByLeaders(on: node.record.id) {
+        for pulse in cluster.nodes.pulses.elements where pulse.isDown {
+            for place in cluster.placesHeardByLeaders(on: pulse.node) {
                 heardByLeaderAt[place.replica] = now
             }
         }
     }
-
 }

@@ -1,4 +1,4 @@
-// The list of rules. A new rule needs a property and a place in `order`.
+// The list of rules. A new rule needs a property and an entry in `order`.
 
 import KVBase
 import ShardCore
@@ -28,7 +28,7 @@ struct RuleSet: Sendable {
     /// Earlier rules get the free slots for operations first.
     static let order: [RuleSlot] = [
         // Availability.
-        RuleSlot(\.evacuation),
+        RuleSlot(\.evacuation, onlyIf: { $0.pulses.elements.contains(where: \.isUnfitLeader) }),
         RuleSlot(\.lag),
         RuleSlot(\.repair),
         RuleSlot(\.domainSpread),
@@ -49,15 +49,20 @@ struct RuleSet: Sendable {
         RuleSlot(\.nightlyDrill),
     ]
 
-    /// By place in `order`.
+    /// By index of `order`.
     private var dueAt = [Instant](repeating: .origin, count: order.count)
 
-    /// Whether the rule at this place in `order` is due. If so, its next interval begins.
-    mutating func takeTurn(_ index: Int, _ settings: ControllerSettings, now: Instant) -> Bool {
+    /// Whether the rule at this index of `order` is to be evaluated. If it is due, its next interval begins.
+    mutating func takeTurn(
+        _ index: Int, _ settings: ControllerSettings, nodes: Nodes, now: Instant
+    ) -> Bool {
         guard now >= dueAt[index] else { return false }
-        dueAt[index] = now + Self.order[index].read(self).interval(settings)
-        return true
+        let interval = Self.order[index].read(&self).interval(settings)
+        dueAt[index] = now + interval
+        return Self.order[index].hasWork(nodes)
     }
+
+    func isAnyDue(now: Instant) -> Bool { dueAt.contains { now >= $0 } }
 
     mutating func observe(_ event: RuleEvent, now: Instant) {
         for slot in Self.order { slot.observe(&self, event, now) }
@@ -65,8 +70,9 @@ struct RuleSet: Sendable {
 
     /// The first answer that any rule gives.
     func firstAnswer(_ ask: (any Rule) -> String?) -> String? {
+        var rules = self
         for slot in Self.order {
-            if let answer = ask(slot.read(self)) { return answer }
+            if let answer = ask(slot.read(&rules)) { return answer }
         }
         return nil
     }
@@ -74,20 +80,27 @@ struct RuleSet: Sendable {
 
 /// Access to one rule of a `RuleSet`, whatever its type.
 struct RuleSlot: Sendable {
-    /// The caller stores the rule's new state after it has released the view, so that nothing else is copied on write.
-    typealias Evaluation = (proposals: [Proposal], keepState: (inout RuleSet) -> Void)
-
-    let evaluate: @Sendable (any ClusterView) -> Evaluation
-    fileprivate let read: @Sendable (RuleSet) -> any Rule
+    /// Stores the rule's new state in the set, and in the view, where later rules read it.
+    let evaluate: @Sendable (inout RuleSet, inout any ClusterView) -> [Proposal]
+    /// A cheap test that spares a frequent rule the cost of a view.
+    fileprivate let hasWork: @Sendable (Nodes) -> Bool
+    /// Changes nothing. A key path that is applied to an immutable set copies all its rules.
+    fileprivate let read: @Sendable (inout RuleSet) -> any Rule
     fileprivate let observe: @Sendable (inout RuleSet, RuleEvent, Instant) -> Void
 
-    init<Kind: Rule>(_ path: any WritableKeyPath<RuleSet, Kind> & Sendable) {
-        evaluate = { cluster in
-            var rule = cluster.rules[keyPath: path]
-            let proposals = rule.evaluate(cluster)
-            return (proposals, { [rule] in $0[keyPath: path] = rule })
+    init<Kind: Rule>(
+        _ path: any WritableKeyPath<RuleSet, Kind> & Sendable,
+        onlyIf hasWork: @escaping @Sendable (Nodes) -> Bool = { _ in true }
+    ) {
+        self.hasWork = hasWork
+        evaluate = { rules, cluster in
+            let proposals = rules[keyPath: path].evaluate(cluster)
+            cluster.rules[keyPath: path] = Self.copy(&rules[keyPath: path])
+            return proposals
         }
-        read = { $0[keyPath: path] }
+        read = { Self.copy(&$0[keyPath: path]) }
         observe = { $0[keyPath: path].observe($1, now: $2) }
     }
+
+    private static func copy<Kind>(_ rule: inout Kind) -> Kind { rule }
 }

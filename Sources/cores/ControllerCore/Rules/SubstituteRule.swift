@@ -1,5 +1,5 @@
-// Substitutes of groups without a leader: replicas that keep what an owner cannot take. They come where nodes are left
-// over, and go with their node or when it is needed for an owner.
+// Adds and removes the substitutes of leaderless groups: replicas that store writes for unavailable owners. They use
+// only nodes that no owner needs.
 
 import KVBase
 import QuorumCore
@@ -15,24 +15,29 @@ struct SubstituteRule: Rule {
     }
 
     private static let substitutesMax = 2
-    /// A node that has been down for so long will not come back soon with what it keeps.
+    /// A node that is down for this long is not expected back soon.
     private static let lossPatience = Nanoseconds.seconds(300)
 
     /// At most one change for each group.
     func evaluate(_ cluster: any ClusterView) -> [Proposal] {
         guard cluster.now - cluster.actingSince >= cluster.settings.takeOverGrace else { return [] }
-        return cluster.groups.elements.compactMap { group in
-            // Whoever changes its owners goes first.
-            guard !group.record.isLed, group.record.state == .active, !group.isStoring,
+        var search = FreePlaceSearch(cluster)
+        return cluster.groups.select { !$0.record.isLed }.compactMap { group in
+            // Changes of owners go first.
+            guard group.record.state == .active, !group.isStoring,
                 cluster.operations.working(on: group.record.id) == nil
             else { return nil }
-            return proposal(for: group, in: cluster)
+            return proposal(for: group, &search, in: cluster)
         }
     }
 
-    private func proposal(for group: GroupStatus, in cluster: any ClusterView) -> Proposal? {
+    private func proposal(
+        for group: GroupStatus, _ search: inout FreePlaceSearch, in cluster: any ClusterView
+    ) -> Proposal? {
         let id = group.record.id
-        if let place = group.stored.others.first(where: { mayLeave($0, group, in: cluster) }) {
+        if let place = group.stored.others.first(where: {
+            mayLeave($0, group, &search, in: cluster)
+        }) {
             return Proposal(
                 action: .substitutes(id, .remove(place)),
                 reason: cluster.isLost(extra: place)
@@ -40,7 +45,7 @@ struct SubstituteRule: Rule {
         }
         if group.stored.others.count < Self.substitutesMax {
             // One node stays free for the next owner, and one for each that lacks.
-            let free = freePlaces(of: group, most: 2 + group.lacking, in: cluster)
+            let free = search.best(2 + group.lacking, for: group)
             if free.count > 1 + group.lacking {
                 return Proposal(
                     action: .substitutes(id, .add(free[0])), reason: "substitutes for its owners")
@@ -50,31 +55,12 @@ struct SubstituteRule: Rule {
         return Proposal(action: .substitutes(id, .updateShards))
     }
 
-    /// Where a replica of the group could go, the best for a substitute first: in another zone than the others where that is
-    /// possible, and on a node that has much already. Whoever has little stays free for owners.
-    private func freePlaces(of group: GroupStatus, most: Int, in cluster: any ClusterView)
-        -> [Placement]
-    {
-        let others = group.stored.places.map(\.node)
-        let free = cluster.nodes.elements.filter { $0.isEligible && !others.contains($0.record.id) }
-            .map(\.record.id)
-        guard !free.isEmpty else { return [] }
-        let places = cluster.places(now: cluster.now)
-        func rank(_ id: NodeID) -> (Int, Int, NodeID) {
-            (places.neighbours(of: id, among: others), -(cluster.nodes[id]?.replicas ?? 0), id)
-        }
-        var found: [Placement] = []
-        for id in free.sorted(by: { rank($0) < rank($1) }) where found.count < most {
-            let wish = ReplicaPlaces.Wish(
-                group: group.record.id, preference: .share, beside: others, only: id)
-            if let place = places.best(for: wish).place { found.append(place) }
-        }
-        return found
-    }
-
-    /// A substitute of a sloppy table may have what nobody else has: it stays until it has handed that over, or an operator
-    /// drains its node though that is gone.
-    private func mayLeave(_ place: Placement, _ group: GroupStatus, in cluster: any ClusterView)
+    /// A substitute of a sloppy table may hold the only copy of a write. It stays until it has handed all writes over,
+    /// or an operator drains its dead node.
+    private func mayLeave(
+        _ place: Placement, _ group: GroupStatus, _ search: inout FreePlaceSearch,
+        in cluster: any ClusterView
+    )
         -> Bool
     {
         guard let node = cluster.nodes[place.node] else { return true }
@@ -84,7 +70,7 @@ struct SubstituteRule: Rule {
                 == true
         }
         if node.hasReported, cluster.isLost(extra: place) {
-            // Its disk may only not be mounted.
+            // Its disk may just be unmounted.
             return !isSloppy || cluster.now - node.lostExtras.since >= Self.lossPatience
         }
         let isDiskLost =
@@ -95,7 +81,7 @@ struct SubstituteRule: Rule {
         }
         let isUnwanted =
             node.isHeld || node.record.isSpare || node.weight == 0
-            || isSubstituteInTheWay(of: group, in: cluster)
+            || isSubstituteInTheWay(of: group, &search, in: cluster)
         if isSloppy {
             // Unless it says so it may keep something; and it may have taken more since its last report.
             let keepsNothing =
@@ -111,13 +97,15 @@ struct SubstituteRule: Rule {
     }
 
     /// Whether the next owner would find no place: one is wanted now, or the node that stayed free is not just away for a while.
-    private func isSubstituteInTheWay(of group: GroupStatus, in cluster: any ClusterView) -> Bool {
+    private func isSubstituteInTheWay(
+        of group: GroupStatus, _ search: inout FreePlaceSearch, in cluster: any ClusterView
+    ) -> Bool {
         let isOwnerWanted =
             group.lacking > 0
             || group.record.placements.contains { place in
                 cluster.nodes[place.node].map { !$0.isLive || $0.isHeld } ?? true
             }
-        if isOwnerWanted { return freePlaces(of: group, most: 1, in: cluster).isEmpty }
+        if isOwnerWanted { return !search.hasAny(for: group) }
         let taken = group.stored.places.map(\.node)
         return cluster.nodes.elements.allSatisfy { node in
             taken.contains(node.record.id) || node.isHeld || node.weight == 0
@@ -127,5 +115,45 @@ struct SubstituteRule: Rule {
 
     private func isGone(_ node: NodeStatus, in cluster: any ClusterView) -> Bool {
         node.downSince.map { cluster.now - $0 >= Self.lossPatience } ?? false
+    }
+}
+
+/// Finds nodes that could take another replica of a group. It reads the cluster once for all groups, and only on demand.
+private struct FreePlaceSearch {
+    private let cluster: any ClusterView
+    private lazy var places = cluster.places(now: cluster.now)
+    private lazy var eligible = cluster.nodes.select { $0.isEligible }.map {
+        (id: $0.record.id, replicas: $0.replicas)
+    }
+
+    init(_ cluster: any ClusterView) { self.cluster = cluster }
+
+    mutating func hasAny(for group: GroupStatus) -> Bool {
+        let others = group.stored.places.map(\.node)
+        return eligible.contains {
+            !others.contains($0.id) && place(on: $0.id, for: group.record.id, beside: others) != nil
+        }
+    }
+
+    /// At most `count` places. Other failure domains come first, then fuller nodes: emptier ones stay free for owners.
+    mutating func best(_ count: Int, for group: GroupStatus) -> [Placement] {
+        let others = group.stored.places.map(\.node)
+        let ranked = eligible.filter { !others.contains($0.id) }.map {
+            (places.neighbours(of: $0.id, among: others), -$0.replicas, $0.id)
+        }
+        var found: [Placement] = []
+        for (_, _, node) in ranked.sorted(by: <) where found.count < count {
+            if let place = place(on: node, for: group.record.id, beside: others) {
+                found.append(place)
+            }
+        }
+        return found
+    }
+
+    private mutating func place(on node: NodeID, for group: GroupID, beside others: [NodeID])
+        -> Placement?
+    {
+        let wish = ReplicaPlaces.Wish(group: group, preference: .share, beside: others, only: node)
+        return places.best(for: wish).place
     }
 }

@@ -20,7 +20,7 @@ extension Controller {
             let index = group.placementIndex(replica: report.replica),
             group.record.placements[index].node == node
         else { return observeExtra(report, of: node, now: now, into: &effects) }
-        if group.reports[index] == nil, report.role == .learner, group.logs.isForgotten(in: report)
+        if report.role == .learner, group.reports[index] == nil, group.logs.isForgotten(in: report)
         {
             decide(
                 "\(name(node)) lacks entries of group \(report.group) that it had, as after its disk "
@@ -30,6 +30,14 @@ extension Controller {
         let leads = report.role == .leader && report.state == .active
         // Older nodes would take the reminder for that of a group with a leader.
         let isWitnessedOwner = report.role == .leaderless && level >= .sixth
+        // Read before the update, which would copy the group's arrays if `group` were still in use.
+        let leader = group.leader
+        let isFirst = leader.term == .none && group.reports[index]?.lastIndex != LogIndex.none
+        let isChanging =
+            group.record.state != .active || group.attempt != nil
+            || group.createdMask != group.stored.createdMask
+        let isSettled = group.isSettled
+        _ = consume group
         groups.update(report.group) { group in
             group.reports[index] = report
             group.reportedAt[index] = now
@@ -38,9 +46,7 @@ extension Controller {
             if isWitnessedOwner { group.logs.hear(owner: report, among: group.record.placements) }
         }
         if leads {
-            if report.term > group.leader.term
-                || (report.term == group.leader.term && group.leader.node != node)
-            {
+            if report.term > leader.term || (report.term == leader.term && leader.node != node) {
                 install(
                     GroupLeader(group: report.group, term: report.term, node: node), now: now,
                     into: &effects)
@@ -54,21 +60,16 @@ extension Controller {
                 touchMoves(of: report.group)
             }
             if groups[report.group]?.leader.node == node {
-                let wasEmpty = group.reports[index]?.lastIndex == LogIndex.none
-                observeLags(
-                    report, isFirst: group.leader.term == .none && !wasEmpty, now: now,
-                    into: &effects)
+                observeLags(report, isFirst: isFirst, now: now, into: &effects)
             }
-        } else if group.leader.node == node, report.term >= group.leader.term {
+        } else if leader.node == node, report.term >= leader.term {
             // It stepped down: a hand-over may be under way, unless its disk failed.
             let isLost = report.state == .failed
             loseLeader(
                 report.group, isLost: isLost,
                 because: isLost ? "its replica failed" : "it stepped down", now: now)
         }
-        if !leads || group.record.state != .active || group.attempt != nil
-            || group.createdMask != group.stored.createdMask
-        {
+        if isChanging || !leads && (!isSettled || leader.node == node) {
             maybeConsider(report.group, now: now, into: &effects)
         }
     }
@@ -224,10 +225,7 @@ extension Controller {
     private mutating func maybeConsider(
         _ id: GroupID, now: Instant, into effects: inout ControllerEffects
     ) {
-        guard let group = groups[id] else { return }
-        let isSettled =
-            !group.wantsLeader && group.record.state == .active && group.stored.isComplete
-        if !isSettled { consider(id, now: now, into: &effects) }
+        if groups[id]?.isSettled == false { consider(id, now: now, into: &effects) }
     }
 
     /// Whether a leaderless group without an attempt should get a nominee now.

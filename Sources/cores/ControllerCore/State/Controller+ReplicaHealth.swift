@@ -43,16 +43,14 @@ extension Controller {
     /// Whether the leader of any of its groups hears a node.
     public func isHeardByLeaders(_ id: NodeID) -> Bool { !placesHeardByLeaders(on: id).isEmpty }
 
-    /// Whether replicas of the group can be replaced, as far as is known: a majority is there to agree on it, and repair
-    /// has not just looked for a node in vain.
+    /// Whether replicas of the group can be replaced: it has a majority, and no recent search for a node has failed.
     public func canReplace(in id: GroupID) -> Bool {
         guard let group = groups[id], (try? checkMajority(of: group)) != nil else { return false }
         return !rules.repair.foundNoNode(for: id)
     }
 
-    /// The operation that gives the group a replica in the place of one of `lost`, where `.none` is one that it never
-    /// had. One that is paused does not.
-    public func mending(_ lost: [ReplicaID], of id: GroupID) -> OperationRecord? {
+    /// The running operation that replaces one of `lost`, in which `.none` stands for a replica to be added.
+    public func operation(replacing lost: [ReplicaID], of id: GroupID) -> OperationRecord? {
         storedOperations.first { status in
             let record = status.record
             return record.group == id && record.kind.bringsReplica && !record.isFinished
@@ -60,8 +58,8 @@ extension Controller {
         }?.record
     }
 
-    /// Whether an operation on replicas gets no further now: an operator holds it, nobody leads its group,
-    /// its new node is down, or no node can take what it moves. Such a one keeps nobody waiting.
+    /// Whether an operation on replicas is stalled: it is paused, its group has no leader, its target is down, or there
+    /// is no target. A stalled operation does not block others.
     func isHeldUp(_ status: OperationStatus) -> Bool {
         let record = status.record
         if operations.isHeldBack(record) { return true }

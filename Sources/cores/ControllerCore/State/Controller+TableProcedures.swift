@@ -106,6 +106,9 @@ extension Controller {
             return pumpOwners(procedure, now: now, into: &effects)
         }
         if procedure.pending.isEmpty { return beginNaming(procedure, now: now, into: &effects) }
+        // This runs after each outcome, when mostly all other commands are under way.
+        let commands = procedure.pending
+        guard commands.indices.contains(where: { commands[$0].sendAgainAt <= now }) else { return }
         // Both for look-up only.
         var leaders: [GroupID: NodeID] = [:]
         var underWay: [GroupID: Int] = [:]

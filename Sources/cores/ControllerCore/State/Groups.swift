@@ -73,6 +73,15 @@ public struct GroupStatus: Sendable {
 
     public var hasLeader: Bool { leader.node != .none }
     var wantsLeader: Bool { record.isLed && !hasLeader }
+    /// It needs neither a leader, nor replicas, nor an activation.
+    var isSettled: Bool { !wantsLeader && record.state == .active && stored.isComplete }
+
+    var lacksReport: Bool {
+        for index in reports.indices {
+            if case .none = reports[index] { return true }
+        }
+        return false
+    }
 
     /// The highest term heard of or handed out.
     var highestTerm: Term {

@@ -15,7 +15,11 @@ public struct NodeStatus: Sendable {
     public static let defaultWeight: UInt8 = 10
     public static let weightMax: UInt8 = 100
 
-    public internal(set) var record: Node
+    public internal(set) var record: Node {
+        didSet { location = Location(of: record) }
+    }
+    /// Derived from the record, and stored because that parses an address.
+    fileprivate(set) var location: Location
     public internal(set) var health: Health = .suspect
     /// Nil while it is not connected.
     public fileprivate(set) var connection: ConnectionID?
@@ -163,6 +167,7 @@ struct Pulse: Sendable {
     var node: NodeID
     var lastHeard: Instant
     var isDown: Bool
+    var leaders: Int
     /// It leads, although it is ill or on probation.
     var isUnfitLeader: Bool
     var failedAt: Instant?
@@ -174,6 +179,7 @@ struct Pulse: Sendable {
         node = status.record.id
         lastHeard = status.lastHeard
         isDown = status.health == .down
+        leaders = status.leaders
         isUnfitLeader =
             status.leaders > 0 && status.isLive && (status.isIll || status.probation.isActive)
         failedAt = status.probation.failedAt
@@ -205,7 +211,8 @@ public struct Nodes: RecordKeeper, Sendable {
     public func id(on connection: ConnectionID) -> NodeID? { connections[connection] }
 
     mutating func add(_ record: Node, now: Instant) {
-        let status = NodeStatus(record: record, lastHeard: now, unsettledAt: now)
+        let status = NodeStatus(
+            record: record, location: Location(of: record), lastHeard: now, unsettledAt: now)
         records.set(status, for: record.id)
         pulses.set(Pulse(status), for: record.id)
     }

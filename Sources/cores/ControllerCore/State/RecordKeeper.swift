@@ -18,6 +18,19 @@ extension RecordKeeper {
     /// All records in order of id.
     @inlinable public var elements: SortedRecords<ID, Record>.Elements { records.elements }
     @inlinable public subscript(id: ID) -> Record? { records[id] }
+
+    /// Like `elements.filter`, for a test that reads a few fields of large records: the iterator would copy each record.
+    @inline(__always)
+    func select(where matches: (Record) -> Bool) -> [Record] {
+        let all = elements
+        var found: [Record] = []
+        var index = all.startIndex
+        for _ in 0..<all.count {
+            if matches(all[index]) { found.append(all[index]) }
+            index = all.index(after: index)
+        }
+        return found
+    }
 }
 
 extension Array where Element: Comparable {

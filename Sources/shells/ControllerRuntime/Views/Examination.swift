@@ -431,7 +431,7 @@ extension ClusterViews {
 
     /// The advice where an operation that mends it is under way, or only waits to be applied.
     private func atIt(_ lost: [ReplicaID], of id: GroupID) -> String? {
-        controller.mending(lost, of: id).map { record in
+        controller.operation(replacing: lost, of: id).map { record in
             record.step == .proposed
                 ? "operation \(record.id) would do it: kvctl apply \(record.id)"
                 : "operation \(record.id) is at it: kvctl ops show \(record.id)"
