@@ -48,8 +48,9 @@ struct Planner {
         // A node that cannot be relieved must not hide the next busiest.
         var stuck: Set<Int> = []
         var movesAtRetry = 0
-        for _ in 0..<Self.searchesMax {
-            let nodes = layout.nodes(above: Thresholds.stop, errors: 1)
+        var nodes = layout.nodes(above: Thresholds.stop, errors: 1)
+        // Each search visits all nodes, so above 128 nodes there are fewer.
+        for _ in 0..<max(128, Self.searchesMax * 128 / max(128, layout.nodes.count)) {
             guard let node = nodes.first(where: { !stuck.contains($0) }) else {
                 guard moves.count > movesAtRetry, permits.horizon != .next else { break }
                 (stuck, movesAtRetry) = ([], moves.count)
@@ -58,6 +59,7 @@ struct Planner {
             if let move = move(relieving: node) {
                 apply(move)
                 moves.append(move)
+                nodes = layout.nodes(above: Thresholds.stop, errors: 1)
             } else {
                 stuck.insert(node)
             }
@@ -86,6 +88,7 @@ struct Planner {
         guard permits.shards || permits.replicas,
             layout.level(node) >= layout.target.scaled(Thresholds.copy)
         else { return nil }
+        if isBlocked, permits.shardSlots <= 0, permits.replicaSlots <= 0 { return nil }
         // Where most nodes stay idle anyway, the last percent would only cost more groups.
         if layout.mean < layout.target / 2, layout.level(node) < layout.target * 2 { return nil }
         let sources = sources(on: node)

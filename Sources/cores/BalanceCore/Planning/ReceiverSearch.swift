@@ -25,6 +25,8 @@ struct Receiver {
 }
 
 struct ReceiverSearch {
+    private typealias Followers = [(node: Int, burden: Int)]
+
     private static let leadersMax = 6
 
     let layout: Layout
@@ -40,8 +42,9 @@ struct ReceiverSearch {
             .sorted { ($1.room, $0.node) < ($0.room, $1.node) }
         var ranked: [(rank: (Int, Int), receiver: Receiver)] = []
         var leaders = 0
+        var followers: Followers?
         for (leader, room) in rooms where leaders < Self.leadersMax {
-            let candidates = candidates(ledBy: leader, room: room)
+            let candidates = candidates(ledBy: leader, &followers)
             if candidates.contains(where: { !isBusy($0) }) { leaders += 1 }
             for var receiver in candidates {
                 receiver.wanted = wanted(by: receiver, room: room)
@@ -123,7 +126,7 @@ struct ReceiverSearch {
     // MARK: Candidates
 
     /// Groups that the node leads; failing those, idle ones that it could lead; failing those, a new one.
-    private func candidates(ledBy leader: Int, room: Int) -> [Receiver] {
+    private func candidates(ledBy leader: Int, _ followers: inout Followers?) -> [Receiver] {
         let usable = layout.nodes[leader].groups.compactMap { existing($0, ledBy: leader) }
         let led = usable.filter { $0.group.map { layout.groups[$0].leader } == leader }
         let working = led.filter { $0.group.map(layout.isIdle) == false }
@@ -134,7 +137,7 @@ struct ReceiverSearch {
         let isWorthASecond = working.count == 1 && layout.level(node) > layout.target.scaled(1_050)
         guard working.isEmpty || isWorthASecond,
             layout.level(leader) < layout.target.scaled(920) || filling == .share,
-            let formed = newGroup(ledBy: leader),
+            let formed = newGroup(ledBy: leader, &followers),
             !usable.contains(where: { $0.members.sorted() == formed.members.sorted() })
         else { return usable }
         return usable + [formed]
@@ -160,14 +163,13 @@ struct ReceiverSearch {
             requestsMax: requests)
     }
 
-    /// Spreads over failure domains first, then over load.
-    private func newGroup(ledBy leader: Int) -> Receiver? {
+    /// Spreads over failure domains first, then over load. `followers` caches what is the same for all leaders.
+    private func newGroup(ledBy leader: Int, _ followers: inout Followers?) -> Receiver? {
         let bytes = source.facts.bytes.scaled(
             layout.target / 2, of: max(layout.target, source.load.leader))
         guard permits.splits, layout.accepts(leader, bytes: bytes) else { return nil }
-        let full = nodesWithEnoughReplicas()
-        let others = layout.eligible.filter { layout.accepts($0, bytes: bytes) }
-            .map { (node: $0, burden: burden(on: $0) + (full.contains($0) ? layout.target : 0)) }
+        let others = followers ?? self.followers(accepting: bytes)
+        followers = others
         var members = [leader]
         while members.count < source.facts.members.count {
             let ranks = others.lazy.filter { !members.contains($0.node) }.map {
@@ -183,6 +185,12 @@ struct ReceiverSearch {
             members: members, leader: leader,
             bytesMax: members.map { layout.nodes[$0].facts.room }.min() ?? 0,
             requestsMax: permits.groupRateMax)
+    }
+
+    private func followers(accepting bytes: Int) -> Followers {
+        let full = nodesWithEnoughReplicas()
+        return layout.eligible.filter { layout.accepts($0, bytes: bytes) }
+            .map { (node: $0, burden: burden(on: $0) + (full.contains($0) ? layout.target : 0)) }
     }
 
     /// The nodes that will have their share of the replicas once every node leads a group. Given more, they would
