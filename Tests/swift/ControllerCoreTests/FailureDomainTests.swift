@@ -91,9 +91,9 @@ import Testing
     func theHostComesFromTheStoredAddress(address: String, host: String) throws {
         let bench = try ControllerBench()
         bench.register(1, ControllerBench.registration("node-1"))
-        var node = try #require(bench.controller.nodes.elements.first).record
-        node.rpcAddress = address
-        #expect(Location(of: node).host == host)
+        var node = try #require(bench.controller.nodes.elements.first)
+        node.record.rpcAddress = address
+        #expect(node.location.host == host)
     }
 }
 

@@ -44,13 +44,14 @@ extension ClusterView {
     func leaderToMove(isAllowed: (GroupLeader) -> Bool) -> (
         gain: Int, group: GroupID, placement: Placement
     )? {
-        // For look-up only.
+        // For look-up and extremes only.
         var counts = [NodeID: Int](minimumCapacity: nodes.count)
         for pulse in nodes.pulses.elements { counts[pulse.node] = pulse.leaders }
         for request in leaderTransfers.pending {
             counts[request.to]? += 1
             if let from = groups[request.group]?.leader.node { counts[from]? -= 1 }
         }
+        guard (counts.values.max() ?? 0) - (counts.values.min() ?? 0) > 1 else { return nil }
         var best: (gain: Int, group: GroupID, placement: Placement)?
         for group in groups.elements {
             guard let led = counts[group.leader.node] else { continue }
