@@ -84,6 +84,14 @@ public struct SecurityDirectory: Sendable {
         return (content, remarks)
     }
 
+    /// The newest readable state. Unlike `read`, it parses no keys, which takes OpenSSL several milliseconds.
+    public func readState() -> SecurityState? {
+        paths.compactMap { directory -> SecurityState? in
+            guard let bytes = try? bytes(of: .state, in: directory) else { return nil }
+            return try? SecurityStateFile.decode(bytes, from: path(.state, directory))
+        }.max { $0.number < $1.number }
+    }
+
     private func read(_ directory: String) throws(DatabaseError) -> Content {
         var content = Content()
         let anew =

@@ -113,8 +113,8 @@ public struct PlaygroundFile: Decodable, Hashable, Sendable {
     public func identity(in directory: String) -> String? {
         identity
             ?? controllers.map { "\(directory)/\($0.name)/data/security" }.first { path in
-                let content = try? SecurityDirectory([path]).read().content
-                return content?.state?.mode == .require
+                let files = SecurityDirectory([path])
+                return files.readState()?.mode == .require && (try? files.read()) != nil
             }
     }
 
