@@ -29,7 +29,8 @@ class MixedCluster(Cluster):
         self.connects.touch()
         library = preloadable("counted_connects", directory.parent)
         super().__init__(directory, "--controllers", "3", "--routers", "2", *flags,
-                         environment={"LD_PRELOAD": str(library), "CONNECTS": str(self.connects)})
+                         environment={"CONNECTS": str(self.connects)})
+        self.environment["LD_PRELOAD"] = f"{library} {self.tuning.environment.get('LD_PRELOAD', '')}"
         self.binaries = released
         #: The router that clients use: never the one that is exchanged.
         self.router = 0

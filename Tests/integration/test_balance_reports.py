@@ -47,6 +47,8 @@ def test_an_idle_cluster_has_every_series(cluster):
 
 def test_short_copies_are_counted_in_full(fresh_cluster):
     cluster = fresh_cluster
+    # Operations that end before the first update of the metrics are not counted.
+    wait_for(lambda: metric(cluster, 'kvcontroller_node_cost_cores{node="node-1"}') is not None, what="the first metrics")
     cluster.redis().hset("t", mapping={f"{number:04}": "v" * 996 for number in range(100)})
     [shard] = cluster.json("shards", "t")["shards"]
     for _ in range(2):
