@@ -99,13 +99,14 @@ PYTEST = RANGEKEEPER_BIN="$(CURDIR)/.build/release" RELEASED="$(abspath $(RELEAS
 WORKERS ?= 4
 PART ?= 1/1
 
-# $(call integration,NAME,MARKERS,PART): runs the tests side by side, then those that must be alone.
+# $(call integration,NAME,MARKERS,PART): runs the tests that must be alone, then the others side by side.
+# The first run caches the compiled tests for the workers of the second.
 define integration
-status=0; \
-$(PYTEST) -m "$2 and not timing" --part $3 --durations 10 --junitxml $(REPORTS)/integration-$1.xml \
-    -n $(WORKERS) --dist loadgroup --no-loadscope-reorder Tests/integration || status=$$?; \
+unset PYTHONDONTWRITEBYTECODE; status=0; \
+$(PYTEST) -m "$2 and timing" --part $3 --junitxml $(REPORTS)/integration-$1-timing.xml Tests/integration || status=$$?; \
 [[ $$status -le 1 ]] || exit $$status; \
-$(PYTEST) -m "$2 and timing" --part $3 --junitxml $(REPORTS)/integration-$1-timing.xml Tests/integration && exit $$status
+$(PYTEST) -m "$2 and not timing" --part $3 --durations 10 --junitxml $(REPORTS)/integration-$1.xml \
+    -n $(WORKERS) --dist loadgroup --no-loadscope-reorder Tests/integration && exit $$status
 endef
 
 .build/venv: Tests/integration/requirements.txt Tests/integration/requirements-apart.txt

@@ -28,6 +28,7 @@ from redis.retry import Retry
 REPOSITORY = Path(__file__).resolve().parents[2]
 PROGRAMS = ("kvctl", "kvnode", "kvrouter", "kvcontrollerd", "kvbench")
 PORT_SPAN = 60
+HEARTBEAT_SECONDS = 0.15
 #: Which of how many processes of pytest-xdist this is.
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 WORKERS = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
@@ -229,6 +230,8 @@ class Cluster:
 
     def groups_reported_since(self, moment):
         """Fails until each leader has sent a heartbeat after `moment`: an earlier one misses the latest writes."""
+        # Asking sooner would only waste two runs of kvctl.
+        time.sleep(max(0, moment + HEARTBEAT_SECONDS - time.monotonic()))
         # Before the question: the time that kvctl takes must not make an old heartbeat look new.
         waited = (time.monotonic() - moment) * 1000
         ages = {node["name"]: node["heartbeatAgeMillis"] for node in self.json("nodes")["nodes"]}

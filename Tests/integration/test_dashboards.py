@@ -4,6 +4,7 @@ A metric that is renamed or a label that goes away fails here, instead of an ale
 """
 
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -12,6 +13,7 @@ import urllib.request
 import pytest
 
 from conftest import BINARIES, REPOSITORY, Cluster, wait_for
+from harness import tuning
 from prometheus import Prometheus, parse, strangers
 from test_metrics import documented
 
@@ -63,7 +65,9 @@ def test_what_the_configuration_shows_for_tls_is_valid(tmp_path):
 def test_alerts_fire_and_are_quiet():
     files = sorted((SHIPPED / "tests").glob("*.yml"))
     assert {path.name for path in files} == {path.name for path in ALERT_FILES}
-    running = [subprocess.Popen(["promtool", "test", "rules", path], text=True,
+    # promtool opens a database for each case. These settings save it garbage collections and disk syncs.
+    environment = os.environ | {"GOGC": "400", "GOMAXPROCS": "1"} | tuning.current().environment
+    running = [subprocess.Popen(["promtool", "test", "rules", path], text=True, env=environment,
                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
                for path in files]
     for process in running:

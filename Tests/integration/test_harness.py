@@ -109,11 +109,22 @@ def test_a_fixture_is_tuned_by_the_markers_of_its_scope(run_pytest):
         @pytest.mark.gray_detection
         def test_marked(shared, own):
             assert shared == Tuning(("rebalance",), real_timers=False, real_syncs=False, gray_detection=False)
-            assert own == current() == Tuning(("repair", "rebalance"), real_timers=True)
+            assert own == current() == Tuning(("repair", "rebalance"), real_timers=True, real_syncs=False)
         @pytest.mark.long
         def test_long(own): assert own == Tuning(gray_detection=False)
     """, "-m", "")
     assert outcomes(result) == {"marked": "PASSED", "long": "PASSED"}, result.stdout
+
+
+def test_clients_are_paced_only_where_the_load_does_not_matter(run_pytest):
+    result = run_pytest("""
+        from harness.tuning import current
+        def test_plain(): assert not current().full_load
+        @pytest.mark.parametrize("_", [pytest.param(0, marks=mark) for mark in (
+            pytest.mark.extended, pytest.mark.long, pytest.mark.timing, pytest.mark.rules("split.hot"))])
+        def test_marked(_): assert current().full_load
+    """, "-m", "")
+    assert list(outcomes(result).values()) == ["PASSED"] * 5, result.stdout
 
 
 def test_a_playground_starts_without_automation(fresh_cluster):

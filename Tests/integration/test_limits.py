@@ -20,7 +20,7 @@ def test_largest_record_is_kept(cluster):
 
 
 @pytest.mark.parametrize("key, value", [
-    (b"k", b"v" * (MEGABYTE + 1)), (b"k" * (MEGABYTE + 1), b"v")])
+    (b"k", b"v" * (MEGABYTE + 1)), (b"k" * (MEGABYTE + 1), b"v")], ids=["value", "key"])
 def test_over_the_limit_is_an_error_and_the_connection_goes_on(cluster, key, value):
     client = cluster.redis(timeout=30, single_connection_client=True)
     before = client.client_id()

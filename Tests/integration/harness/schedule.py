@@ -5,6 +5,7 @@ unit of its own. Long units start first, so that no worker is left with one at t
 """
 
 import argparse
+import gc
 import os
 import re
 import subprocess
@@ -35,6 +36,17 @@ def pytest_configure(config):
         relay = subprocess.Popen(["sh", "-c", "trap 'kill -INT $PPID' INT TERM HUP; read _"], stdin=subprocess.PIPE)
         config.add_cleanup(relay.stdin.close)
         os.setsid()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """What is collected lives until the end. Each full garbage collection would scan it, and stop all client threads."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def divide(seconds: dict[str, float], count: int) -> list[list[str]]:

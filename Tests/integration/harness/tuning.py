@@ -29,6 +29,8 @@ class Tuning:
     real_timers: bool = True
     real_syncs: bool = True
     gray_detection: bool = True
+    #: Whether `Workload` and `Inserts` send as fast as they can, which takes a core from the other tests.
+    full_load: bool = True
 
     @property
     def environment(self) -> dict[str, str]:
@@ -37,7 +39,7 @@ class Tuning:
         if not self.real_timers:
             # Below the routers' request timeout of 5 s. A killed node is still noticed at once, by its connection.
             settings["KVCONTROLLERD_NODE_SUSPECT_AFTER"] = "3s"
-        # A sync waits for other tests' writes to the same disk, and after 500 ms the node counts as degraded.
+        # A sync waits for other tests' writes to the same disk, at times for a second.
         # Data is not lost without it: the page cache survives kill -9. `make sanitize` has a preload of its own.
         if not self.real_syncs and NO_SYNC and "LD_PRELOAD" not in os.environ:
             settings["LD_PRELOAD"] = str(NO_SYNC)
@@ -77,7 +79,9 @@ def _of(node) -> Tuning:
         raise ValueError(f"unknown rules {sorted(unknown)}; there are {', '.join(RULES)}")
     markers = {marker.name for marker in node.iter_markers()}
     real_timers = bool(markers & {"real_timers", "timing"})
-    return Tuning(rules, real_timers, real_syncs=real_timers or "real_syncs" in markers, gray_detection=gray_detection)
+    full_load = bool(markers & {"extended", "timing"} or {"split.hot", "rebalance"} & set(rules))
+    real_syncs = "real_syncs" in markers or (real_timers and bool(markers & {"fault", "extended"}))
+    return Tuning(rules, real_timers, real_syncs, gray_detection, full_load)
 
 
 def _apply(node):
