@@ -116,17 +116,6 @@ def test_a_fixture_is_tuned_by_the_markers_of_its_scope(run_pytest):
     assert outcomes(result) == {"marked": "PASSED", "long": "PASSED"}, result.stdout
 
 
-def test_clients_are_paced_only_where_the_load_does_not_matter(run_pytest):
-    result = run_pytest("""
-        from harness.tuning import current
-        def test_plain(): assert not current().full_load
-        @pytest.mark.parametrize("_", [pytest.param(0, marks=mark) for mark in (
-            pytest.mark.extended, pytest.mark.long, pytest.mark.timing, pytest.mark.rules("split.hot"))])
-        def test_marked(_): assert current().full_load
-    """, "-m", "")
-    assert list(outcomes(result).values()) == ["PASSED"] * 5, result.stdout
-
-
 def test_a_playground_starts_without_automation(fresh_cluster):
     values = {setting["name"]: setting["value"] for setting in fresh_cluster.json("config", "list")["settings"]}
     assert [values[name] for name in ("split.hot", "rebalance", "repair.after")] == ["off", "off", "10m"]

@@ -7,16 +7,11 @@ from collections import Counter
 
 import redis
 from conftest import wait_for
-from harness import tuning
 
 from history import FAILED, OK, UNKNOWN, Operation, violations
 
 #: First words of errors by which the router promises that nothing was applied.
 NOT_APPLIED = ("UNAVAILABLE", "TRYAGAIN", "TOOLARGE", "CONDITION", "ERR")
-#: Seconds between the starts of a paced thread's requests. After a slower request the next one follows at once.
-PACED_INTERVAL = 0.015
-#: A thread's first requests are not paced, so that a short test still gets the writes that `check` requires.
-UNPACED_REQUESTS = 100
 
 
 def outcome_of(error):
@@ -38,11 +33,10 @@ class Clients:
     """Threads that each do `_work(number, client)` with a client of their own, again and again, until the
     context is left: then they have ended. Each waits `pause` seconds between its calls."""
 
-    def __init__(self, cluster, table, threads, pause, paced=False):
+    def __init__(self, cluster, table, threads, pause):
         self.cluster = cluster
         self.table = table
         self.pause = pause
-        self._interval = PACED_INTERVAL if paced and not tuning.current().full_load else 0
         self._stop = threading.Event()
         self._threads = [threading.Thread(target=self._run, args=(number,))
                          for number in range(threads)]
@@ -60,12 +54,9 @@ class Clients:
 
     def _run(self, number):
         client = self.cluster.redis()
-        sent = 0
         while not self._stop.is_set():
-            sent += 1
-            due = time.monotonic() + (self._interval if sent > UNPACED_REQUESTS else 0)
             self._work(number, client)
-            self._stop.wait(max(self.pause, due - time.monotonic()))
+            self._stop.wait(self.pause)
 
 
 class Workload(Clients):
@@ -75,7 +66,7 @@ class Workload(Clients):
     """
 
     def __init__(self, cluster, table, threads=6, keys=16, seed=1, pause=0):
-        super().__init__(cluster, table, threads, pause, paced=True)
+        super().__init__(cluster, table, threads, pause)
         self.keys = [b"k%03d" % number for number in range(keys)]
         self.history = []
         self.errors = {}
@@ -151,7 +142,7 @@ class Inserts(Clients):
     """Threads that each insert keys never used before; the acknowledged ones must stay."""
 
     def __init__(self, cluster, table, threads=4, pause=0):
-        super().__init__(cluster, table, threads, pause, paced=True)
+        super().__init__(cluster, table, threads, pause)
         self.acknowledged = []
         self.unknown = set()
         self.errors = Counter()

@@ -29,8 +29,6 @@ class Tuning:
     real_timers: bool = True
     real_syncs: bool = True
     gray_detection: bool = True
-    #: Whether `Workload` and `Inserts` send as fast as they can, which takes a core from the other tests.
-    full_load: bool = True
 
     @property
     def environment(self) -> dict[str, str]:
@@ -79,9 +77,8 @@ def _of(node) -> Tuning:
         raise ValueError(f"unknown rules {sorted(unknown)}; there are {', '.join(RULES)}")
     markers = {marker.name for marker in node.iter_markers()}
     real_timers = bool(markers & {"real_timers", "timing"})
-    full_load = bool(markers & {"extended", "timing"} or {"split.hot", "rebalance"} & set(rules))
     real_syncs = "real_syncs" in markers or (real_timers and bool(markers & {"fault", "extended"}))
-    return Tuning(rules, real_timers, real_syncs, gray_detection, full_load)
+    return Tuning(rules, real_timers, real_syncs, gray_detection)
 
 
 def _apply(node):
