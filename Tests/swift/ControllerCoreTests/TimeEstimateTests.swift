@@ -17,6 +17,7 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
         var ended: UInt64
         var times: [UInt64]
         var kilobytes: [UInt64]
+        var throttled: [UInt64] = []
     }
 
     /// From `make bench-operations` on two busy cores. The second split ran under client load.
@@ -34,7 +35,8 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
         Trace(
             kind: .split, recordBytes: 141, began: 247, ended: 44_673,
             times: [9998, 13630, 18387, 22949, 28490, 34331, 36918, 38254],
-            kilobytes: [8893, 18438, 27828, 37729, 46768, 56197, 65597, 70500]),
+            kilobytes: [8893, 18438, 27828, 37729, 46768, 56197, 65597, 70500],
+            throttled: [1228, 12083, 14686]),
         Trace(
             kind: .restoreTable, recordBytes: 116, began: 0, ended: 35_232,
             times: [12748, 13696, 13865, 15486, 16542, 17150, 17638, 18336, 19339, 26563],
@@ -48,6 +50,9 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
         var percents: [UInt64] = []
         for (time, kilobytes) in zip(trace.times, trace.kilobytes) {
             let bytes = kilobytes * 1_000
+            for moment in trace.throttled where moment <= time {
+                copy.noteThrottled(now: at(moment))
+            }
             copy.reach(bytes, records: bytes / trace.recordBytes, now: at(time))
             guard (total / 4...total / 2).contains(bytes) else { continue }
             let estimate = TimeEstimate(copy, total: total, now: at(time)) { pace in
@@ -81,6 +86,17 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
         #expect(rates.milliseconds(toVerify: 128 << 20, copiedAt: pace) == 1_000)
         #expect(rates.milliseconds(toBackUp: 128 << 20, copiedAt: pace) == 120_000)
         #expect(rates.milliseconds(toBackUp: 0, copiedAt: pace) == 2_000)
+        let sharingTheLimit = CopyPace(bytesPerSecond: 1 << 20, isThrottled: true)
+        #expect(rates.milliseconds(toVerify: 128 << 20, copiedAt: sharingTheLimit) == 4_000)
+    }
+
+    @Test func throttlingBetweenArrivalsIsRememberedForAWhile() {
+        var copy = CopyProgress(.move, began: at(0))
+        copy.noteThrottled(now: at(500))
+        copy.reach(1_000, now: at(6_000))
+        #expect(copy.pace(now: at(6_000))?.isThrottled == true)
+        copy.reach(2_000, now: at(12_000))
+        #expect(copy.pace(now: at(12_000))?.isThrottled == false)
     }
 
     @Test func onlyTheLastShardsOfARestoreAreVerifiedAfterItsCopy() {

@@ -110,13 +110,13 @@ extension Controller {
         }
         if serving(work.target) == nil { operations.copy(id, now: now) { $0.interrupt() } }
         if let report {
+            if report.isThrottled { operations.copy(id, now: now) { $0.noteThrottled(now: now) } }
             if report.bytes != status.reached {
                 operations.update(id) { status in
                     status.reached = report.bytes
                     status.reachedAt = now
                 }
                 operations.copy(id, now: now) {
-                    $0.isThrottled = report.isThrottled
                     $0.count(bytes: report.storedBytes, records: report.records, now: now)
                 }
             }

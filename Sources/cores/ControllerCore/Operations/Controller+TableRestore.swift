@@ -380,7 +380,7 @@ extension Controller {
         let records = progress.records.map { reports.map(\.records).reduce($0, +) } ?? 0
         let isPaused = operations[id]?.record.isPaused == true
         operations.copy(id, now: now) { progress in
-            progress.isThrottled = reports.contains(where: \.isThrottled)
+            if reports.contains(where: \.isThrottled) { progress.noteThrottled(now: now) }
             progress.reach(copied, records: records, now: now)
             if isPaused { progress.interrupt() }
         }

@@ -11,7 +11,7 @@ struct CopyPace: Equatable, Sendable {
     var bytesPerSecond: UInt64
     /// The mean size of a record; nil if records are not counted.
     var recordBytes: UInt64?
-    /// Client latency held most of the copy back.
+    /// Client latency or other background work has held the copy back lately.
     var isThrottled = false
 
     /// In bytes per second; nil if the sample is too small.

@@ -16,6 +16,7 @@ public struct CopyProgress: Sendable {
     /// A copy that has not advanced for this long has no rate.
     private static let silenceMax = Nanoseconds.seconds(10)
     private static let spanMin = Nanoseconds.seconds(5)
+    private static let throttleMemory = Nanoseconds.seconds(10)
 
     public private(set) var bytes: UInt64 = 0
     public private(set) var records: UInt64 = 0
@@ -34,21 +35,32 @@ public struct CopyProgress: Sendable {
     private var interval = Nanoseconds.zero
     /// From `began` to the first arrival. Slices queue up behind it, so the next intervals alone are too short.
     private var first = Span()
-    private var throttledBytes: UInt64 = 0
-    /// The first slice takes about this many times as long as a later one.
-    private let firstSliceCost: UInt64
-    /// Whether client latency holds the copy back at present.
-    var isThrottled = false
+    private var throttledAt: Instant?
+    private let kind: OperationRecord.Kind
 
     init(_ kind: OperationRecord.Kind = .replaceReplica, began: Instant? = nil) {
+        self.kind = kind
         self.began = began
+    }
+
+    /// A node reports that it holds the copy back.
+    mutating func noteThrottled(now: Instant) { throttledAt = now }
+
+    /// Under steady load the reported flag comes and goes, so it is remembered for a while.
+    private var isThrottled: Bool {
+        guard let throttledAt, let advancedAt else { return false }
+        return advancedAt - throttledAt <= Self.throttleMemory
+    }
+
+    /// The first slice takes about this many times as long as a later one.
+    private var firstSliceCost: UInt64 {
         switch kind {
-        // Pulling and ingesting overlap for all slices but the first.
-        case .split, .move, .merge: firstSliceCost = 2
+        // It waits for a checkpoint, and its pull overlaps with no ingestion.
+        case .split, .move, .merge: isThrottled ? 2 : 3
         // The backup is listed and its first objects are read, too.
-        case .restoreTable, .drill: firstSliceCost = 4
+        case .restoreTable, .drill: 4
         // A new replica reports a slice as soon as it is pulled.
-        default: firstSliceCost = 1
+        default: 1
         }
     }
 
@@ -57,10 +69,8 @@ public struct CopyProgress: Sendable {
         guard reached > bytes else { return }
         defer { (bytes, advancedAt) = (reached, now) }
         interval = now - (advancedAt ?? began ?? now)
-        if isThrottled { throttledBytes += reached - bytes }
         guard let advancedAt else {
-            let time = Nanoseconds(interval.count / firstSliceCost)
-            first = began == nil ? Span() : Span(time: time, bytes: reached)
+            first = began == nil ? Span() : Span(time: interval, bytes: reached)
             return
         }
         if newer.time >= Self.spanMin, newer.time * 4 >= runningTime {
@@ -98,10 +108,11 @@ public struct CopyProgress: Sendable {
 
     /// Like `bytesPerSecond`, but available from the first arrival on.
     func pace(now: Instant) -> CopyPace? {
-        rate(over: [first, older, newer], now: now).map {
+        let start = Span(time: Nanoseconds(first.time.count / firstSliceCost), bytes: first.bytes)
+        return rate(over: [start, older, newer], now: now).map {
             CopyPace(
                 bytesPerSecond: $0, recordBytes: bytes(ofRecords: 1),
-                isThrottled: throttledBytes > bytes / 2)
+                isThrottled: isThrottled)
         }
     }
 

@@ -7,7 +7,9 @@ struct CopyRates: Sendable {
     /// A new replica reports what it has pulled. It still has to ingest the last slices and become a voter.
     static let millisecondsToJoin: UInt64 = 200
     /// To verify a record takes about as long as to verify so many more bytes.
-    private static let recordCost: UInt64 = 128
+    private static let recordCost: UInt64 = 192
+    /// The lowest rate to which client latency throttles a verification, in units of `cost`.
+    private static let verificationFloor = CopyPace(bytesPerSecond: 32 << 20)
 
     /// Of the newest copy of each kind that could be timed.
     var move: CopyPace?
@@ -34,7 +36,9 @@ struct CopyRates: Sendable {
         let unthrottled = milliseconds(toRead: bytes, pace)
         guard let pace else { return unthrottled }
         let half = pace.milliseconds(for: bytes) / 2
-        if pace.isThrottled { return half }
+        if pace.isThrottled {
+            return min(half, Self.verificationFloor.milliseconds(for: Self.cost(bytes, pace)))
+        }
         // The default rate is too low for fast hardware.
         return verification == nil ? min(unthrottled, half * 2 / 3) : unthrottled
     }
