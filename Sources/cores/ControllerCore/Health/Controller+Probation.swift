@@ -9,8 +9,8 @@ extension Controller {
         guard settings.detectsGrayFailures, let node = nodes[id] else { return }
         guard !node.isInMaintenance else { return excuse([id], now: now) }
         nodes.update(id) { $0.probation.noteFailure(now: now) }
-        let running = nodes.pulses.elements.filter { !$0.isDown }
-        let failed = running.filter { pulse in
+        let running = nodes.pulses.elements.lazy.filter { !$0.isDown }
+        let failed: [Pulse] = running.filter { pulse in
             pulse.failedAt.map { now - $0 <= Probation.coincidence } ?? false
         }
         // If no other node is heard either, the controller itself was stalled or cut off.

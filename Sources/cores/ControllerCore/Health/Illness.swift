@@ -112,10 +112,10 @@ extension ClusterView {
     /// are none, all others. Nodes that are down are left out.
     func peers(of node: NodeStatus) -> [NodeID] {
         let members = Set(node.groups.flatMap { groups[$0]?.record.placements.map(\.node) ?? [] })
-        let others = nodes.pulses.elements.filter { !$0.isDown && $0.node != node.record.id }
-            .map(\.node)
-        let sharing = others.filter(members.contains)
-        return sharing.isEmpty ? others : sharing
+        let id = node.record.id
+        let sharing = members.sorted().filter { $0 != id && nodes.pulses[$0]?.isDown == false }
+        guard sharing.isEmpty else { return sharing }
+        return nodes.pulses.elements.filter { !$0.isDown && $0.node != id }.map(\.node)
     }
 
     /// Groups whose replica on the node is to be replaced, and why: it has been ill for long, or the node keeps failing.
