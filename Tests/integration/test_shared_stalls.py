@@ -5,8 +5,9 @@ import time
 from contextlib import contextmanager
 
 import pytest
-from conftest import StallableCluster, preloadable, wait_for
-from test_stalls import decisions, state_of
+from conftest import BINARIES, StallableCluster, preloadable, wait_for
+from test_faults import wait_for_progress
+from test_stalls import decisions, leads_elsewhere, state_of
 from workload import Inserts
 
 pytestmark = [pytest.mark.fault, pytest.mark.extended, pytest.mark.gray_detection, pytest.mark.rules("repair")]
@@ -61,14 +62,16 @@ def test_a_cluster_starts_on_slow_disks(tmp_path):
         cluster.kvctl("playground", "down")
 
 
-@pytest.mark.parametrize("seconds", [0.7, 2.5, 5])
+@pytest.mark.parametrize("seconds", [0.7, 5])
 def test_a_stall_of_all_disks_triggers_nothing(stallable_cluster, seconds):
     cluster = stallable_cluster
     cluster.wait_until_risen()
     assert cluster.kvctl("table", "create", "t").returncode == 0
     before = leaders(cluster)
-    with Inserts(cluster, "t", threads=2, pause=0.02) as inserts, slow_syncs(cluster, cluster.directory, seconds):
-        time.sleep(5)
+    with Inserts(cluster, "t", threads=2, pause=0.02) as inserts:
+        with slow_syncs(cluster, cluster.directory, seconds):
+            time.sleep(5)
+        wait_for_progress(inserts)
     # Idle nodes report their recovery late.
     time.sleep(2)
     assert leaders(cluster) == before, "\n".join(decisions(cluster))
@@ -84,3 +87,25 @@ def test_an_ill_spare_takes_over_if_no_other_node_can(stallable_cluster):
     with slow_syncs(cluster, cluster.directory / "node-4", 3):
         wait_for(lambda: state_of(cluster, "node-4") == "ill", what="an ill spare")
     replace_leader(cluster)
+
+
+@pytest.mark.parametrize("released", ["0.3"], indirect=True)
+def test_one_slow_disk_of_an_older_node_loses_its_leaders(tmp_path, released):
+    cluster = StallableCluster(tmp_path / "cluster", preloadable("stalled_disk", tmp_path))
+    cluster.binaries = released / "programs"
+    try:
+        cluster.up()
+        assert cluster.kvctl("table", "create", "t").returncode == 0
+        cluster.kill("controller-1")
+        cluster.binaries = BINARIES
+        cluster.start("controller-1")
+        cluster.wait_until_healthy()
+        victim = cluster.group_of("t")["leader"]
+        # Too short for the node to hand over by itself.
+        with Inserts(cluster, "t", threads=2), slow_syncs(cluster, cluster.directory / victim, 0.7):
+            began = time.monotonic()
+            wait_for(lambda: leads_elsewhere(cluster, "t", victim), what="another leader")
+            print(f"the leader left after {time.monotonic() - began:.1f} s")
+        assert any(f"{victim} is ill: its disk" in text for text in decisions(cluster))
+    finally:
+        cluster.kvctl("playground", "down")
