@@ -27,6 +27,12 @@ public final class ImportSimulation {
 
     typealias Work = () throws(Violation) -> Void
 
+    /// Swift 6.3 crashes on a closure with a typed error that is put directly into an array.
+    private struct Job {
+        let node: ImportNode
+        let work: Work
+    }
+
     static let members = Membership(
         voters: (UInt32(1)...3).map { Member(replica: ReplicaID($0), node: NodeID($0)) })
     static let shard = Shard(
@@ -45,7 +51,7 @@ public final class ImportSimulation {
     private var step: UInt64 = 0
     private var nodes: [ImportNode] = []
     /// By step. For look-up only.
-    private var due: [UInt64: [Work]] = [:]
+    private var due: [UInt64: [Job]] = [:]
     /// Index of the node that is cut off from its peers.
     private var isolated: Int?
 
@@ -75,7 +81,10 @@ public final class ImportSimulation {
                 throw Violation(description: "the copy never ends: \(nodes)")
             }
             if isFaulty, random.chance(1, in: 25) { try injectFault() }
-            for work in due.removeValue(forKey: step) ?? [] { try work() }
+            for job in due.removeValue(forKey: step) ?? [] {
+                guard nodes.contains(where: { $0 === job.node }) else { continue }
+                try job.work()
+            }
             for node in nodes { try node.tick() }
         }
         guard nodes.allSatisfy({ $0.engine.sortedKeys(in: .all) == Self.keys }) else {
@@ -99,9 +108,7 @@ public final class ImportSimulation {
     /// Does nothing if the node crashes first.
     func later(on node: ImportNode, within steps: UInt64 = 4, _ work: @escaping Work) {
         let time = step + 1 + random.below(steps)
-        due[time, default: []].append { [self] () throws(Violation) in
-            if nodes.contains(where: { $0 === node }) { try work() }
-        }
+        due[time, default: []].append(Job(node: node, work: work))
     }
 
     /// Those that a message from `node` reaches now.
