@@ -48,7 +48,7 @@ final class ImportNode: CustomStringConvertible {
 
     func checkpoint() { disk.engine = engine }
 
-    func tick() throws(Violation) {
+    func tick() throws {
         if world.now >= core.deadline { try step(.tick) }
         if !unapplied.isEmpty, world.random.chance(1, in: 2) {
             for entry in exchange(&unapplied, with: []) { _ = try engine.apply(entry) { _, _ in } }
@@ -69,7 +69,7 @@ final class ImportNode: CustomStringConvertible {
 
     // MARK: Replication
 
-    func step(_ event: Event) throws(Violation) {
+    func step(_ event: Event) throws {
         var effects = Effects()
         core.step(event, now: world.now, into: &effects)
         unapplied += effects.committed
@@ -79,7 +79,7 @@ final class ImportNode: CustomStringConvertible {
         }
         for (target, message) in effects.messages {
             for peer in world.peers(of: self) where peer.member.replica == target {
-                world.later(on: peer, within: 2) { [member] () throws(Violation) in
+                world.later(on: peer, within: 2) { [member] in
                     try peer.receive(message, from: member.replica)
                 }
             }
@@ -87,7 +87,7 @@ final class ImportNode: CustomStringConvertible {
         if let last = effects.persists.last { try step(.persisted(last.ticket)) }
     }
 
-    private func check(_ entry: LogEntry) throws(Violation) {
+    private func check(_ entry: LogEntry) throws {
         guard let advance = IngestedRange(entry: entry.payload) else { return }
         let range = KeyRange(start: advance.from, end: advance.to.key)
         if ImportSimulation.keys.contains(where: {
@@ -101,7 +101,7 @@ final class ImportNode: CustomStringConvertible {
         world.canary == .openGate || range.mayBeAppended(in: engine.state, running)
     }
 
-    private func receive(_ message: Message, from sender: ReplicaID) throws(Violation) {
+    private func receive(_ message: Message, from sender: ReplicaID) throws {
         let wasOpen = gate.blocked == nil
         let admitted = gate.admit(
             message, from: sender, term: core.term, last: core.lastPosition, now: world.now,
@@ -110,7 +110,7 @@ final class ImportNode: CustomStringConvertible {
         if let admitted { try step(.message(from: sender, admitted)) }
     }
 
-    private func propose(_ command: LogCommand?) throws(Violation) {
+    private func propose(_ command: LogCommand?) throws {
         var writer = ByteWriter()
         writer.write(
             Sequencer(time: 2 + core.lastPosition.index.rawValue, counter: 0, node: member.node))
@@ -127,7 +127,7 @@ final class ImportNode: CustomStringConvertible {
             leadsIn: core.role == .leader ? core.term : nil)
     }
 
-    private func poll() throws(Violation) {
+    private func poll() throws {
         guard let owned, owned.cursor != .end else {
             running = nil
             return try perform(.cancel)
@@ -145,7 +145,7 @@ final class ImportNode: CustomStringConvertible {
         for action in running?.poll(context) ?? [] { try perform(action) }
     }
 
-    private func perform(_ action: ShardImport<MigrationBlock>.Action) throws(Violation) {
+    private func perform(_ action: ShardImport<MigrationBlock>.Action) throws {
         switch action {
         case .pull(let query):
             let (blocks, summary) = world.answer(query, for: self)

@@ -25,9 +25,9 @@ public final class ImportSimulation {
         public var uncommittedPulls = 0
     }
 
-    typealias Work = () throws(Violation) -> Void
+    /// The error is untyped because Swift 6.3 crashes on some stored closures with a typed one.
+    typealias Work = () throws -> Void
 
-    /// Swift 6.3 crashes on a closure with a typed error that is put directly into an array.
     private struct Job {
         let node: ImportNode
         let work: Work
@@ -72,7 +72,7 @@ public final class ImportSimulation {
             : .activate(Self.shard, .range, from: GroupID(2), floor: Self.floor)
     }
 
-    public func run() throws(Violation) -> Report {
+    public func run() throws -> Report {
         defer { due = [:] }
         try nodes[0].step(.nominate(Term(1)))
         while !nodes.allSatisfy({ $0.owned?.cursor == .end }) {
@@ -93,7 +93,7 @@ public final class ImportSimulation {
         return report
     }
 
-    private func injectFault() throws(Violation) {
+    private func injectFault() throws {
         let index = Int(random.below(3))
         switch random.below(4) {
         case 0: isolated = isolated == nil ? index : nil
