@@ -142,7 +142,7 @@ package.targets += libraries(
         "Compression": ["KVBase", "CZstd"],
         "Deflate": ["KVBase", "Compression", "CZlib"],
         "RecordFiles": ["KVBase"],
-        "StorageAPI": ["KVBase", "Threads", "Checksum"],
+        "StorageAPI": ["KVBase", "Checksum"],
         "ReplicatedLog": ["KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore"],
         "StorageOverlay": ["KVBase", "Threads", "StorageAPI", "CPrefetch"],
         "SecurityFiles": ["KVBase", "StorageAPI", "ReplicatedLog", "SecurityCore", "Cryptography"],

@@ -1,7 +1,6 @@
 // The records of a slice under their storage keys.
 
 import KVBase
-import Threads
 
 /// Changes in key order, as a store writes them. The bytes are valid until the next move.
 public protocol ChangeCursor: AnyObject {
@@ -33,7 +32,6 @@ public final class SliceCursor: ChangeCursor {
     @exclusivity(unchecked) private var unread = 0..<0
     @exclusivity(unchecked) private var blocks: ArraySlice<RecordBlock>
     @exclusivity(unchecked) private var dropped: ArraySlice<Int>
-    private var cpu = CPUYield()
 
     public init(_ slice: Slice) {
         let largest = slice.blocks.reduce(1) { max($0, $1.bytes.count) }
@@ -68,7 +66,6 @@ public final class SliceCursor: ChangeCursor {
             }
             block.bytes.withUnsafeBytes { blockBuffer.copyMemory(from: $0) }
             unread = block.bytes.indices
-            cpu.didProcess(bytes: unread.count)
         }
         let record = RecordBlock.record(
             in: UnsafeRawBufferPointer(blockBuffer), at: unread.lowerBound)

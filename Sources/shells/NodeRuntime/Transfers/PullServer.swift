@@ -118,9 +118,7 @@ final class PullServer {
         _ source: any BlockSource, _ bytesMax: Int, _ stream: (@Sendable (RecordBlock) -> Void)?
     ) throws(DatabaseError) -> (Pulled, Int) {
         var blocks: [RecordBlock] = []
-        var cpu = CPUYield()
         let writer = BlockWriter(bytesMax: bytesMax) { block in
-            cpu.didProcess(bytes: block.byteCount)
             if let stream { stream(block) } else { blocks.append(block) }
         }
         let summary = try source.read(into: writer)

@@ -64,7 +64,7 @@ final class ShardDigestion: Sendable {
     /// Takes in the next records, about `bytesMax` of them, and adds them to `scan`. Returns the bytes read.
     func digestSlice(bytesMax: Int, counting scan: SegmentScan?) -> (bytes: Int, scan: SegmentScan?)
     {
-        var (progress, scan, cpu) = (current, scan, CPUYield())
+        var (progress, scan) = (current, scan)
         guard let start = progress.next else { return (0, nil) }
         progress.next = nil
         var bytes = 0
@@ -83,7 +83,6 @@ final class ShardDigestion: Sendable {
                 let byteCount = key.count + value.count
                 bytes += byteCount
                 scan?.add(key, record, bytes: byteCount)
-                cpu.didProcess(bytes: byteCount)
                 if !record.isTombstone || owned.isCompared(record.version) {
                     progress.digest.add(
                         UnsafeRawBufferPointer(rebasing: key[prefix...]), record.sequencer,

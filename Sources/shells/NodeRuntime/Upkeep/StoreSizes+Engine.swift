@@ -4,7 +4,6 @@ import KVBase
 import NodeCore
 import ShardCore
 import StorageAPI
-import Threads
 
 extension StoreSizes {
     /// Called with every batch that the engine has taken.
@@ -48,10 +47,8 @@ extension SegmentScan {
     ) -> [SegmentScan] {
         var attempted: [SegmentScan] = []
         var room = bytesMax
-        var cpu = CPUYield()
         for var scan in scans {
             try? scan.read(view, bytesMax: max(room, scanBytesMin)) { key, record in
-                cpu.didProcess(bytes: key.count + (record?.body.count ?? 0))
             }
             attempted.append(scan)
             room -= scan.bytesRead

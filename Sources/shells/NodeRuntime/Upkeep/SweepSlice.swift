@@ -3,7 +3,6 @@
 import KVBase
 import NodeCore
 import StorageAPI
-import Threads
 
 /// What one step of a sweep has found.
 struct SweepSlice: Sendable {
@@ -26,7 +25,6 @@ struct SweepSlice: Sendable {
         isWanted: (StoredRecord) -> Bool
     ) {
         defer { view.release() }
-        var cpu = CPUYield()
         do throws(DatabaseError) {
             try view.scan(range) { key, value in
                 guard work.cost < grant.bytes else {
@@ -35,7 +33,6 @@ struct SweepSlice: Sendable {
                 }
                 let byteCount = key.count + value.count
                 work.bytes += byteCount
-                cpu.didProcess(bytes: byteCount)
                 if let record = StoredRecord(value), isWanted(record) {
                     found.append(Found(key: Bytes(key), byteCount: byteCount))
                     work.removals += 1
