@@ -29,6 +29,8 @@ struct Triggers: Sendable {
     private static let reliefSustain = Nanoseconds.seconds(6)
     /// The mean of bursts ripples, so a small excess must outlast a burst and its pause.
     private static let burstSustain = Nanoseconds.seconds(45)
+    /// One outlier stays in the reports for ten seconds, so an excess that may be noise must last longer.
+    private static let noiseSustain = Nanoseconds.seconds(16)
     /// An overload is reported once balancing has had its chance.
     private static let overloadSustain = Nanoseconds.seconds(10)
 
@@ -77,10 +79,17 @@ struct Triggers: Sendable {
                 case .moderate: (since.moderate, policy.rebalanceSustain)
                 case .busy: (since.busy, relief)
                 }
-            let ripples = layout.nodes[node].isBursty && layout.level(node) < 2 * layout.target
-            return start.map { now - $0 >= max(sustain, ripples ? Self.burstSustain : .zero) }
-                ?? false
+            let wait = max(sustain, Self.timeToBeSure(of: node, in: layout))
+            return start.map { now - $0 >= wait } ?? false
         }
+    }
+
+    private static func timeToBeSure(of node: Int, in layout: Layout) -> Nanoseconds {
+        let level = layout.level(node)
+        if layout.nodes[node].isBursty, level < 2 * layout.target { return burstSustain }
+        // Among many nodes, some report is several standard errors off every few minutes.
+        let noise = min(5 * layout.nodes[node].error, layout.target / 5)
+        return level - noise <= layout.target.scaled(Thresholds.start) ? noiseSustain : .zero
     }
 
     /// Whether copies for the node are due or approaching.
