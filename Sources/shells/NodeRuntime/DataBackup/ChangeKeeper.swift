@@ -265,8 +265,14 @@ final class ChangeKeeper: Sendable {
 
     // MARK: Start and end
 
+    private let holdsViews = Atomic(false)
+
+    /// `recover` still reads its views. It would back up the records of a dropped file as deleted.
+    var isRecovering: Bool { holdsViews.load(ordering: .acquiring) }
+
     /// Takes over what the last process left on disk and in the logs, before anything new is applied.
     func recover(_ replicas: [Recovered]) {
+        holdsViews.store(true, ordering: .releasing)
         edit { [self] state in
             recoverSpool(&state)
             let noted = spool.noted()
@@ -283,6 +289,7 @@ final class ChangeKeeper: Sendable {
                 state.tap.begin(source.group, at: source.applied)
             }
             for replica in replicas { replica.view.release() }
+            holdsViews.store(false, ordering: .releasing)
             state.tap.forget(allBut: Set(replicas.map(\.source.group)))
             for one in noted { state.tap.didStore(one.group, through: one.stored) }
             settle(&state)

@@ -39,7 +39,9 @@ extension NodeServer {
         if let rest = garbage.nextRemoved() {
             do throws(DatabaseError) {
                 if let range = try rest.collectGarbage() {
-                    rest.disk.reclaim(range, of: rest.engineKind, isAbandoned: true)
+                    rest.disk.reclaim(
+                        range, of: rest.engineKind,
+                        isAbandoned: capture?.keeper.isRecovering != true)
                 }
             } catch {
                 rest.disk.report(error)
