@@ -38,15 +38,15 @@ def test_a_pause_stops_the_copy_to_a_new_owner(cluster):
         return total(cluster, "kvnode_wal_written_bytes_total", ["node-4"])
 
     succeed(cluster, "table", "create", "table", "--consistency", "quorum", "--vranges", "2")
-    records = write(cluster, 24 * MIB)
+    records = write(cluster, 48 * MIB)
     operation = cluster.json("replace", "node-3", "--no-wait")["id"]
     wait_for(lambda: received() > MIB, 60, "the first pages")
     succeed(cluster, "ops", "pause", operation)
     wait_for(lambda: abs(received() - received()) < MIB / 16, 60, "the copy to stop")
     # Less than one range: each may have its own group, and a pause always keeps the next group from starting.
-    assert received() < 9 * MIB
+    assert received() < 20 * MIB
     assert not shown(cluster, operation)["finished"]
     succeed(cluster, "ops", "resume", operation, "--no-wait")
     assert wait_for_end(cluster, operation, 120)["step"] == "done"
-    assert 24 * MIB < received() < 27 * MIB
+    assert 48 * MIB < received() < 54 * MIB
     assert not differences(read(cluster), records)

@@ -19,7 +19,8 @@ final class ShardPuller {
     private var request: IORequest?
     private var task: TransferTask?
     private var problem = "no replica of the source is known"
-    private var hasWarned = false
+    /// Whether the last notice announced a copy through the log; nil if none was logged since a pull succeeded.
+    private var noticedLogging: Bool?
 
     init(_ owned: OwnedShard, for replica: GroupReplica) {
         self.owned = owned
@@ -84,7 +85,7 @@ final class ShardPuller {
                     kind, bytes: checked.summary.cost, records: checked.summary.records,
                     peer: pulled.load)
                 sources.didSucceed()
-                hasWarned = false
+                noticedLogging = nil
                 completion(checked)
             } catch {
                 let isOrigin = owned.isRestoring || source.group != replica.group
@@ -101,9 +102,10 @@ final class ShardPuller {
             LogField("shard", query.shard), LogField("group", replica.group),
             LogField("reason", problem),
         ]
-        if !exchange(&hasWarned, with: true) {
+        let isLogging = replica.isLeader && sources.refuseSlices(at: replica.node.now)
+        if exchange(&noticedLogging, with: isLogging) != isLogging {
             replica.node.log.notice(
-                replica.isLeader && sources.refuseSlices(at: replica.node.now)
+                isLogging
                     ? "the rest of a shard is copied through the log"
                     : "no replica can send the records of a shard", fields)
         }

@@ -48,8 +48,7 @@ extension SegmentScan {
         var attempted: [SegmentScan] = []
         var room = bytesMax
         for var scan in scans {
-            try? scan.read(view, bytesMax: max(room, scanBytesMin)) { key, record in
-            }
+            try? scan.read(view, bytesMax: max(room, scanBytesMin))
             attempted.append(scan)
             room -= scan.bytesRead
             if room <= 0 || scan.stop != nil { break }
