@@ -131,6 +131,7 @@ def hot() -> None:
     with playground() as cluster:
         fill(cluster, work, "lsm")
         do(cluster, "config", "set", "split.sustain", "5s")
+        do(cluster, "config", "set", "split.rate", "2000")
         with clients(cluster, work, "mixed", "--hot", "0.1:0.9") as cells:
             # The rule must not judge by the ordered load: it would refuse, and rest for a minute.
             time.sleep(15)

@@ -47,7 +47,7 @@ extension Controller {
                     let disk = node.disks[index]
                     return ReplicaPlaces.Disk(
                         isHealthy: disk.state == .healthy || disk.state == .slow,
-                        isSlow: node.illness(onDisk: UInt8(index)) != nil,
+                        isSlow: disk.state == .slow || node.illness(onDisk: UInt8(index)) != nil,
                         freeBytes: disk.freeBytes,
                         totalBytes: disk.totalBytes, fileSystem: disk.fileSystem)
                 })

@@ -73,9 +73,11 @@ extension NodeStatus {
     }
 
     /// Whether replicas on the disk may be expected to answer in time.
-    func isFit(disk: UInt8) -> Bool {
-        isLive && illness(onDisk: disk) == nil && !reportsSlow(disk: disk)
-            && !probation.isReplacementDue
+    func isFit(disk: UInt8) -> Bool { isSound(disk: disk) && !reportsSlow(disk: disk) }
+
+    /// Like `isFit`, but a passing stall does not count.
+    func isSound(disk: UInt8) -> Bool {
+        isLive && illness(onDisk: disk) == nil && !probation.isReplacementDue
     }
 
     /// By the latest heartbeat alone, whatever other nodes report.

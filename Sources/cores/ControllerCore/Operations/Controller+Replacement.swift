@@ -154,7 +154,7 @@ extension Controller {
         guard now >= status.sendAgainAt else { return true }
         let alternative = try? choose(
             record.group, replacing: record.old, preference(of: record),
-            avoiding: record.avoided + [record.new.node], in: places(now: now)
+            avoiding: record.avoided + [record.new.node], in: places(now: now).withoutDegraded()
         ).get()
         var watch = status.newReplica
         guard

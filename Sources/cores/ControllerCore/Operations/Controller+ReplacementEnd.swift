@@ -89,9 +89,11 @@ extension Controller {
             // The old replica is as good as ever: no other node is needed.
             return endReplacement(record, as: .failed, record.outcome, now: now, &effects)
         }
+        // A rule decides in its next pass whether a degraded node will do.
+        let places = record.rule == nil ? places(now: now) : places(now: now).withoutDegraded()
         let plan = choose(
             record.group, replacing: record.old, preference(of: record),
-            avoiding: record.avoided, in: places(now: now))
+            avoiding: record.avoided, in: places)
         switch plan {
         case .failure(let error):
             endReplacement(

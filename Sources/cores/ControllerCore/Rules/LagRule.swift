@@ -186,7 +186,7 @@ struct LagRule: Rule {
     private func isJudged(_ group: GroupStatus, _ index: Int, in cluster: any ClusterView) -> Bool {
         let place = group.record.placements[index]
         guard group.hasLeader, group.isServing, group.leader.node != place.node,
-            let node = cluster.nodes[place.node], node.isFit(disk: place.disk),
+            let node = cluster.nodes[place.node], node.isSound(disk: place.disk),
             !node.isInMaintenance,
             cluster.nodes[group.leader.node]?.isLive == true
         else { return false }
