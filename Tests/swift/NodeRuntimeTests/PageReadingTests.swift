@@ -57,7 +57,8 @@ import Testing
         let next = try ArchiveListing(archive).open(records, range)
         var all: [RecordChange] = []
         while true {
-            let some = try next(100)
+            var some: [RecordChange] = []
+            try next(100) { some.append(RecordChange(copying: $0)) }
             guard !some.isEmpty else { return all }
             all += some
         }

@@ -139,7 +139,10 @@ private final class Owner {
         for range in Owner.ranges {
             let next = try ArchiveListing(archive).openCopies(records, range, from: range.start)
             var last: Bytes?
-            while case let some = try next(200), !some.isEmpty {
+            while true {
+                var some: [RecordChange] = []
+                try next(200) { some.append(RecordChange(copying: $0)) }
+                if some.isEmpty { break }
                 for record in some {
                     #expect(last.map { compareBytes($0, record.key) < 0 } ?? true)
                     last = record.key
