@@ -158,10 +158,11 @@ extension ClusterSimulation {
         for group in node.leads.keys.sorted() {
             for owned in states[group]?.state.shards.elements ?? [] {
                 guard case .importing(_, _, let cursor) = owned.phase else { continue }
+                let whole = cursor == nil ? traffic?.copiedBytes(of: owned.shard.range) : nil
                 reports.append(
                     CopyReport(
                         shard: owned.shard.id, epoch: owned.shard.epoch, isWhole: cursor == nil,
-                        bytes: states[group]?.copiedBytes[owned.shard.id] ?? 0, records: 1,
+                        bytes: whole ?? states[group]?.copiedBytes[owned.shard.id] ?? 0, records: 1,
                         isThrottled: false))
             }
         }

@@ -20,6 +20,12 @@ struct SimulatedTraffic {
     var isWriting = false
     /// What every node reports.
     var vitals: NodeVitals?
+    /// Whether a complete copy reports the bytes of these keys, rather than those of its chunks.
+    var sizesCopies = false
+
+    func copiedBytes(of range: KeyRange) -> UInt64? {
+        sizesCopies ? keys.reduce(0) { $0 + (range.contains($1.key) ? $1.bytes : 0) } : nil
+    }
 
     /// `count` keys under `prefix`, alike.
     static func even(

@@ -165,14 +165,20 @@ import Testing
         #expect(simulation.nodes.allSatisfy { $0.leads.count <= 1 })
     }
 
-    @Test func whereNothingHelpsItIsSaidOnce() {
+    /// No group can be formed, for lack of space or of nodes that take replicas. A full group is no candidate at all.
+    @Test(arguments: [false, true]) func whereNothingHelpsItIsSaidOnce(isFull: Bool) {
         let simulation = Self.cluster(seed: 45, .even(100, rate: 100), splits: ["k00050"])
-        for index in simulation.nodes.indices { simulation.nodes[index].freeBytes = 1 << 20 }
+        if isFull {
+            for index in simulation.nodes.indices { simulation.nodes[index].freeBytes = 1 << 20 }
+        } else {
+            simulation.operate(998, .setWeight(node: simulation.nodes[0].name, weight: 0))
+        }
         simulation.run(for: .seconds(215))
         #expect(Self.operations(simulation).isEmpty)
         let told = Self.why(simulation).filter { $0.contains("split.hot does nothing") }
         #expect(told.count == 2, "two groups: \(told)")
-        #expect(told.first?.contains("the least busy other group, 2, has 5,000") == true, "\(told)")
+        #expect(
+            told.first?.contains("the least busy other group, 2, has 5,000") == !isFull, "\(told)")
         #expect(told.first?.contains("needs 3 live nodes") == true, "\(told)")
     }
 

@@ -17,6 +17,22 @@ import Testing
         return simulation
     }
 
+    /// Like `busyShard`, at the highest level. The load starts once that is reached.
+    private func upgraded(
+        _ traffic: SimulatedTraffic = .even(96, rate: 100, bytes: 1 << 20),
+        _ change: (inout ClusterSimulation.Options) -> Void = { _ in }
+    ) -> ClusterSimulation {
+        var idle = traffic
+        idle.setRate(0)
+        let simulation = HotShardTests.cluster(seed: 87, idle, rate: nil) {
+            $0.raisesLevels = true
+            change(&$0)
+        }
+        simulation.run(for: .seconds(30)) { simulation.controller?.level == .highest }
+        simulation.traffic = traffic
+        return simulation
+    }
+
     /// Nine groups, of which the three that the first node leads have 400 requests/s each.
     private func busyLeaders() -> ClusterSimulation {
         let simulation = HotShardTests.cluster(
@@ -62,7 +78,7 @@ import Testing
     }
 
     @Test func aNewControllerClosesThePredictionAndGoesOn() {
-        let simulation = busyShard()
+        let simulation = upgraded()
         simulation.run(for: .seconds(30)) { !HotShardTests.operations(simulation).isEmpty }
         simulation.crashController()
         simulation.run(for: .seconds(120))
@@ -75,6 +91,7 @@ import Testing
 
     @Test func aNewControllerKeepsWithinTheBudget() {
         let simulation = busyShard(("balance.budget", "40MiB"))
+        simulation.traffic?.sizesCopies = true
         simulation.run(for: .seconds(30))
         simulation.crashController()
         simulation.run(for: .seconds(60))
@@ -87,7 +104,7 @@ import Testing
     func writesOnOneHostStayTogether(until change: String) {
         var traffic = SimulatedTraffic.even(96, rate: 100, bytes: 1 << 20)
         (traffic.isWriting, traffic.vitals) = (true, NodeVitals(cpu: 600))
-        let simulation = HotShardTests.cluster(seed: 87, traffic, rate: nil) {
+        let simulation = upgraded(traffic) {
             $0.hosts = ["127.0.0.1", "127.0.0.1", "127.0.0.2"]
         }
         simulation.run(for: .seconds(25))

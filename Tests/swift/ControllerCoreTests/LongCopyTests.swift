@@ -199,7 +199,8 @@ private final class CopyBench {
             let status = try #require(cluster.operation)
             return cluster.bench.controller.timeEstimate(of: status, now: cluster.bench.now)
         }
-        cluster.copy(for: 5)
+        // Long enough for the wait before the first slice to stop counting.
+        cluster.copy(for: 12)
         #expect(try estimate() == TimeEstimate(bytesPerSecond: 2 << 20, milliseconds: nil))
         cluster.ask(.pause(OperationID(1)))
         #expect(try estimate() == TimeEstimate())
