@@ -4,8 +4,8 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 
-# Debian packages, by what needs them. jemalloc speeds up the compiler and the tests,
-# libinih1 is for release 0.1, libgcrypt20 for release 0.3.
+# Debian packages, by what needs them. jemalloc is for the compiler, libinih1 for release 0.1,
+# libgcrypt20 for release 0.3.
 BUILD_PACKAGES := librocksdb-dev liblmdb-dev libuv1-dev libsystemd-dev libmicrohttpd-dev libisal-dev \
     libssl-dev zlib1g-dev libzstd-dev libcurl4-openssl-dev pkg-config binutils libjemalloc2
 DEB_PACKAGES := debhelper chrpath python3
@@ -91,7 +91,7 @@ REPORTS := .build/reports
 test-swift: deps ## the Swift tests of `make test`, optimized; ARGS="--filter SimulationTests"
 	$(BUILD) --build-tests
 	@mkdir -p $(REPORTS)
-	$(ALLOCATOR) $(SWIFT) test -c release --skip-build $(SWIFT_FLAGS) --xunit-output $(REPORTS)/swift.xml $(ARGS)
+	$(SWIFT) test -c release --skip-build $(SWIFT_FLAGS) --xunit-output $(REPORTS)/swift.xml $(ARGS)
 
 # Against the programs that users run.
 PYTEST = RANGEKEEPER_BIN="$(CURDIR)/.build/release" RELEASED="$(abspath $(RELEASED))" .build/venv/bin/python -m pytest
