@@ -71,7 +71,10 @@ struct CopyPrice {
             layout.groups[$0].leader == node && !layout.isIdle($0)
         }
         let bytes = led.reduce(0) { $0 + layout.groups[$1].facts.bytes }
-        overhead = max(1_024, bytes.scaled(layout.target, of: 350 * layout.level(node)))
+        // Where most nodes stay idle, nearly every operation also forms a group.
+        let operationsPerShare = layout.mean < layout.target / 2 ? 200 : 350
+        overhead = max(
+            1_024, bytes.scaled(layout.target, of: operationsPerShare * layout.level(node)))
     }
 
     func merit(relief: Int, bytes: Int, operations: Int) -> Int {
