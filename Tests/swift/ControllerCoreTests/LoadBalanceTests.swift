@@ -93,10 +93,13 @@ import Testing
         let simulation = busyShard(("balance.budget", "40MiB"))
         simulation.traffic?.sizesCopies = true
         simulation.run(for: .seconds(30))
+        let started = HotShardTests.operations(simulation).count
         simulation.crashController()
         simulation.run(for: .seconds(60))
+        #expect(HotShardTests.operations(simulation).count == started, why(simulation))
+        // The size of a piece is estimated, so the budget may be exceeded by a record of 1 MiB.
         let stayed = simulation.rates()[GroupID(1), default: 0] / 100
-        #expect((56..<96).contains(stayed), why(simulation))
+        #expect((55..<96).contains(stayed), why(simulation))
         #expect(simulation.controller?.overloads.first?.obstacle == .budget, why(simulation))
     }
 
