@@ -37,6 +37,8 @@ struct Workload {
         case .deaths: spares = 3
         case .loadEnds:
             settings = [("merge.cold", "auto"), ("merge.quiet", "10s"), ("merge.sustain", "30s")]
+            // On 100 nodes the table is larger than the default allows a merged shard to be.
+            settings.append(("merge.bytes", "16GiB"))
         default: break
         }
     }
