@@ -31,7 +31,7 @@ public struct ImportHints: Sendable {
 
     // MARK: Storage
 
-    /// Level 6 is in force.
+    /// Call once format version 6 is active.
     public mutating func startStoring() { isStored = true }
 
     /// Changes only with the group's state. So it leaves out `noTombstones`, which any write can end.
