@@ -591,7 +591,8 @@ def seed_behind(seed):
 def test_two_faults_at_once(cluster, record_property):
     seed, end = seed_of(1), time.monotonic() + 60 * MINUTES
     cluster.wait_until_risen()
-    for setting in (("release.after", "1s"), ("data-backup.keep", f"{KEPT}s")):
+    # Transactions span the table `tallies`, so it must stay in one group. Below `split.rate`, only the operator splits.
+    for setting in (("release.after", "1s"), ("data-backup.keep", f"{KEPT}s"), ("split.rate", "1000000")):
         assert cluster.kvctl("config", "set", *setting).returncode == 0
     ledgers, outages = create_lasting_tables(cluster), defaultdict(list)
     while True:
