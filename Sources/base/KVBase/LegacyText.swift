@@ -1,0 +1,37 @@
+// The messages that programs identify by their text, because releases 0.1 to 0.3 send or store no code for them.
+
+/// Frozen: older peers write and parse exactly this text. A new distinction gets an `ErrorCode`, a
+/// `DatabaseError.Reason` or a JSON field instead. `LegacyEvents` does the same for the event log.
+public enum LegacyText {
+    /// Starts the message of `ErrorCode.isTable`. The table's id follows.
+    public static let isTablePrefix = "the name is that of table "
+    /// Ends the error of a table change that outlasts its request. The audit log stores only the message.
+    public static let stillRunningSuffix = "goes on without you"
+
+    public static func tableID(inIsTable message: String) -> UInt32? {
+        message.hasPrefix(isTablePrefix) ? UInt32(message.dropFirst(isTablePrefix.count)) : nil
+    }
+
+    public static func isStillRunning(_ message: String) -> Bool {
+        message.hasSuffix(stillRunningSuffix)
+    }
+
+    /// Whether a controller is too old for an admin call.
+    public static func isUnknownVerb(_ message: String, _ verb: String) -> Bool {
+        message.contains("no verb \(verb)")
+    }
+
+    /// For a daemon's `reason` in the security status.
+    public static func isMissingCertificate(_ reason: String) -> Bool {
+        reason.hasPrefix("has no certificate")
+    }
+
+    /// For a Redis error reply, whose first word is only `ERR`.
+    public static func isMissingTable(_ reply: String) -> Bool { reply.hasSuffix("no such table") }
+
+    /// For a log entry that came without an event.
+    public static func isRefusal(_ text: String) -> Bool { text.hasPrefix("refused ") }
+
+    /// For a log entry that came without an event.
+    public static func isNodeRemoval(_ text: String) -> Bool { text.contains(") is forgotten: ") }
+}
