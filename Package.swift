@@ -17,7 +17,9 @@ let settings: [SwiftSetting] = [
 ]
 
 /// Large targets that mostly format text. Their loops over records and shards are in other targets.
-let optimizationOfColdCode = ["kvctl": "-Onone", "ControllerRuntime": "-Osize"]
+let optimizationOfColdCode = [
+    "kvctl": "-Onone", "AdminAPI": "-Onone", "ControllerRuntime": "-Osize",
+]
 
 func optimization(of target: String) -> [SwiftSetting] {
     optimizationOfColdCode[target].map { [.unsafeFlags([$0], .when(configuration: .release))] }
@@ -152,6 +154,7 @@ package.targets += libraries(
         "BTreeEngine": ["KVBase", "Threads", "Checksum", "StorageAPI", "StorageOverlay", "CLMDB"],
         "WireProtocol": ["KVBase", "Checksum", "ReplicationCore", "ShardCore", "SecurityCore"],
         "RESP": ["KVBase"],
+        "AdminAPI": ["KVBase", "SecurityCore"],
         "MetadataStore": [
             "KVBase", "Threads", "Checksum", "StorageAPI", "ReplicationCore",
             "MetadataCore", "ReplicatedLog",
@@ -206,11 +209,11 @@ package.targets += libraries(
             "ReplicatedLog", "MetadataStore", "EtcdMetadata", "ObjectStore", "MetadataBackup",
             "BackupCore", "DataBackup", "WireProtocol", "EventLoop", "RPC", "Metrics", "Daemon",
             "Trust", "AdminHTTP", "Configuration", "SystemdSupport", "FleetCore", "OperatorClient",
-            "CConsole", "BalanceCore",
+            "CConsole", "BalanceCore", "AdminAPI",
         ],
         "OperatorClient": [
             "KVBase", "Threads", "ShardCore", "SecurityCore", "Cryptography", "SecurityFiles",
-            "WireProtocol", "RESP", "HTTPClient",
+            "WireProtocol", "RESP", "HTTPClient", "AdminAPI",
         ],
     ])
 
@@ -223,7 +226,7 @@ package.targets += programs([
         "ControllerCore", "FleetCore", "MetadataCore", "WireProtocol", "RESP", "MetadataStore",
         "EtcdMetadata", "Cryptography", "ObjectStore", "MetadataBackup", "DataBackup",
         "OperatorClient",
-        "SecurityCore", "SecurityFiles", "Compression", "Deflate", "RecordFiles",
+        "SecurityCore", "SecurityFiles", "Compression", "Deflate", "RecordFiles", "AdminAPI",
     ],
     "kvbench": [
         "KVBase", "BuildInfo", "Threads", "Cryptography", "Deflate", "RESP", "EventLoop", "Metrics",
@@ -312,12 +315,12 @@ package.targets += tests([
         "ObjectStore",
         "MetadataBackup", "WireProtocol", "RPC", "ReplicationCore", "MetadataCore",
         "MetadataStore", "ShardCore", "ControllerCore", "AdminHTTP", "BackupCore", "DataBackup",
-        "SecurityCore", "ControllerRuntime", "TestKit", "BalanceCore",
+        "SecurityCore", "ControllerRuntime", "TestKit", "BalanceCore", "AdminAPI", "OperatorClient",
     ],
     "ShellTests": [
         "KVBase", "Threads", "SecurityCore", "Cryptography", "EventLoop", "Metrics", "AdminHTTP",
         "SystemdSupport", "Configuration", "Daemon", "RPC", "WireProtocol", "SecurityFiles",
-        "OperatorClient", "TestKit",
+        "OperatorClient", "TestKit", "AdminAPI",
     ],
     "SettingsTests": [
         "KVBase", "Configuration", "Daemon", "NodeRuntime", "RouterRuntime", "ControllerRuntime",

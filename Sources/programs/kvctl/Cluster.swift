@@ -1,5 +1,6 @@
 // The cluster that a command is about.
 
+@_exported import AdminAPI
 import Glibc
 import KVBase
 import OperatorClient
@@ -34,6 +35,26 @@ struct Cluster {
             identity: try ClusterAddress.clientIdentity(invocation, contexts))
         knownRouters = []
         knownNodes = ClusterAddress.list("nodes", "KVCTL_NODES", invocation)
+    }
+
+    @discardableResult
+    func call<Request: APIRequest>(_ request: Request) throws(Failure) -> APIReply<Request.Response>
+    {
+        try failing { () throws(ClientError) in try controllers.call(request, deadline: deadline) }
+    }
+
+    /// Sends `request` as a dry run.
+    func plan<Request: PlannableRequest>(_ request: Request) throws(Failure) -> APIReply<
+        Request.Plan
+    > {
+        try failing { () throws(ClientError) in try controllers.plan(request, deadline: deadline) }
+    }
+
+    /// The undecoded response, for callers that only print or store it.
+    func document(_ request: some APIRequest) throws(Failure) -> JSONValue {
+        try failing { () throws(ClientError) in
+            try controllers.document(request, deadline: deadline)
+        }
     }
 
     /// Sends an admin request.

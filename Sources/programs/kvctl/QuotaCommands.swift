@@ -1,5 +1,6 @@
 // `quota`: limits on the requests and bytes per second of a user or a table.
 
+import AdminAPI
 import OperatorClient
 
 extension Command {
@@ -45,7 +46,7 @@ extension Command {
     }
 
     private static func listQuotas(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try show("quota.list", [:], invocation) { QuotaReport.lines($0["quotas"].elements, $1) }
+        try show(API.ListQuotas(), invocation) { QuotaReport.lines($0.quotas, $1) }
     }
 
     private static func setQuota(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -53,14 +54,13 @@ extension Command {
         guard invocation.has("requests") || invocation.has("bytes") else {
             throw invocation.usage("give --requests, --bytes or both")
         }
-        var arguments: [String: JSONValue] = ["kind": .string(kind), "name": .string(name)]
-        for limit in ["requests", "bytes"] {
-            if let text = invocation.string(limit) { arguments[limit] = .string(text) }
-        }
         let cluster = try Cluster(invocation)
-        _ = try cluster.call("quota.set", .object(arguments))
-        let quota = try cluster.call("quota.list")["quotas"].elements.first {
-            $0["kind"].string == kind && $0["name"].string == name
+        try cluster.call(
+            API.SetQuota(
+                kind: kind, name: name, requests: invocation.string("requests"),
+                bytes: invocation.string("bytes")))
+        let quota = try cluster.call(API.ListQuotas()).elements(\.quotas, "quotas").first {
+            $0.kind == kind && $0.name == name
         }
         guard let quota else {
             throw Failure(.refused, "the quota was set, but another command has removed it")
@@ -71,8 +71,7 @@ extension Command {
 
     private static func removeQuota(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let (kind, name) = try quotaSubject(invocation)
-        _ = try Cluster(invocation).call(
-            "quota.remove", ["kind": .string(kind), "name": .string(name)])
+        try Cluster(invocation).call(API.RemoveQuota(kind: kind, name: name))
         let result: JSONValue = [
             "kind": .string(kind), "name": .string(name), "removed": .bool(true),
         ]
@@ -82,7 +81,7 @@ extension Command {
 }
 
 private enum QuotaReport {
-    static func lines(_ quotas: [JSONValue], _ palette: Palette) -> [String] {
+    static func lines(_ quotas: [QuotaView], _ palette: Palette) -> [String] {
         guard !quotas.isEmpty else { return ["no quotas"] }
         var table = TextTable([
             .text("KIND"), .text("NAME"), .number("REQUESTS/S"), .number("LIMIT"),
@@ -90,18 +89,18 @@ private enum QuotaReport {
         ])
         for quota in quotas {
             table.add([
-                quota["kind"].text, quota["name"].text,
-                Quantity.grouped(quota["requests"].int ?? 0),
-                quota["requestsLimit"].int.map(Quantity.grouped) ?? "none",
-                Quantity.bytes(quota["bytes"].int),
-                quota["bytesLimit"].int.map { Quantity.bytes($0) } ?? "none",
-                Quantity.grouped(quota["refused"].int ?? 0),
+                quota.kind, quota.name,
+                Quantity.grouped(quota.requests),
+                quota.requestsLimit.value.map(Quantity.grouped) ?? "none",
+                Quantity.bytes(quota.bytes),
+                quota.bytesLimit.value.map { Quantity.bytes($0) } ?? "none",
+                Quantity.grouped(quota.refused),
             ])
         }
         return table.lines(palette)
-            + quotas.filter { $0["exists"].bool == false }.map {
+            + quotas.filter { !$0.exists }.map {
                 palette.warning(
-                    "there is no \($0["kind"].text) \($0["name"].text): "
+                    "there is no \($0.kind) \($0.name): "
                         + "its quota applies once it is created")
             }
     }

@@ -192,3 +192,17 @@ enum Quantity {
         return "\(tenths / 10).\(tenths % 10)"
     }
 }
+
+/// For the unsigned counters of responses.
+extension Quantity {
+    static func bytes(_ count: (some UnsignedInteger)?) -> String {
+        bytes(count.map { Int(clamping: $0) })
+    }
+    static func count(_ value: (some UnsignedInteger)?) -> String {
+        count(value.map { Int(clamping: $0) })
+    }
+    static func grouped(_ count: some UnsignedInteger) -> String { grouped(Int(clamping: count)) }
+    static func milliseconds(_ count: (some UnsignedInteger)?) -> String {
+        milliseconds(count.map { Int(clamping: $0) })
+    }
+}

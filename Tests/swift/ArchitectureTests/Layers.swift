@@ -55,7 +55,7 @@ enum Rules {
     /// Foundation costs start-up time and memory: only tools and the controller may have it.
     static let foundationModules: Set<String> = ["Foundation", "FoundationEssentials"]
     static let foundationUsers: Set<String> = [
-        "kvctl", "OperatorClient", "ControllerRuntime", "kvbench", Layers.testKit,
+        "kvctl", "AdminAPI", "OperatorClient", "ControllerRuntime", "kvbench", Layers.testKit,
     ]
 
     /// What a core must not contain, as whole words in code: clocks, threads, randomness, floating

@@ -109,8 +109,6 @@ struct AdminFailure: Encodable {
     var acting: String
 }
 
-struct NothingView: Encodable {}
-
 struct ControllerView: Encodable {
     var name: String
     var rpc: String
@@ -313,24 +311,6 @@ struct StatusView: Encodable {
     /// How far an upgrade is; null while none is under way.
     var upgrade: Nullable<String>
 }
-
-/// Encodes nil as null instead of leaving the key out.
-struct Nullable<Value: Encodable>: Encodable {
-    var value: Value?
-
-    init(_ value: Value?) { self.value = value }
-
-    func encode(to encoder: any Encoder) throws {
-        var container = encoder.singleValueContainer()
-        if let value {
-            try container.encode(value)
-        } else {
-            try container.encodeNil()
-        }
-    }
-}
-
-extension Nullable: Sendable where Value: Sendable {}
 
 enum AdminJSON {
     static func encode(_ value: some Encodable) -> [UInt8] {

@@ -28,7 +28,7 @@ extension ControllerServer {
             return caller.adminFailure(token, refusal)
         }
         // The acting one may be of a later version, and know more verbs.
-        guard verb?.isForAll == true || isActing else {
+        guard verb?.endpoint.isServedByStandby == true || isActing else {
             return caller.adminFailure(token, notActing, acting: standing.address)
         }
         guard let verb else {
@@ -47,10 +47,12 @@ extension ControllerServer {
                 token,
                 DatabaseError(.refused, "\(verb.name) has no plan to show: nothing was done"))
         }
+        let arguments = JSONValue(parsing: bytes)?["arguments"].fields ?? [:]
+        let prepared = Result { () throws(DatabaseError) in try verb.prepare(.object(arguments)) }
         let entry = !call.isDry && verb.effect != .reads ? audit(call) : nil
         if let entry { step(.commanded(entry)) }
         do throws(DatabaseError) {
-            try verb.serve(self)(call)
+            try prepared.get().run(self, call)
         } catch {
             auditAnswer(error, token, of: caller.id)
             caller.adminFailure(token, error)

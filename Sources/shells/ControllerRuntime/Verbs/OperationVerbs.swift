@@ -171,6 +171,12 @@ extension ControllerServer {
         ShardID(try required(arguments.shard, "shard"))
     }
 
+    /// For a change that starts no operation. Responds once the change is stored.
+    func submit<Request>(_ request: OperationRequest, _ call: APICall<Request>)
+    where Request.Response == NothingView {
+        submit(request, call.context)
+    }
+
     func submit(_ request: OperationRequest, _ call: AdminCall) {
         step(.operationRequest(operationRequest(from: call.caller, call.token), request))
     }

@@ -19,6 +19,12 @@ public enum JSONValue: Hashable, Sendable {
         return .null
     }
 
+    /// The fields of an object; empty for anything else.
+    public var fields: [String: JSONValue] {
+        if case .object(let fields) = self { return fields }
+        return [:]
+    }
+
     /// The elements of an array; empty for anything else.
     public var elements: [JSONValue] {
         if case .array(let elements) = self { return elements }

@@ -1,0 +1,81 @@
+// The contract between the controller and its clients: one request type per call.
+
+import SecurityCore
+
+/// The namespace of request types. They are declared in `Calls`, with their responses.
+public enum API {}
+
+/// One call of the admin API. The stored properties are its arguments; optional ones may be omitted.
+public protocol APIRequest: Codable, Sendable {
+    associatedtype Response: Codable & Sendable
+
+    static var endpoint: Endpoint { get }
+    /// What the audit log records of the request. By default all arguments except `secret`.
+    var auditedArguments: [String: JSONValue] { get }
+}
+
+extension APIRequest {
+    public var arguments: [String: JSONValue] { JSONValue(encoding: self).fields }
+
+    public var auditedArguments: [String: JSONValue] { arguments.filter { $0.key != "secret" } }
+}
+
+/// A call with the effect `plans`. Given the argument `dryRun`, it responds with a `Plan` instead.
+public protocol PlannableRequest: APIRequest {
+    associatedtype Plan: Codable & Sendable
+}
+
+/// The name of a call and the policy that the controller applies before it runs the handler.
+public struct Endpoint: Sendable {
+    public enum Effect: Sendable {
+        /// Has no lasting effect, and is not audited.
+        case reads
+        /// Audited. A dry run is refused.
+        case changes
+        /// Audited. A dry run returns a plan and changes nothing.
+        case plans
+    }
+
+    public let verb: String
+    /// The minimum role.
+    public let role: OperatorRole
+    public let effect: Effect
+    public let summary: String
+    /// Standby controllers respond too, each with its own state.
+    public let isServedByStandby: Bool
+    /// For Rangekeeper's own programs; not part of the published API.
+    public let isInternal: Bool
+
+    public init(
+        _ verb: String, _ role: OperatorRole, _ effect: Effect, _ summary: String,
+        isServedByStandby: Bool = false, isInternal: Bool = false
+    ) {
+        self.verb = verb
+        self.role = role
+        self.effect = effect
+        self.summary = summary
+        self.isServedByStandby = isServedByStandby
+        self.isInternal = isInternal
+    }
+}
+
+/// A request for entries of a log. Times are milliseconds since 1970; `until` is exclusive.
+public protocol TimeRangeRequest {
+    var since: UInt64? { get }
+    var until: UInt64? { get }
+    var limit: Int? { get }
+}
+
+extension TimeRangeRequest {
+    public func includes(_ time: UInt64) -> Bool { time >= since ?? 0 && time < until ?? .max }
+
+    /// Without a `limit`: the last 50 entries, or all since `since`.
+    public func entryLimit(max: Int) -> Int {
+        Swift.max(1, min(limit ?? (since == nil ? 50 : max), max))
+    }
+}
+
+/// The response of a call that returns no data.
+public struct NothingView: Codable, Sendable {
+    public init() {}
+}
