@@ -290,7 +290,7 @@ def test_the_log_outlives_its_controller_and_can_be_checked_against_a_noted_head
     assert last(cluster, "config.set")["outcome"] == "done"
 
     since = cluster.kvctl("audit", "verify", "--since", noted)
-    assert since.returncode == 0 and "whole" in since.stdout, since.stdout
+    assert since.returncode == 0 and "intact" in since.stdout, since.stdout
     number, seal = noted.split(":")
     forged = f"{number}:{'0' * len(seal)}"
     broken = cluster.kvctl("audit", "verify", "--since", forged)

@@ -111,7 +111,7 @@ def test_the_first_page_says_how_it_is(page):
     wait_until_known(page)
     expect(page.locator(".verdict h1")).to_be_visible()
     expect(page.locator(".facts")).to_contain_text("Everything has all its copies")
-    expect(page.locator(".facts")).to_contain_text("Any one node may die")
+    expect(page.locator(".facts")).to_contain_text("Tolerates any single node failure")
     expect(page.locator(".marks .mark.command").first).to_be_visible()
 
 
@@ -137,10 +137,10 @@ def test_clients_are_told_of_with_spans(page, cluster):
 
     wait_for(told, what="the slow request among the figures of the routers")
     shown = cluster.kvctl("who").stdout.splitlines()
-    assert re.fullmatch(r"\d+ requests/s, slowest 1 % from about [\d.]+ m?s, (no errors|\d+ errors? in \d+ commands)", shown[1])
+    assert re.fullmatch(r"\d+ requests/s, p99 about [\d.]+ m?s, (no errors|\d+ errors? in \d+ commands)", shown[1])
     assert re.match(r"in the last .*: \d+ slow requests?, \d+ errors?; ", shown[-1])
     page.reload()
-    expect(page.locator(".facts")).to_contain_text(re.compile(r"In the last \d.*requests/s, slowest 1 % from about .*error"))
+    expect(page.locator(".facts")).to_contain_text(re.compile(r"In the last \d.*requests/s, p99 about .*error"))
     page.locator(".lane.slow a").last.click()
     expect(page.locator("nav a[aria-current]")).to_have_text("Who")
 
@@ -158,8 +158,8 @@ def test_errors_are_no_good_service(page):
     page.route("**/call", with_errors)
     page.reload()
     expect(page.locator(".facts")).to_contain_text(
-        "Some got errors. In the last 1 min 35 s: 612 requests/s, slowest 1 % from about 4.0 ms, 5 errors in 2000 commands (0.25 %) "
-        "(times and errors without router-9")
+        "Some got errors. In the last 1 min 35 s: 612 requests/s, p99 about 4.0 ms, 5 errors in 2000 commands (0.25 %) "
+        "(latency and errors exclude router-9")
     expect(page.locator(".lane a")).to_have_count(1)
     expect(page.locator(".lane.errors a")).to_have_attribute("title", re.compile("5 errors"))
     page.unroute_all(behavior="ignoreErrors")
@@ -174,14 +174,14 @@ def test_slow_answers_stand_at_their_keys_and_nodes(page, cluster):
     node = max(slow["tried"] or [slow], key=lambda stay: stay["took_ms"])["node"]
     assert ("orders", *keys) in found("--client", CLIENT, *(["--node", node] if node else []))
     unknown = cluster.kvctl("heat", "--by", "slow", "--client", "nobody")
-    assert unknown.returncode == 7 and "no load of a client nobody is known" in unknown.stderr
+    assert unknown.returncode == 7 and "no load is recorded for client nobody" in unknown.stderr
 
     go(page, "heat?by=slow")
     expect(page.locator(".heatmap .legend")).to_contain_text("slow answer")
     page.get_by_label("Node", exact=True).select_option("node-1")
-    expect(page.locator(".about")).to_contain_text("Only those that node-1 had longest")
+    expect(page.locator(".about")).to_contain_text("Only requests that waited longest at node-1")
     page.get_by_role("link", name="time used").click()
-    expect(page.locator(".about")).to_contain_text("Only what node-1 served")
+    expect(page.locator(".about")).to_contain_text("Only load on node-1")
 
 
 def test_from_a_client_to_its_own_keys(page, cluster):
@@ -191,7 +191,7 @@ def test_from_a_client_to_its_own_keys(page, cluster):
     wait_for(lambda: cluster.json("heat", "--client", CLIENT)["rows"], 60, "its load")
     go(page, "who?node=node-1")
     page.get_by_role("row").filter(has_text=CLIENT).get_by_role("link", name="which keys").click()
-    expect(page.locator(".about")).to_contain_text(f"Only what {CLIENT} asked for")
+    expect(page.locator(".about")).to_contain_text(f"Only load from {CLIENT}")
     expect(page.locator("h1")).to_contain_text(f"only {CLIENT}")
     expect(page.locator(".heatmap .rows")).to_contain_text("orders")
     expect(page.locator(".chip.idle")).to_contain_text("node-1")
@@ -237,7 +237,7 @@ def test_the_loss_of_a_node_is_foretold(page):
     page.locator(".node").filter(has_text="leads").first.click()
     page.get_by_role("link", name="what if it dies?").click()
     expect(page.locator("code.line")).to_contain_text("kvctl whatif --lose node:")
-    expect(page.locator(".facts")).to_contain_text("whole again after", timeout=60_000)
+    expect(page.locator(".facts")).to_contain_text("fully replicated after", timeout=60_000)
     page.get_by_role("button", name="See the plan").first.click()
     expect(page.locator("dialog .plan")).to_be_visible()
     page.keyboard.press("Escape")
@@ -463,7 +463,7 @@ def test_the_steps_of_a_runbook_are_done_one_by_one(page, cluster):
     cluster.wait_until_healthy()
     lost = max(cluster.json("nodes")["nodes"], key=lambda node: node["replicas"])["name"]
     go(page, f"runbook?code=KVNodeDown&node={lost}")
-    expect(page.locator(".step.needless")).to_contain_text(f"not now: {lost} is up and well")
+    expect(page.locator(".step.needless")).to_contain_text(f"not now: {lost} is up and healthy")
     cluster.kill(lost)
     wait_for(lambda: cluster.json("runbook", "RK020")["names"].get("node") == lost, what="the finding")
     wait_for(lambda: cluster.kvctl("replace", lost, "--dry-run").returncode == 0, what="a spare that is well")

@@ -107,7 +107,7 @@ def test_a_forecast_that_dies_takes_nothing_along(whole):
 def test_the_next_question_of_a_page_ends_its_forecast(whole):
     held = Held(whole)
     assert Browser(held.controller["admin"], timeout=100).call("forecast", question=QUESTION, lose=["node-1"], fill=[], page=7)["ok"]
-    assert "has asked another question" in held.answer.result()["message"] and not is_alive(held.pid)
+    assert "superseded by a newer request" in held.answer.result()["message"] and not is_alive(held.pid)
 
 
 @pytest.mark.long

@@ -210,9 +210,9 @@ def test_the_seal_and_the_state_of_a_node_are_proof_enough(closed, tmp_path):
         return run("kvctl", "status", "--controllers", acting(closed)["rpc"], "--identity", tmp_path)
 
     (tmp_path / "seal").write_text("5e" * 32)
-    assert "no file state that names an authority" in status().stderr
+    assert "no 'state' file that names a CA" in status().stderr
     shutil.copy(next(closed.directory.glob("**/node-1/**/security/state")), tmp_path)
-    assert "not that of the cluster's present authority" in status().stderr
+    assert "does not match the cluster's current CA" in status().stderr
     nodes = ",".join(node["rpc"] for node in closed.json("nodes")["nodes"])
     recovered = run("kvctl", "recover", "--nodes", nodes, "--into", tmp_path / "new", "--name", "c", "--peers", "c=127.0.0.1:1", "--dry-run")
     assert "Runbooks/restore.md" in recovered.stderr.splitlines()[-1], recovered.stderr
@@ -274,5 +274,5 @@ def test_while_none_acts_only_who_is_proven_sees_more_than_readiness(closed):
 
     page_with(f'href="https://{standby["admin"]}/runbooks/KVControllerNotServing.md"', at_node, Authorization=proof)
     page = page_with(f'{node["admin"]}/console/">node-1</a>', at_standby, Authorization=proof)
-    assert f"{standby['name']} knows no acting controller" in page and "../runbooks/KVControllerNotServing.md" in page
+    assert f"{standby['name']} knows no active controller" in page and "../runbooks/KVControllerNotServing.md" in page
     assert len(rows(page, "Controllers")) == 3

@@ -50,12 +50,12 @@ def test_the_picture_has_load_and_decisions():
         "(first)  m        .?.:b@#",
         "m        (last)  %%?%%%%%",
         "",
-        ".:-=+*#%@  up to 512 requests/s, each twice the one before; ?: nothing is known",
+        ".:-=+*#%@  up to 512 requests/s, each twice the one before; ?: no data",
         "",
         "a  22:17:05  node-1 leads group 2 instead of node-3",
         "   kvctl story group 2",
         "b  22:19:10  operation 7 is done",
-        "   kvctl story op 7; to take it back: kvctl ops reverse 7",
+        "   kvctl story op 7; to undo: kvctl ops reverse 7",
     ]
 
 
@@ -79,8 +79,8 @@ def test_all_tables_are_named_and_nothing_is_no_picture():
     assert lines[0].startswith("requests of all tables")
     assert lines[2].split() == ["(small", "tables)", "(first)", "(last)", "@@?@@@@@"]
     assert lines[3].split() == ["a-tabl..ong-name", "(first)", "(last)", "?"]
-    assert drawn(answer(columns=[], rows=[], marks=[]))[0] == ["nothing was counted in that time"]
-    assert drawn(answer(rows=[], marks=[]))[0][-1] == "nobody asked for anything"
+    assert drawn(answer(columns=[], rows=[], marks=[]))[0] == ["no load was recorded in this period"]
+    assert drawn(answer(rows=[], marks=[]))[0][-1] == "no requests in this period"
 
 
 def test_what_a_picture_is_confined_to_is_said():
@@ -96,7 +96,7 @@ def test_what_a_picture_is_confined_to_is_said():
 def test_a_picture_of_everything_does_not_pass_for_that_of_one(flag):
     with FakeController(heat=answer()) as older:
         done = run("kvctl", "heat", flag, "one", *older.flags)
-    assert done.returncode == 7 and f"a version without {flag}" in done.stderr
+    assert done.returncode == 7 and f"does not support {flag}" in done.stderr
 
 
 #: Longer than routers tell.

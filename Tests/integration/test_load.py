@@ -145,7 +145,7 @@ def test_who_names_the_table_and_the_client_that_take_up_most(cluster):
     assert table["records"] > 20 * table["operations"] or table["sentBytes"] > 5 * table["receivedBytes"]
     assert by_client["user"] == "default" and by_client["sentBytes"] > 0
     shown = cluster.kvctl("who").stdout
-    assert "TIME OF ROUTERS" in shown and "analytics" in shown
+    assert "ROUTER TIME" in shown and "analytics" in shown
 
     entry = next(one for one in client.client_list() if one["name"] == "analytics")
     assert int(entry["tot-cmds"]) >= 31 and int(entry["tot-net-out"]) > 30 * 500 * 2_000

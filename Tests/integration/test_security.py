@@ -211,7 +211,7 @@ def test_who_would_be_cut_off_is_named(fresh_cluster, tmp_path):
     assert (plan["mode"], plan["admins"], plan["obstacles"], plan["silentRouters"]) == ("accept", ["anna"], [], [])
     assert plan["strangers"] and "127.0.0.1" in str(plan["clients"]), plan
     asked = cluster.kvctl("security", "require")
-    assert asked.returncode == REFUSED and "these are cut off" in asked.stderr, asked
+    assert asked.returncode == REFUSED and "these will be cut off" in asked.stderr, asked
     assert " of router-1 " in asked.stderr, asked
     assert cluster.json("security", "require", "--yes")["mode"] == "require"
 
@@ -222,7 +222,7 @@ def test_who_would_be_cut_off_is_named(fresh_cluster, tmp_path):
     assert opened.returncode == REFUSED and "kvctl security accept" in opened.stderr, opened
     assert anna.kvctl("security", "accept").returncode == 0
     assert anna.kvctl("security", "open", "--yes").returncode == 0
-    notice = "anybody who reaches a port of it may do everything"
+    notice = "anyone who can reach a port of the cluster has full access"
     assert notice in run("kvctl", "status", "--controllers", anna.controllers).stdout
 
     # A router that nobody gave a directory.
@@ -230,7 +230,7 @@ def test_who_would_be_cut_off_is_named(fresh_cluster, tmp_path):
                            "--listen-admin=127.0.0.1:0"], stderr=subprocess.DEVNULL) as router:
         try:
             assert cluster.kvctl("security", "accept", "--no-wait").returncode == 0
-            wait_for(lambda: re.search(r"homeless: a router gets no certificate .* set security\.dir", cluster.kvctl("security", "status").stdout),
+            wait_for(lambda: re.search(r"homeless: a router needs a directory .* set security\.dir", cluster.kvctl("security", "status").stdout),
                      what="what the router lacks")
         finally:
             router.kill()

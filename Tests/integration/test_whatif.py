@@ -75,4 +75,4 @@ def test_a_node_dies_as_foretold(cluster, tmp_path):
     assert told["ledAfter"] < 500 and fact["ledAfter"] < 3_000, answer
     for one in answer["nodes"]:
         assert (one.get("forecast") or {}).get("replicas") == (one.get("fact") or {}).get("replicas"), answer
-    assert "whole again after" in cluster.kvctl("whatif", "--compare", file).stdout
+    assert "fully replicated after" in cluster.kvctl("whatif", "--compare", file).stdout

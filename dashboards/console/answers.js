@@ -32,7 +32,7 @@ const groups = (answer) => rows('groups', [
 ], answer.groups, (one) => !one.replicas.every(isActive) || !(one.leader || one.leaderless));
 
 const controllers = (answer) => rows('controllers', [
-    ['Controller', (one) => name(one.name)], ['Role', (one) => one.acting ? 'acts' : one.role], ['Answers', (one) => state(one.reachable ? 'yes' : 'no', one.reachable)],
+    ['Controller', (one) => name(one.name)], ['Role', (one) => one.acting ? 'active' : one.role], ['Answers', (one) => state(one.reachable ? 'yes' : 'no', one.reachable)],
     ['Behind', (one) => one.lag, true], ['State', (one) => one.problem ?? one.state],
 ], answer.controllers);
 

@@ -51,7 +51,7 @@ const show = (data, view) => view.part(data.status, (status) => {
         h('section', {class: 'card', 'data-key': 'others'}, h('h2', {}, 'Routers and controllers'),
             table([['', (one) => name(one.name)], ['state', (one) => one.state], ['address', (one) => name(one.resp ?? one.rpc)]], [
                 ...status.routers.map((one) => ({...one, state: 'router'})),
-                ...status.controllers.map((one) => ({...one, state: one.acting ? 'controller, acts' : one.reachable ? 'controller, stands by' : 'controller, does not answer'})),
+                ...status.controllers.map((one) => ({...one, state: one.acting ? 'controller, active' : one.reachable ? 'controller, standby' : 'controller, does not answer'})),
             ], {key: (one) => one.name, caption: 'Routers and controllers'})),
     ];
 });
@@ -94,7 +94,7 @@ function details(node, groups, view) {
             act('Weight …', 'node.weight', `Change the weight of ${node.name}`, {given: {weight: node.weight}, change: {
                 text: 'Its share of load and replicas: 10 is the default, with 0 it takes nothing new.',
                 fields: [{name: 'weight', label: 'Weight', type: 'number', min: 0, max: 100, read: Number}]}}),
-            node.state === 'down' && !node.replicas ? act('Forget …', 'node.remove', `Forget ${node.name}`, {change: {
+            node.state === 'down' && !node.replicas ? act('Remove …', 'node.remove', `Remove ${node.name}`, {change: {
                 text: 'It is refused if it comes back.', word: node.name}}) : []),
         held.length ? listOf(held, view, node) : h('p', {}, 'It holds nothing.'));
 }
@@ -102,7 +102,7 @@ function details(node, groups, view) {
 function listOf(groups, view, node) {
     const columns = [
         ['group', (group) => h('a', {href: view.address.story({group: group.id})}, group.id)],
-        ['leader', (group) => group.leader ? name(group.leader) : isServed(group) ? 'has none' : name('nobody')],
+        ['leader', (group) => group.leader ? name(group.leader) : isServed(group) ? 'not needed' : name('none')],
         ['requests/s', (group) => count((group.reads ?? 0) + (group.writes ?? 0)), true],
         ['copies', (group) => [`${copies(group).length} of ${group.replicasWanted}: `, group.replicas.map((one) => [name(one.node), one.role === 'substitute' ? ' (substitute) ' : ' '])]],
     ];

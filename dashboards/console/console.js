@@ -181,7 +181,7 @@ function silence() {
     return h('span', {class: 'warning', role: 'alert'}, `${failure.message}; ${answeredAt ? `as of ${clock(answeredAt)}` : 'trying again'}`,
         others.length ? '. Ask another one:' : '',
         others.map((one) => [' ', h('a', {href: `${location.protocol}//${one.admin}/console/${location.hash}`}, name(one.name))]),
-        failure.code === 'notLeader' && !failure.acting ? ['. While none acts, ', h('code', {}, 'kvctl status --nodes HOST:PORT'), ' asks the nodes.'] : '');
+        failure.code === 'notLeader' && !failure.acting ? ['. While no controller is active, ', h('code', {}, 'kvctl status --nodes HOST:PORT'), ' asks the nodes.'] : '');
 }
 
 function times() {

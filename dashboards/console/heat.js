@@ -64,7 +64,7 @@ const show = (data, view) => {
         view.part(data.heat, (heat) => {
             const notes = heat.notes.length ? h('p', {class: 'about'}, heat.notes.join(' ')) : [];
             if (!heat.rows.length) {
-                return [notes, h('p', {}, measure === 'slow' ? 'Nothing took long in this time.' : 'Nobody asked for anything in this time, or nothing was counted.')];
+                return [notes, h('p', {}, measure === 'slow' ? 'No slow requests in this period.' : 'No load was recorded in this period.')];
             }
             const map = {heat, measure, view, most: mostOf(heat)};
             const cell = own.cell && own.cell.row < heat.rows.length && own.cell.column < heat.columns.length ? own.cell : undefined;

@@ -126,7 +126,7 @@ const PATTERNS = ['RK050', 'RK051', 'RK052'];
 /// The busiest tables, the client that causes most of it, if one does, and what is wrong with it.
 function load({tables, clients}, data, view) {
     const {address} = view;
-    if (!tables.length) return 'nobody asks for anything';
+    if (!tables.length) return 'no requests';
     const [first] = clients;
     const patterns = data.doctor?.findings?.filter((one) => PATTERNS.includes(one.code)) ?? [];
     return [
@@ -170,9 +170,9 @@ function clients(data, view) {
 function answered(answers) {
     if (!answers) return [];
     const {slowestPercentMs: time, errors, commands, without: older} = answers;
-    return [...time === null ? [] : [`slowest 1 % from about ${time < 10 ? `${time.toFixed(1)} ms` : duration(time)}`],
+    return [...time === null ? [] : [`p99 about ${time < 10 ? `${time.toFixed(1)} ms` : duration(time)}`],
         (errors ? `${several(errors, 'error')} in ${several(commands, 'command')} (${errors / commands < 1e-4 ? 'below 0.01 %' : percent(errors / commands * 100)})` : 'no errors')
-        + (older.length ? ` (times and errors without ${list(older)}: an older version)` : '')];
+        + (older.length ? ` (latency and errors exclude ${list(older)}: older version)` : '')];
 }
 
 /// Where most of them waited, and the slowest.
@@ -194,7 +194,7 @@ function whole(data, view) {
         const [alone, fewer] = [UNSERVED, LACKING].map((code) => groupsOf(doctor, code));
         const groups = (some) => `${some.length === 1 ? 'group' : 'groups'} ${list(some)}`;
         return [
-            h('strong', {}, alone.length ? `Nobody serves ${groups(alone)}. ` : fewer.length ? `Replicas are missing in ${groups(fewer)}. `
+            h('strong', {}, alone.length ? `Outage of ${groups(alone)}. ` : fewer.length ? `Replicas are missing in ${groups(fewer)}. `
                 : doctor.isWhole ? 'Everything has all its copies. ' : 'Not all copies are there. '),
             alone.length || data.dangers === undefined || data.dangers instanceof Failure ? '' : h('span', {class: 'next'}, next(data.dangers), data.dangers.lack ? `. ${brief(data.dangers.lack)}` : ''),
         ];
@@ -207,7 +207,7 @@ export function next(forecast) {
         + (one.groups.length > 4 ? `${one.groups.length} groups` : `${one.groups.length === 1 ? 'group' : 'groups'} ${list(one.groups)}`));
     const isSingle = forecast.dangers.some((one) => !one.zone && one.nodes.length === 1);
     const isDown = forecast.outages.some((one) => one.lasts === undefined);
-    return [...isSingle ? [] : [isDown ? 'One more node would stop no further group' : 'Any one node may die'], ...found.slice(0, 3), ...found.length > 3 ? [`${found.length - 3} more`] : []].join('; ');
+    return [...isSingle ? [] : [isDown ? 'One more node would stop no further group' : 'Tolerates any single node failure'], ...found.slice(0, 3), ...found.length > 3 ? [`${found.length - 3} more`] : []].join('; ');
 }
 
 function underWay(data, view) {

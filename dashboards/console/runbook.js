@@ -73,7 +73,7 @@ function progress(steps) {
 const QUESTIONS = {
     'replace': ({node, group}) => ({title: group ? `Replace the replica of group ${group} on ${node}` : `Move the replicas of ${node} to a spare`}),
     'drain': ({node}) => ({title: `Move all replicas off ${node}`}),
-    'node.remove': ({node}) => ({title: `Forget ${node}`, text: 'It is refused if it comes back.', word: node}),
+    'node.remove': ({node}) => ({title: `Remove ${node}`, text: 'It is refused if it comes back.', word: node}),
     'node.maintenance': ({node}) => ({title: `Take ${node} out for maintenance`, text: 'Its leaders go to other nodes. Repair and alerts leave it alone until the time is over.'}),
     'node.maintenance.end': ({node}) => ({title: `End the maintenance of ${node}`}),
     'node.weight': ({node}) => ({title: `Change the weight of ${node}`, text: 'Its share of load and replicas: 10 is the default, with 0 it takes nothing new.'}),

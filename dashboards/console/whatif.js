@@ -118,15 +118,15 @@ const groupsOf = (groups) => `${groups.length === 1 ? 'group' : 'groups'} ${list
 
 function outage(one) {
     const what = groupsOf(one.groups) + (one.tables.length ? ` (${list(one.tables)})` : '');
-    return one.lasts === undefined ? `nobody serves ${what} any more` : `nobody serves ${what} for ${duration(one.lasts)}`;
+    return one.lasts === undefined ? `outage of ${what} with no recovery` : `outage of ${what} for ${duration(one.lasts)}`;
 }
 
 function answer(forecast, view) {
     const {course, outages, nodes, events, advice} = forecast;
     const copied = forecast.copiedBytes ? `; ${bytes(forecast.copiedBytes)} are copied` : '';
     const isLost = course.left > 0 && nodes.some((node) => !node.after);
-    const data = course.wholeAfter !== undefined ? `whole again after ${duration(course.wholeAfter)}` : !isLost ? 'is whole'
-        : `${course.left} copies of what is lost stay lost in the time watched${forecast.question.seconds ? '' : '; if repair.after is longer, give a number of days'}`;
+    const data = course.wholeAfter !== undefined ? `fully replicated after ${duration(course.wholeAfter)}` : !isLost ? 'fully replicated'
+        : `${course.left} lost replicas are not replaced in the simulated period${forecast.question.seconds ? '' : '; if repair.after is longer, give a number of days'}`;
     const change = (paint) => (node) => {
         const [before, after] = [node.before, node.after].map((figures) => figures ? paint(figures) : '-');
         return before === after ? before : `${before} → ${after}`;

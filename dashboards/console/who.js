@@ -38,7 +38,7 @@ const show = (data, view) => {
         without(data),
         isFixed ? requests : [],
         view.part(data.who, (who) => {
-            if (!who.tables.length) return h('p', {}, 'Nobody has asked for anything in the last minute.');
+            if (!who.tables.length) return h('p', {}, 'No requests in the last minute.');
             const tables = who.tables.filter((one) => !wantedTable || one.name === wantedTable);
             const clients = who.clients.filter((one) => !wantedClient || clientOf(one) === wantedClient);
             const figures = [['operations/s', (one) => count(one.operations), true], ['records/s', (one) => count(one.records), true],

@@ -1,25 +1,30 @@
-// `audit`: who asked for what, and what came of it.
+// `audit`: the audit log of admin requests.
 
 import OperatorClient
 
 extension Command {
     static let auditCommands: [Command] = [
         Command(
-            path: ["audit"], summary: "who changed or tried to change what, newest last",
+            path: ["audit"], summary: "show the audit log of admin requests, newest last",
             flags: [
-                .option("limit", "COUNT", "how many at most; default: 50, or all with --since"),
+                .option(
+                    "limit", "COUNT", "maximum number of entries; default: 50, or all with --since"),
                 sinceFlag,
             ],
             examples: ["audit --dir /tmp/rk", "audit --limit 500 --dir /tmp/rk -o json"],
             run: audit),
         Command(
-            path: ["audit", "verify"], summary: "check that no entry was changed or removed",
+            path: ["audit", "verify"],
+            summary: "check that no audit log entry was changed or removed",
             details: """
-                Each entry is sealed with the hash of the one before. Note the head that this
-                prints somewhere else, and give it to a later check: that reveals even an
-                exchange of the whole log.
+                Entries form a hash chain. Store the printed head outside the cluster and pass it
+                to a later check with --since: that also detects replacement of the entire log.
                 """,
-            flags: [.option("since", "NUMBER:SEAL", "a head that was noted earlier")],
+            flags: [
+                .option(
+                    "since", "NUMBER:SEAL", "the head (entry number and hash) from an earlier check"
+                )
+            ],
             examples: ["audit verify --dir /tmp/rk"], run: verifyAudit),
     ]
 
@@ -46,12 +51,12 @@ extension Command {
 
 enum AuditReport {
     static func commands(_ commands: [JSONValue], _ palette: Palette) -> [String] {
-        guard !commands.isEmpty else { return ["nothing was asked for yet"] }
+        guard !commands.isEmpty else { return ["no audit log entries"] }
         return commands.map { command in
             let outcome = command["outcome"].text
             let text = TextTable.plain(command["text"].text)
             let words = text.isEmpty ? outcome : "\(outcome): \(text)"
-            // Who it was by certificate, beside what its tool says.
+            // The authenticated identity, then the name that the tool reported.
             let proven = command["proven"].string.map { "\($0) as " } ?? ""
             return "\(OperationReport.time(command["at"].int))  #\(command["number"].text)  "
                 + "\(proven)\(TextTable.plain(command["caller"].text)) (\(command["address"].text))  "
@@ -64,10 +69,10 @@ enum AuditReport {
         if let fault = result["fault"].string {
             return [palette.bad("broken") + ": \(fault)"]
         }
-        guard let head = result["head"].string else { return ["whole: there is no entry yet"] }
+        guard let head = result["head"].string else { return ["intact: the audit log is empty"] }
         return [
-            palette.good("whole")
-                + ": entries \(result["first"].text) to \(result["last"].text) are as they were written",
+            palette.good("intact")
+                + ": entries \(result["first"].text) to \(result["last"].text) are unmodified",
             "head \(head)",
         ]
     }

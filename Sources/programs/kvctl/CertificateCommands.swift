@@ -1,4 +1,4 @@
-// `certs` and `join-token`: who has a certificate, and how somebody gets one.
+// `certs` and `join-token`: mTLS certificates, the CA and join tokens.
 
 import Checksum
 import Cryptography
@@ -11,18 +11,19 @@ extension Command {
 
     static let certificateCommands: [Command] = [
         Command(
-            path: ["join-token"], summary: "a token by which one new daemon joins the cluster",
+            path: ["join-token"],
+            summary: "create a token that lets one new daemon join the cluster",
             details: """
-                Put it into the file that join.token names, or into the daemon's credentials; it is good for one \
-                machine, which
-                may start as often as it likes. A node that takes the place of one that lost its disks needs its --name.
+                Put the token in the file named by join.token, or in the daemon's systemd credentials.
+                It is valid for one machine, across restarts. To reuse the name of a node that lost
+                its disks, pass --name.
                 """,
             flags: [
-                .option("role", "ROLE", choices: roles, "what may join with it"),
+                .option("role", "ROLE", choices: roles, "the kind of daemon that may join"),
                 .option("name", "NAME", "the only name that may join with it"),
-                .option("for", "TIME", "how long it is good; default: 30m"),
+                .option("for", "TIME", "time until the token expires; default: 30m"),
                 .option(
-                    "end", "NUMBER", "end one that nobody used, by its number as kvctl certs has it"
+                    "end", "NUMBER", "revoke an unused token; kvctl certs lists the numbers"
                 ),
             ],
             examples: [
@@ -34,17 +35,17 @@ extension Command {
         Command(
             path: ["certs"],
             summary:
-                "who has a certificate and until when, join tokens, and how far an exchange is",
+                "list mTLS certificates, join tokens and CA rotation progress",
             examples: ["certs --dir /tmp/rk", "certs --dir /tmp/rk -o json"],
             run: { (invocation) throws(Failure) in
                 try show("certs.list", [:], invocation, CertificateReport.lines)
             }),
         Command(
             path: ["certs", "authority"],
-            summary: "what clients and Prometheus trust, as a PEM file",
-            details: "While an authority is exchanged these are two: give them both.",
+            summary: "print the CA certificate (PEM) for clients and Prometheus",
+            details: "During a CA rotation there are two certificates: clients must trust both.",
             flags: [
-                .toggle("next", "with the one that certs rotate will bring: clients need it before")
+                .toggle("next", "include the next CA; distribute it to clients before certs rotate")
             ],
             examples: [
                 "certs authority --dir /tmp/rk > rangekeeper.pem",
@@ -52,29 +53,30 @@ extension Command {
             ], run: showAuthorities),
         Command(
             path: ["certs", "revoke"],
-            summary: "void all certificates of a daemon or user: it is out at once",
-            details: "It comes back by kvctl join-token with its name; a user by logging in.",
+            summary: "revoke all certificates of a daemon or user immediately",
+            details:
+                "To regain access, a daemon needs kvctl join-token --name; a user logs in again.",
             positionals: [
                 Positional(name: "KIND|NAME"), Positional(name: "NAME", isRequired: false),
             ],
-            flags: [.toggle("yes", "do not ask")],
+            flags: [.toggle("yes", "do not ask for confirmation")],
             examples: [
                 "certs revoke node node-3 --dir /tmp/rk", "certs revoke anna --yes --dir /tmp/rk",
             ],
             run: revoke),
         Command(
-            path: ["certs", "rotate"], summary: "have another authority take over, without a pause",
+            path: ["certs", "rotate"], summary: "rotate the CA without downtime",
             details: """
-                All daemons trust both, then all renew, then the old one goes: kvctl certs shows
-                who is missing. After a controller or its seal was stolen: --new-seal, and
-                --finish as soon as the daemons have renewed.
+                Daemons first trust both CAs, then renew their certificates; then the old CA is
+                removed. kvctl certs shows which are pending. If a controller or the CA root secret
+                was compromised, use --new-seal, then --finish once the daemons have renewed.
                 """,
             flags: [
-                .toggle("new-seal", "one that follows from a new secret"),
+                .toggle("new-seal", "derive the new CA from a new CA root secret"),
                 .toggle(
                     "finish",
-                    "end trust in the old one now, even if some still have a certificate of it"),
-                .toggle("yes", "do not ask"),
+                    "stop trusting the old CA now, even if its certificates are in use"),
+                .toggle("yes", "do not ask for confirmation"),
             ],
             examples: ["certs rotate --dir /tmp/rk", "certs rotate --new-seal --dir /tmp/rk"],
             run: rotate),
@@ -88,7 +90,7 @@ extension Command {
         }
         _ = try Cluster(invocation).call("token.end", ["number": .unsigned(number)])
         print(["number": .string(text), "ended": true], invocation) { _, _ in
-            ["join token \(text) admits nobody"]
+            ["join token \(text) is revoked"]
         }
         return .ok
     }
@@ -106,9 +108,9 @@ extension Command {
             fingerprint.count == JoinToken.fingerprintByteCount
         else {
             throw Failure(
-                .refused, "this cluster gives no certificates yet: kvctl security accept")
+                .refused, "certificates are not enabled; run kvctl security accept")
         }
-        // The secret is drawn here, and said to nobody.
+        // The controller receives only the hash of the secret.
         let token = JoinToken(
             fingerprint: fingerprint, number: SecureRandom.number(),
             secret: SecureRandom.bytes(JoinToken.secretByteCount))
@@ -131,14 +133,14 @@ extension Command {
         let status = try Cluster(invocation).call("security.status")
         var authorities = status["authorities"].elements
         guard !authorities.isEmpty else {
-            throw Failure(.refused, "this cluster gives no certificates yet: kvctl security accept")
+            throw Failure(.refused, "certificates are not enabled; run kvctl security accept")
         }
-        // During an exchange it is among them.
+        // During a rotation the next CA is already listed.
         if invocation.has("next"), authorities.count == 1 {
             guard status["nextAuthority"]["certificate"].string != nil else {
                 throw Failure(
                     .refused,
-                    "the next authority is not known: the acting controller has not the seal, or the authority is your own"
+                    "the next CA is unknown: the active controller lacks the CA root secret, or the cluster uses an external CA"
                 )
             }
             authorities.append(status["nextAuthority"])
@@ -162,8 +164,8 @@ extension Command {
             throw Failure(
                 .refused,
                 known.isEmpty
-                    ? "nobody named \(name) has a certificate; see: kvctl certs"
-                    : "there are \(kinds.joined(separator: " and ")) \(name): "
+                    ? "no daemon or user named \(name) has a certificate; see: kvctl certs"
+                    : "\(name) is both a \(kinds.joined(separator: " and a ")); specify which: "
                         + Shell.kvctl("certs revoke", kinds[0], name))
         }
         // Not an error: an external CA may have issued a certificate that the cluster has never seen.
@@ -175,12 +177,12 @@ extension Command {
             }
         }
         if !invocation.has("yes") {
-            try confirm("\(found) \(name) is cut off at once", word: name)
+            try confirm("\(found) \(name) will be cut off immediately", word: name)
         }
         _ = try cluster.call("certs.revoke", ["kind": .string(found), "name": .string(name)])
         print(["kind": .string(found), "name": .string(name), "revoked": true], invocation) {
             _, _ in
-            ["the certificates of \(found) \(name) are void"]
+            ["the certificates of \(found) \(name) are revoked"]
         }
         return .ok
     }
@@ -189,12 +191,13 @@ extension Command {
         let cluster = try Cluster(invocation)
         if invocation.has("finish") {
             guard !invocation.has("new-seal") else {
-                throw invocation.usage("--finish ends an exchange, and --new-seal begins one")
+                throw invocation.usage("--finish and --new-seal cannot be used together")
             }
             let missing = try cluster.call("certs.list")["missing"].elements
             if !missing.isEmpty, !invocation.has("yes") {
                 let names = missing.map { "\($0["kind"].text) \($0["name"].text)" }
-                try confirm("cut off are \(names.joined(separator: ", "))", word: "finish")
+                try confirm(
+                    "these will be cut off: \(names.joined(separator: ", "))", word: "finish")
             }
             _ = try cluster.call("certs.rotate.end")
         } else {
@@ -209,7 +212,7 @@ extension Command {
 enum CertificateReport {
     static func lines(_ answer: JSONValue, _ palette: Palette) -> [String] {
         var table = TextTable([
-            .text("WHO"), .text("NAME"), .text("STATE"), .text("UNTIL"), .text("AUTHORITY"),
+            .text("KIND"), .text("NAME"), .text("STATE"), .text("EXPIRES"), .text("CA"),
         ])
         for holder in answer["certificates"].elements {
             let state = holder["state"].text
@@ -231,7 +234,7 @@ enum CertificateReport {
         let authorities = answer["authorities"].elements
         if authorities.count > 1 {
             let phases = authorities.map { "\($0["number"].text) \($0["phase"].text)" }
-            lines.append("authorities: \(phases.joined(separator: ", "))")
+            lines.append("CAs: \(phases.joined(separator: ", "))")
         }
         for one in answer["missing"].elements {
             lines.append(

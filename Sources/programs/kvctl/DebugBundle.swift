@@ -1,4 +1,4 @@
-// What a cluster tells of itself at one time, as files: for whoever is to find out later what was wrong.
+// A support bundle: a snapshot of the cluster's diagnostics, as files.
 
 import FoundationEssentials
 import Glibc
@@ -47,7 +47,7 @@ struct DebugBundle {
         let cluster = try Cluster(invocation)
         var status = JSONValue.null
         for (file, verb, arguments) in Self.verbs {
-            progress("asks the controller: \(file)")
+            progress("querying the controller: \(file)")
             do throws(Failure) {
                 let answer = try cluster.call(verb, arguments)
                 if verb == "status" { status = answer }
@@ -64,7 +64,7 @@ struct DebugBundle {
         let (timeout, identity) = (cluster.timeout, cluster.controllers.identity)
         let parts = inParallel(
             daemons, atOnce: Self.daemonsAtOnce,
-            progress: { progress("asked \($0) of \(daemons.count) daemons") },
+            progress: { progress("queried \($0) of \(daemons.count) daemons") },
             { Self.ask($0, identity, timeout: timeout) })
         for part in parts {
             files += part.files

@@ -1,4 +1,4 @@
-// `debug bundle`: one file for whoever is to find out what is wrong, or was.
+// `debug bundle`: diagnostics in one archive.
 
 import BuildInfo
 import FoundationEssentials
@@ -8,13 +8,12 @@ import OperatorClient
 extension Command {
     static let debugCommands: [Command] = [
         Command(
-            path: ["debug", "bundle"], summary: "collect what explains the cluster in one archive",
+            path: ["debug", "bundle"], summary: "collect diagnostics into a support bundle",
             details: """
-                What the acting controller answers, and of each daemon metrics, health and the
-                pages of /debug; of a playground the ends of the logs too. Of daemons under
-                systemd add the journal: journalctl -u 'kv*'. It has no values and no secrets,
-                but names, addresses, hot keys and the keys at which shards begin. Daemons that
-                do not answer are named.
+                Contains the active controller's state and each daemon's metrics, health and /debug
+                pages; for a playground, recent logs too. Under systemd, attach the journal
+                separately: journalctl -u 'kv*'. The bundle has no values or secrets, but includes
+                names, addresses, hot keys and shard boundaries. Unreachable daemons are listed.
                 """,
             flags: [
                 .option("to", "FILE", "the archive; default: rangekeeper-debug-TIME.tar.gz"),
@@ -28,17 +27,17 @@ extension Command {
             path: ["debug", "page"], summary: "show a page of a daemon's admin server",
             details: """
                 PATH is /debug for the list of pages, or /metrics, /readyz and the like. DAEMON
-                is a name, or the address of an admin server. Once a cluster requires proof,
-                /debug is for the role viewer.
-                --header prints the proof that curl needs for that page, good for a minute:
+                is a name, or the address of an admin server. If authentication is required,
+                /debug needs the viewer role.
+                --header prints an Authorization header for that page, valid for one minute:
                 curl -H "$(kvctl debug page node-1 /debug/log --header)" http://HOST:7301/debug/log
                 """,
             positionals: [
                 Positional(name: "DAEMON", kind: .daemon), Positional(name: "PATH"),
             ],
             flags: [
-                .toggle("header", "print the header by which curl may ask for the page"),
-                .toggle("post", "with --header: for a POST, which wants the role operator"),
+                .toggle("header", "print an Authorization header for curl"),
+                .toggle("post", "with --header: for a POST, which needs the operator role"),
             ],
             examples: [
                 "debug page node-1 /debug --dir /tmp/rk",
@@ -49,7 +48,7 @@ extension Command {
 
     private static func debugPage(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let (name, path) = (invocation.positionals[0], invocation.positionals[1])
-        guard path.hasPrefix("/") else { throw invocation.usage("PATH begins with /") }
+        guard path.hasPrefix("/") else { throw invocation.usage("PATH must begin with /") }
         let cluster = try Cluster(invocation)
         let identity = cluster.controllers.identity
         if invocation.has("header") {
@@ -99,10 +98,10 @@ extension Command {
             progress("")
             throw Failure(
                 .unreachable,
-                "nothing answers: \(bundle.gaps.first?.reason ?? "no daemon is known")")
+                "no daemon responded: \(bundle.gaps.first?.reason ?? "no daemon is known")")
         }
         if invocation.has("redact-keys") { bundle.redactKeys() }
-        progress("packs \(Quantity.of(bundle.files.count, "file"))")
+        progress("packing \(Quantity.of(bundle.files.count, "file"))")
         let summary = bundle.summary(madeAt: time, by: "kvctl \(BuildInfo.text)")
         bundle.add("summary.json", summary.encoded(pretty: true) + "\n")
         try bundle.pack(into: path, name: name)

@@ -16,7 +16,7 @@ struct ForecastReport {
         if let lack = forecast.lack { lines.append("         \(lack)") }
         let span = Double(forecast.until - min(forecast.madeAt, forecast.until)) / 1_000
         lines.append(
-            palette.strong("watched") + "  \(Quantity.duration(seconds: span))"
+            palette.strong("period") + "   \(Quantity.duration(seconds: span))"
                 + (forecast.limit.map { ": " + palette.warning($0) } ?? ""))
         lines += forecast.notes.map { "         \($0)" }
         lines += [""] + nodes(palette) + [""]
@@ -31,17 +31,17 @@ struct ForecastReport {
 
     private var clients: String {
         let outages = forecast.outages.prefix(5).map(Self.words)
-        guard !outages.isEmpty else { return "notice nothing" }
+        guard !outages.isEmpty else { return "no outage" }
         return outages.joined(separator: "; ") + (forecast.outages.count > 5 ? "; and more" : "")
     }
 
     private static func words(_ outage: Forecast.Outage) -> String {
-        var text = "nobody serves " + groups(outage.groups)
+        var text = "outage of " + groups(outage.groups)
         if !outage.tables.isEmpty {
             text += " (" + outage.tables.prefix(5).joined(separator: ", ")
             text += outage.tables.count > 5 ? " and more)" : ")"
         }
-        guard let time = outage.lasts else { return text + " any more" }
+        guard let time = outage.lasts else { return text + " with no recovery" }
         return text + " for " + Quantity.milliseconds(Int(time))
     }
 
@@ -51,12 +51,13 @@ struct ForecastReport {
             forecast.copiedBytes == 0
             ? "" : "; \(Quantity.bytes(Int(forecast.copiedBytes))) are copied"
         if let whole = course.wholeAfter {
-            return "whole again after \(Quantity.duration(seconds: Double(whole) / 1_000))" + copied
+            return "fully replicated after \(Quantity.duration(seconds: Double(whole) / 1_000))"
+                + copied
         }
         let isLost = course.left > 0 && forecast.nodes.contains { $0.after == nil }
-        guard isLost else { return "is whole" + copied }
+        guard isLost else { return "fully replicated" + copied }
         return
-            "\(Quantity.of(course.left, "replica")) of what is lost stay lost in the time watched"
+            "\(Quantity.of(course.left, "lost replica")) not replaced in the simulated period"
             + copied
     }
 
@@ -65,13 +66,16 @@ struct ForecastReport {
         let isSingle = nodes.contains { $0.nodes.count == 1 }
         // Groups that stay down are in no danger, and not safe either.
         let isDown = forecast.outages.contains { $0.lasts == nil }
-        let safe = isDown ? "no one node would stop further groups" : "any one node may die"
+        let safe =
+            isDown
+            ? "no single node failure would stop further groups"
+            : "tolerates any single node failure"
         return (isSingle ? [] : [safe])
             + forecast.dangers.map { danger in
                 let what =
                     danger.zone.map { "zone \($0)" }
                     ?? danger.nodes.joined(separator: " together with ")
-                return "\(what) would stop \(Self.groups(danger.groups))"
+                return "losing \(what) would stop \(Self.groups(danger.groups))"
             }
     }
 
@@ -117,7 +121,7 @@ struct ForecastReport {
     }
 }
 
-/// What was foretold, and what came.
+/// A forecast next to the actual outcome.
 struct ForecastComparison: Encodable {
     struct Node: Encodable {
         var name: String
@@ -144,25 +148,25 @@ struct ForecastComparison: Encodable {
     }
 
     func lines(_ palette: Palette) -> [String] {
-        var course = TextTable([.text(""), .number("FORECAST"), .number("FACT")])
+        var course = TextTable([.text(""), .number("FORECAST"), .number("ACTUAL")])
         if forecast.missedAt != nil {
             func time(_ count: UInt64?) -> String {
                 Quantity.milliseconds(count.map { Int(clamping: $0) })
             }
-            course.add(["others lead after", time(forecast.ledAfter), time(fact.ledAfter)])
+            course.add(["new leaders after", time(forecast.ledAfter), time(fact.ledAfter)])
             course.add(["replicas replaced", "\(forecast.replaced)", "\(fact.replaced)"])
-            course.add(["whole again after", time(forecast.wholeAfter), time(fact.wholeAfter)])
+            course.add(["fully replicated after", time(forecast.wholeAfter), time(fact.wholeAfter)])
         }
         let moment = LocalTime(milliseconds: Int(clamping: madeAt))
         var lines = ["forecast of \(moment.day) \(moment.clock)"]
         if forecast.missedAt != nil, fact.missedAt == nil {
-            lines.append(palette.warning("what it is about has not happened since"))
+            lines.append(palette.warning("the simulated failure has not happened since"))
         }
         if !course.rows.isEmpty { lines += [""] + course.lines(palette) }
         var table = TextTable(ForecastReport.columns.filter { $0.title != "STATE" })
         for node in nodes {
             table.add([node.name] + ForecastReport.cells(node.forecast, node.fact, " / "))
         }
-        return lines + ["", "nodes, forecast / fact where they differ"] + table.lines(palette)
+        return lines + ["", "nodes, forecast / actual where they differ"] + table.lines(palette)
     }
 }

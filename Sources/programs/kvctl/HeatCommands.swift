@@ -1,4 +1,4 @@
-// `heat`: which keys took up how much over time, drawn with characters.
+// `heat`: a text heat map of load by key range.
 
 import Glibc
 import OperatorClient
@@ -6,26 +6,26 @@ import OperatorClient
 extension Command {
     static let heatCommands: [Command] = [
         Command(
-            path: ["heat"], summary: "which keys took up how much, over time",
+            path: ["heat"], summary: "find hot shards: a heat map of load by key range over time",
             details: """
-                Rows are ranges of keys, columns are times: of the last hour without --since. Each character
-                of the scale stands for twice as much as the one before it. Letters are decisions, changes
-                of leaders too: the commands below show more, and take them back.
+                Rows are key ranges and columns are time steps; the default period is the last hour.
+                Each character of the scale means twice the load of the previous one. Letters mark
+                controller decisions and leader changes, listed with commands to inspect or undo them.
                 """,
             positionals: [Positional(name: "TABLE", isRequired: false, kind: .table)],
             flags: [
                 .option(
                     "by", "WHAT",
                     choices: ["requests", "reads", "writes", "bytes", "time", "slow"],
-                    "requests (default), reads, writes, bytes, time: what nodes worked for it, or slow requests"
+                    "requests (default), reads, writes, bytes, time (spent by nodes), or slow (requests)"
                 ),
-                .option("node", "NODE", "only what this node served, within the last day"),
+                .option("node", "NODE", "only load on this node, within the last day"),
                 .option(
                     "client", "NAME",
-                    "only what this client asked for, within the last day; one without a name goes by its user"
+                    "only load from this client (or user, if unnamed), within the last day"
                 ),
-                sinceFlag, .option("until", "TIME", "only what was before then"),
-                .option("limit", "N", "how many rows at most; default: 30"),
+                sinceFlag, .option("until", "TIME", "only load before this time"),
+                .option("limit", "N", "maximum number of rows; default: 30"),
             ],
             examples: [
                 "heat --dir /tmp/rk", "heat orders --since yesterday --by time --dir /tmp/rk",
@@ -49,7 +49,7 @@ extension Command {
         // A controller reads past arguments that it does not know.
         for flag in ["node", "client"]
         where invocation.string(flag) != nil && answer[flag].string == nil {
-            throw Failure(.refused, "the acting controller is of a version without --\(flag)")
+            throw Failure(.refused, "the active controller does not support --\(flag); upgrade it")
         }
         if invocation.wantsJSON {
             Terminal.data(answer.encoded(pretty: true))
@@ -109,7 +109,7 @@ struct HeatReport {
     func lines(_ palette: Palette) -> [String] {
         let notes = answer["notes"].elements.map { TextTable.plain($0.text) }
         guard !columns.isEmpty else {
-            return [isOfSlow ? nothing : "nothing was counted in that time"] + notes
+            return [isOfSlow ? nothing : "no load was recorded in this period"] + notes
         }
         let labels = self.labels
         let width = TextTable.width(labels[0]) + 2
@@ -137,8 +137,8 @@ struct HeatReport {
     /// Where there is no row.
     private var nothing: String {
         let isConfined = table != nil || client != nil || answer["node"].string != nil
-        if isOfSlow { return "nothing \(isConfined ? "of this " : "")took long in that time" }
-        return isConfined ? "nothing of this was asked for" : "nobody asked for anything"
+        if isOfSlow { return "no \(isConfined ? "matching " : "")slow requests in this period" }
+        return isConfined ? "no matching requests in this period" : "no requests in this period"
     }
 
     // MARK: Time
@@ -229,7 +229,7 @@ struct HeatReport {
     }
 
     private var unknownWords: String {
-        columns.contains { $0["seconds"].int == 0 } ? "; ?: nothing is known" : ""
+        columns.contains { $0["seconds"].int == 0 } ? "; ?: no data" : ""
     }
 
     private func amount(_ rate: Double) -> String {
@@ -261,13 +261,13 @@ struct HeatReport {
         guard !marks.isEmpty else { return [] }
         var lines = [""]
         let omitted = (answer["omitted"].int ?? 0) + answer["marks"].elements.count - marks.count
-        if omitted > 0 { lines.append("\(Quantity.grouped(omitted)) earlier ones: kvctl story") }
+        if omitted > 0 { lines.append("\(Quantity.grouped(omitted)) earlier events: kvctl story") }
         for (letter, mark) in marks {
             let time = time(mark)
             let day = isLong ? time.day.dropFirst(5).prefix(5) + " " : ""
             lines.append(
                 "\(palette.strong(String(letter)))  \(day)\(time.clock)  \(mark["text"].text)")
-            let undo = mark["undo"].string.map { "; to take it back: \($0)" } ?? ""
+            let undo = mark["undo"].string.map { "; to undo: \($0)" } ?? ""
             lines.append("   \(mark["show"].text)\(undo)")
         }
         return lines

@@ -1,4 +1,4 @@
-// `login` and `context`: who somebody is to which cluster.
+// `login` and `context`: saved clusters and the credentials for them.
 
 import Cryptography
 import FoundationEssentials
@@ -11,17 +11,16 @@ import SecurityFiles
 extension Command {
     static let loginCommands: [Command] = [
         Command(
-            path: ["login"], summary: "a certificate for 12 hours, by password",
+            path: ["login"], summary: "log in with a password and get a 12-hour mTLS certificate",
             details: """
-                Notes the cluster and the certificate as a context for later commands that name
-                no cluster. The first time it needs the fingerprint of the cluster's authority,
-                as kvctl security status shows it: by --fingerprint, or to be compared on the
-                terminal.
+                Saves the cluster and the certificate as the default context. The first login needs
+                the fingerprint of the cluster's CA, as shown by kvctl security status: pass
+                --fingerprint, or confirm it at the prompt.
                 """,
             positionals: [Positional(name: "USER")],
             flags: [
                 PasswordInput.flag,
-                .option("fingerprint", "HEX", "of the cluster's authority"),
+                .option("fingerprint", "HEX", "SHA-256 fingerprint of the cluster's CA"),
             ],
             examples: [
                 "login anna --controllers 10.0.0.1:7300,10.0.0.2:7300",
@@ -30,10 +29,10 @@ extension Command {
             run: login),
         Command(
             path: ["context", "list"],
-            summary: "clusters that kvctl login has noted; a star marks the one in use",
+            summary: "list clusters saved by kvctl login; * marks the current one",
             examples: ["context list", "context list -o json"], run: listContexts),
         Command(
-            path: ["context", "use"], summary: "the cluster of commands that name none",
+            path: ["context", "use"], summary: "set the default cluster",
             positionals: [Positional(name: "NAME", kind: .context)],
             examples: ["context use prod"], run: useContext),
     ]
@@ -41,14 +40,15 @@ extension Command {
     private static func login(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
         guard Identity.isValidName(name) else {
-            throw invocation.usage("'\(name)' is no name of a user")
+            throw invocation.usage("'\(name)' is not a valid user name")
         }
         var contexts = try Contexts.read()
         let addresses = try ClusterAddress.controllers(invocation, contexts)
         // A new name is one to be made.
         let label = invocation.string("context") ?? contexts.name(of: addresses) ?? addresses[0]
         guard !label.contains("/"), !label.hasPrefix(".") else {
-            throw invocation.usage("'\(label)' is no name of a context")
+            throw invocation.usage(
+                "'\(label)' is not a valid context name: it must not contain / or start with a dot")
         }
         let directory =
             Contexts.directory + "/" + label.map { $0 == ":" ? "-" : "\($0)" }.joined()
@@ -83,12 +83,12 @@ extension Command {
             "until": .integer(Int64(until)),
         ]
         print(document, invocation) { _, _ in
-            ["\(name) until \(OperationReport.time(until)), context \(label)"]
+            ["logged in as \(name) until \(OperationReport.time(until)), context \(label)"]
         }
         return .ok
     }
 
-    /// Asks one controller after the other: only the one that acts gives certificates.
+    /// Asks one controller after the other: only the active one issues certificates.
     private static func admit(
         _ request: AdmissionRequest, _ addresses: [String], _ trust: ControllerTrust,
         _ timeout: Double
@@ -111,7 +111,7 @@ extension Command {
         throw last
     }
 
-    /// By what a controller is known: nothing secret is said to anybody else.
+    /// How to authenticate the controller before the password is sent.
     private static func trust(
         _ invocation: Invocation, _ directory: String, _ addresses: [String]
     ) throws(Failure) -> ControllerTrust {
@@ -133,22 +133,22 @@ extension Command {
             try ControllerConnection.chain(shownBy: addresses[0], deadline: deadline)
         }
         guard let authority = shown.last, shown.count > 1 else {
-            throw Failure(.refused, "\(addresses[0]) shows no authority")
+            throw Failure(.refused, "\(addresses[0]) presented no CA certificate")
         }
         let fingerprint = SHA256.digest(authority.publicKey)
         let text = HexText.encode(fingerprint)
         guard Terminal.inputIsTTY else {
             throw Failure(
                 .refused,
-                "the authority of this cluster is not known here. \(addresses[0]) shows \(text): compare it with "
-                    + "kvctl security status on a machine that knows it, and give --fingerprint")
+                "the cluster's CA is not trusted yet. \(addresses[0]) presents the fingerprint \(text): compare it with "
+                    + "kvctl security status on a trusted machine, then pass --fingerprint")
         }
         guard
             Terminal.confirms(
-                "\(addresses[0]) shows an authority with the fingerprint\n  \(text)\n"
-                    + "Is that what kvctl security status says on a machine that knows the cluster?",
+                "\(addresses[0]) presents a CA with the fingerprint\n  \(text)\n"
+                    + "Does it match kvctl security status on a trusted machine?",
                 word: "yes")
-        else { throw Failure(.refused, "not confirmed: nothing was said to it") }
+        else { throw Failure(.refused, "not confirmed: no credentials were sent") }
         return .fingerprint(fingerprint)
     }
 
@@ -162,7 +162,7 @@ extension Command {
             ]
         }
         print(["contexts": .array(list)], invocation) { answer, palette in
-            guard !list.isEmpty else { return ["there are none; kvctl login makes one"] }
+            guard !list.isEmpty else { return ["no contexts; kvctl login creates one"] }
             var table = TextTable([.text("CONTEXT"), .text("CONTROLLERS"), .text("IDENTITY")])
             for context in answer["contexts"].elements {
                 table.add([

@@ -6,7 +6,7 @@ import KVBase
 enum PasswordInput {
     static let flag = Flag.option(
         "password-file", "FILE|-",
-        "read the password there instead of asking for it; - is standard input")
+        "read the password from a file instead of prompting; - is standard input")
 
     private static let bytesMax = 1_024
     private static let byteOrderMark: Bytes = [0xEF, 0xBB, 0xBF]
@@ -34,7 +34,7 @@ enum PasswordInput {
         }
         let password = try ask("password of \(user): ")
         if isNew, try ask("again: ") != password {
-            throw Failure(.refused, "these were two different passwords: nothing was done")
+            throw Failure(.refused, "the passwords do not match: nothing was done")
         }
         return try checked(password)
     }

@@ -10,23 +10,29 @@ extension Command {
         Positional(name: "TABLE", kind: .table), Positional(name: "KEY"),
     ]
     private static let condition = Flag.option(
-        "if", "SEQUENCER", "only when the record still has this sequencer (0: no record)")
+        "if", "SEQUENCER", "compare-and-set: only if the record has this sequencer (0: no record)")
     private static let context = Flag.option(
-        "replaces", "CONTEXT", "the context from kvctl get, whose values go (--conflicts keep)")
+        "replaces", "CONTEXT",
+        "replace the values that kvctl get returned with this context (--conflicts keep)")
 
     static let recordCommands: [Command] = [
         Command(
-            path: ["get"], summary: "the value of a key",
+            path: ["get"], summary: "print the value of a key",
             details: """
-                Exits 1 when there is no record. -o json adds the sequencer. Of a table that keeps
-                conflicts: all values, the newest last (--raw: that alone), and their context.
+                Exits 1 when there is no record. -o json adds the sequencer, the record's version for
+                compare-and-set. For a table with --conflicts keep, prints all concurrent values,
+                newest last (--raw: only the newest), and their context.
                 """,
-            positionals: tableAndKey, flags: [.toggle("raw", "no line feed behind the value")],
+            positionals: tableAndKey, flags: [.toggle("raw", "do not print a trailing newline")],
             examples: ["get stocks A --dir /tmp/rk", "get stocks A --dir /tmp/rk -o json"], run: get
         ),
         Command(
-            path: ["put"], summary: "set the value of a key; prints the record's sequencer",
-            details: "The value - is read from standard input. A condition that fails exits 7.",
+            path: ["put"], summary: "set the value of a key, optionally by compare-and-set",
+            details: """
+                Prints the record's new sequencer (its version). The value - is read from standard
+                input. A failed compare-and-set (--if) exits 7. TTLs are set through the Redis
+                protocol, with HEXPIRE.
+                """,
             positionals: tableAndKey + [Positional(name: "VALUE|-")], flags: [condition, context],
             examples: [
                 "put stocks A 120 --dir /tmp/rk", "put pages index - --dir /tmp/rk < index.html",
@@ -39,12 +45,12 @@ extension Command {
             flags: [condition, context],
             examples: ["del stocks A --dir /tmp/rk"], run: delete),
         Command(
-            path: ["list"], summary: "records in the order of their keys",
+            path: ["list"], summary: "list records in key order",
             positionals: [Positional(name: "TABLE", kind: .table)],
             flags: [
                 .option("from", "KEY", "first key; default: the table's first"),
-                .option("to", "KEY", "key before which the list ends"),
-                .option("limit", "N", "records at most; default: 100"),
+                .option("to", "KEY", "end key, exclusive"),
+                .option("limit", "N", "maximum number of records; default: 100"),
                 .toggle("all", "every record, page by page"),
             ],
             examples: [
@@ -74,7 +80,7 @@ extension Command {
         return .ok
     }
 
-    /// Values that did not know of each other.
+    /// Concurrent values of one key.
     private static func show(
         _ replies: [RESPReply], of key: String, context: String, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
@@ -192,7 +198,7 @@ extension Command {
     private static func bytes(_ text: String) -> Bytes { Bytes(text.utf8) }
 
     private static func unexpected(_ reply: RESPReply) -> Failure {
-        Failure(.failure, "the router's answer is not understood: \(reply)")
+        Failure(.failure, "unexpected response from the router: \(reply)")
     }
 
     /// A record as JSON; the key with \xNN for what is not printable ASCII.

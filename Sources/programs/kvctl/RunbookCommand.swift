@@ -6,12 +6,12 @@ import OperatorClient
 
 extension Command {
     static let runbook = Command(
-        path: ["runbook"], summary: "what to do about a finding or an alert, and whether now",
+        path: ["runbook"], summary: "show the runbook for a finding or alert, and how urgent it is",
         details: """
-            Shows its page. The commands of the diagnosis get the names from the current finding, or the
-            name that you give. Commands that only read are run, with their answers below them;
-            nothing is changed. With -o json none is run. Steps that the cluster shows to be done are
-            ticked, and the last line names the next one.
+            Fills in the runbook's commands with names from the current finding, or the name you
+            give. Read-only diagnostic commands are run and their output is shown (not with
+            -o json); nothing is changed. Completed steps are ticked, and the last line names
+            the next step.
             """,
         positionals: [Positional(name: "CODE")] + subjects,
         examples: [
@@ -42,7 +42,7 @@ extension Command {
             Terminal.data(text)
             throw Failure(
                 error.code,
-                "\(error.message)\nso this is the page of this machine, without names and answers")
+                "\(error.message)\nshowing the locally installed runbook, without live diagnostics")
         }
         guard !invocation.wantsJSON else {
             Terminal.data(page.encoded(pretty: true))
@@ -61,7 +61,7 @@ extension Command {
         }
         if let next = page["blocks"].elements.first(where: { $0["step"]["state"].text == "next" }) {
             let line = palette.strong(TextTable.plain(next["text"].text))
-            Terminal.data("\nnext, if what Mitigation says before it holds: \(line)")
+            Terminal.data("\nnext step (check its conditions under Mitigation): \(line)")
         }
         return .ok
     }

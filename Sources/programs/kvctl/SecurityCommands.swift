@@ -1,4 +1,4 @@
-// `security`: whether connections have to prove who speaks.
+// `security`: the cluster's authentication mode.
 
 import Glibc
 import KVBase
@@ -9,32 +9,32 @@ extension Command {
     static let securityCommands: [Command] = [
         Command(
             path: ["security", "status"],
-            summary: "whether connections have to prove who speaks, and what comes next",
+            summary: "show the authentication (mTLS) mode and the next step",
             examples: ["security status --dir /tmp/rk", "security status --dir /tmp/rk -o json"],
             run: { (invocation) throws(Failure) in
                 try show("security.status", [:], invocation, SecurityReport.lines)
             }),
         Command(
             path: ["security", "accept"],
-            summary: "give every daemon a certificate, and take connections with and without proof",
+            summary: "enable mTLS, but still accept unauthenticated connections",
             details: """
-                The first step to a closed cluster, and the way back from it. Trusts all daemons
-                that are in the cluster now, and names them. Waits until all have a certificate
-                and connect by TLS.
+                The first step towards requiring authentication; also undoes security require.
+                Trusts every daemon now in the cluster and issues it a certificate. Waits until
+                all daemons connect over mutual TLS (mTLS).
                 """,
-            flags: [.toggle("no-wait", "return when it is stored, not when all are ready")],
+            flags: [.toggle("no-wait", "do not wait until all daemons are ready")],
             examples: ["security accept --dir /tmp/rk"], run: acceptProof),
         Command(
-            path: ["security", "require"], summary: "accept only those who prove who they are",
+            path: ["security", "require"],
+            summary: "require authentication (mTLS or password) on all connections",
             details: """
-                Names every daemon, tool and client that came without proof lately and would be cut off. Asks on a \
-                terminal when
-                there is one; elsewhere --yes is needed.
+                Lists the daemons, tools and clients that recently connected without authentication
+                and would be cut off. If there are any, asks for confirmation; scripts need --yes.
                 """,
             flags: [
-                .toggle("dry-run", "name them, and change nothing"),
-                .option("without", "NAME,...", "go on though these daemons have no certificate"),
-                .toggle("yes", "do not ask"),
+                .toggle("dry-run", "only list what would be cut off"),
+                .option("without", "NAME,...", "proceed even if these daemons have no certificate"),
+                .toggle("yes", "do not ask for confirmation"),
             ],
             examples: [
                 "security require --dry-run --dir /tmp/rk", "security require --yes --dir /tmp/rk",
@@ -42,17 +42,16 @@ extension Command {
             run: requireProof),
         Command(
             path: ["security", "open"],
-            summary: "ask nobody for proof: anybody who reaches a port may do everything",
-            details: "Certificates stay, and kvctl security accept goes on with them.",
-            flags: [.toggle("yes", "do not ask")],
+            summary: "disable authentication: every connection has full access",
+            details: "Certificates are kept, and kvctl security accept reuses them.",
+            flags: [.toggle("yes", "do not ask for confirmation")],
             examples: ["security open --yes --dir /tmp/rk"], run: openConnections),
         Command(
             path: ["security", "admin"],
-            summary: "make a user an admin, with a new password",
+            summary: "create an admin user, or reset an admin's password",
             details: """
-                For the first one, and when nobody has the password any more. Root on a controller's machine may do it \
-                always, by
-                the controller's own certificate.
+                Gives the user the admin role and a new password. Root on a controller's machine
+                can always run this, using the controller's own certificate.
                 """,
             positionals: [Positional(name: "NAME", kind: .user)],
             flags: [PasswordInput.flag],
@@ -81,13 +80,13 @@ extension Command {
                 Terminal.say(hint)
                 hintAt = nil
             }
-            if Terminal.errorIsTTY { Terminal.redrawMessage("waits: \(waiting)") }
+            if Terminal.errorIsTTY { Terminal.redrawMessage("waiting: \(waiting)") }
             let isInterrupted = signals.waitForStop(milliseconds: 500)
             guard !isInterrupted, !patience.hasPassed else {
                 throw Failure(
                     isInterrupted ? .interrupted : .timeout,
                     "not all daemons are ready" + (waiting.isEmpty ? "" : ": \(waiting)")
-                        + "\nthat goes on; see: kvctl security status")
+                        + "\nthe change continues in the background; see: kvctl security status")
             }
             status = try cluster.call("security.status")
         }
@@ -116,11 +115,11 @@ extension Command {
         let count = plan["strangers"].elements.count + clients.count + names.count
         if count > 0 || !silent.isEmpty, !invocation.has("yes") {
             for line in SecurityReport.cutOff(plan, Palette(invocation)) { Terminal.say(line) }
-            try confirm("these are cut off", word: "require")
+            try confirm("these will be cut off", word: "require")
         }
         _ = try cluster.call("security.require", ["without": .array(names)])
-        // Who came without proof is out by now. A playground lets its owner in again as soon as a controller has written down
-        // that it is closed.
+        // Our own connection may have been cut off. A playground issues its owner a certificate once
+        // a controller has stored the new mode.
         let patience = Deadline(seconds: invocation.has("dir") ? 5 : 0)
         var status = try? settled("security.status", [:], Cluster(invocation))
         while status == nil, !patience.hasPassed {
@@ -128,13 +127,13 @@ extension Command {
             status = try? settled("security.status", [:], Cluster(invocation))
         }
         let others: JSONValue = [
-            "mode": "require", "summary": "to go on: kvctl login, or --identity DIR",
+            "mode": "require", "summary": "to continue, run kvctl login or pass --identity DIR",
         ]
         print(status ?? others, invocation, SecurityReport.lines)
         return .ok
     }
 
-    /// The answer once nobody is in the way, or after a moment: a change of just now is still on its way to some.
+    /// Waits up to 2 s for obstacles to clear: a recent change may not have reached every daemon.
     private static func settled(
         _ verb: String, _ arguments: JSONValue, _ cluster: Cluster
     ) throws(Failure) -> JSONValue {
@@ -147,7 +146,7 @@ extension Command {
         return answer
     }
 
-    /// Of every router: clients that came without proof in the last 24 h; and routers that do not tell.
+    /// Unauthenticated clients of the last 24 h, and the routers that did not report theirs.
     private static func unprovenClients(
         _ cluster: Cluster
     ) throws(Failure) -> (clients: [JSONValue], silent: [JSONValue]) {
@@ -172,9 +171,9 @@ extension Command {
     private static func openConnections(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         if !invocation.has("yes") {
-            try confirm("anybody who reaches a port may do everything then", word: "open")
+            try confirm("anyone who can reach a port will have full access", word: "open")
         }
-        // Who has not heard yet that plain text is taken would refuse the others.
+        // A daemon that has not yet learned that plaintext is allowed would refuse the others.
         _ = try settled("security.status", [:], cluster)
         _ = try cluster.call("security.open")
         print(try cluster.call("security.status"), invocation, SecurityReport.lines)
@@ -193,7 +192,7 @@ extension Command {
                 "role": "admin", "password": "only", "secret": .string(verifier(of: password)),
             ], cluster)
         print(user, invocation) { _, _ in
-            ["\(name) is an admin; to work as \(name): " + Shell.kvctl("login", name)]
+            ["\(name) is an admin; to log in: " + Shell.kvctl("login", name)]
         }
         return .ok
     }
@@ -211,7 +210,7 @@ enum SecurityReport {
         lines += lackOfDirectory(status)
         for authority in status["authorities"].elements {
             lines.append(
-                "authority \(authority["number"].text) (\(authority["phase"].text)): "
+                "CA \(authority["number"].text) (\(authority["phase"].text)): "
                     + authority["fingerprint"].text)
         }
         if status["mode"].string != "open" { lines += lackOfAdmins(status) }
@@ -228,15 +227,15 @@ enum SecurityReport {
         }.map { TextTable.plain($0["name"].text) }
         guard !names.isEmpty else { return [] }
         return [
-            "\(names.joined(separator: ", ")): a router gets no certificate without a directory for it; unless "
-                + "the unit of the package runs it, set security.dir and restart it. Its log has the reason"
+            "\(names.joined(separator: ", ")): a router needs a directory for its certificate; unless "
+                + "it runs under the packaged systemd unit, set security.dir and restart it. See its log for the cause"
         ]
     }
 
     private static func lackOfAdmins(_ status: JSONValue) -> [String] {
         guard status["admins"] == [] else { return [] }
         return [
-            "no admin has a password: kvctl security admin NAME, or only root on a controller's machine gets in"
+            "no admin has a password: run kvctl security admin NAME, or only root on a controller's machine has admin access"
         ]
     }
 
@@ -251,7 +250,7 @@ enum SecurityReport {
         for stranger in plan["strangers"].elements {
             table.add([
                 stranger["name"].text, stranger["host"].text,
-                "without proof, last \(OperationReport.time(stranger["lastSeen"].int))",
+                "unauthenticated, last seen \(OperationReport.time(stranger["lastSeen"].int))",
             ])
         }
         for client in plan["clients"].elements {
@@ -259,11 +258,11 @@ enum SecurityReport {
             table.add([
                 "client" + (user.map { " (\($0))" } ?? "") + " of \(client["router"].text)",
                 client["address"].text,
-                "without proof, last \(OperationReport.time(client["lastSeen"].int))",
+                "unauthenticated, last seen \(OperationReport.time(client["lastSeen"].int))",
             ])
         }
         let silent = plan["silentRouters"].elements.map(\.text)
-        return (table.rows.isEmpty ? ["nobody would be cut off"] : table.lines(palette))
+        return (table.rows.isEmpty ? ["nothing would be cut off"] : table.lines(palette))
             + silent.map { "\($0) does not report its clients" } + lackOfDirectory(plan)
             + lackOfAdmins(plan)
     }

@@ -8,16 +8,16 @@ import SecurityCore
 extension Command {
     private static let userName = Positional(name: "NAME", kind: .user)
     private static let allow = Flag.option(
-        "allow", "PATTERN=RIGHTS",
-        "rights on tables and keys whose name matches: read, write, create, drop, or all; may be repeated"
+        "allow", "PATTERN=PERMS",
+        "permissions on matching tables and keys: read, write, create, drop, or all; may be repeated"
     )
     private static let role = Flag.option(
         "role", "ROLE", choices: OperatorRole.allCases.map(\.name) + ["none"],
-        "what it may do with the cluster")
+        "the user's role in administering the cluster")
 
     static let userCommands: [Command] = [
         Command(
-            path: ["user", "list"], summary: "users, their roles and rights",
+            path: ["user", "list"], summary: "list users with their roles and permissions",
             examples: ["user list --dir /tmp/rk"],
             run: { (invocation) throws(Failure) in
                 try show("user.list", [:], invocation) {
@@ -25,16 +25,16 @@ extension Command {
                 }
             }),
         Command(
-            path: ["user", "add"], summary: "a new user; asks for its password",
+            path: ["user", "add"], summary: "create a user; prompts for the password",
             details: """
-                A role is for kvctl: viewer sees everything but records, operator runs the
-                cluster, admin may also delete and manage users. No role includes records:
-                a user who reads or writes them, by kvctl too, needs rights on tables.
+                Roles control administration: viewer reads cluster state, operator runs the cluster,
+                and admin may also delete data and manage users. No role gives access to records:
+                reading or writing them, even with kvctl, needs permissions (--allow).
                 """,
             positionals: [Positional(name: "NAME")],
             flags: [
                 role, allow, PasswordInput.flag,
-                .toggle("no-password", "it comes by certificate only"),
+                .toggle("no-password", "authenticate by certificate (mTLS) only"),
             ],
             examples: [
                 "user add anna --role operator --dir /tmp/rk",
@@ -43,11 +43,11 @@ extension Command {
             run: addUser),
         Command(
             path: ["user", "set"],
-            summary: "change what a user may do; it counts everywhere at once",
+            summary: "change a user's role or permissions, effective immediately",
             positionals: [userName],
             flags: [
-                role, allow, .option("deny", "PATTERN", "the rule with this pattern goes"),
-                .toggle("off", "it may do nothing until --on"), .toggle("on", "it may come again"),
+                role, allow, .option("deny", "PATTERN", "remove the rule with this pattern"),
+                .toggle("off", "disable the user"), .toggle("on", "enable the user"),
             ],
             examples: [
                 "user set anna --role admin --dir /tmp/rk",
@@ -55,28 +55,28 @@ extension Command {
             ],
             run: setUser),
         Command(
-            path: ["user", "password"], summary: "another password for a user",
+            path: ["user", "password"], summary: "change or rotate a user's password",
             details: """
-                The old one ends at once, unless --beside keeps it: give clients the new one, then end the old one with \
-                --end-old.
+                The old password stops working immediately. To rotate without downtime, use --beside,
+                give clients the new password, then use --end-old.
                 """,
             positionals: [userName],
             flags: [
-                PasswordInput.flag, .toggle("beside", "the newest one before stays good as well"),
-                .toggle("end-old", "only the newest stays good; asks for none"),
-                .toggle("none", "no password is good"),
+                PasswordInput.flag, .toggle("beside", "keep the previous password valid too"),
+                .toggle("end-old", "revoke all but the newest password"),
+                .toggle("none", "remove all passwords"),
             ],
             examples: [
                 "user password anna --dir /tmp/rk", "user password shop --beside --dir /tmp/rk",
             ],
             run: setPassword),
         Command(
-            path: ["user", "remove"], summary: "a user is gone, and out at once",
-            positionals: [userName], flags: [.toggle("yes", "do not ask")],
+            path: ["user", "remove"], summary: "remove a user and revoke access immediately",
+            positionals: [userName], flags: [.toggle("yes", "do not ask for confirmation")],
             examples: ["user remove anna --yes --dir /tmp/rk"], run: removeUser),
     ]
 
-    /// As the cluster keeps it: the password itself is said to nobody.
+    /// The salted hash that the cluster stores. The password itself is not sent.
     static func verifier(of password: Bytes) -> String {
         HexText.encode(Password.verifier(of: password))
     }
@@ -101,7 +101,7 @@ extension Command {
                 TableRights(text[text.index(after: place)...]) != nil
             else {
                 throw invocation.usage(
-                    "--allow takes PATTERN=RIGHTS, such as 'shop:*=read,write', not '\(text)'")
+                    "--allow takes PATTERN=PERMS, such as 'shop:*=read,write', not '\(text)'")
             }
             rules.append([
                 .string(String(text[..<place])), .string(String(text[text.index(after: place)...])),
@@ -117,14 +117,14 @@ extension Command {
         if let role = invocation.string("role") { change["role"] = .string(role) }
         let cluster = try Cluster(invocation)
         if !invocation.has("no-password") {
-            // Before somebody thinks of a password in vain.
+            // Fail before prompting for a password.
             guard
                 !(try cluster.call("user.list")["users"].elements.contains {
                     $0["name"].string == name
                 })
             else {
                 throw Failure(
-                    .refused, "there is a user \(name) already; see: kvctl user set --help")
+                    .refused, "user \(name) already exists; see: kvctl user set --help")
             }
             change["password"] = "only"
             change["secret"] = .string(
@@ -137,13 +137,13 @@ extension Command {
         var change: [String: JSONValue] = ["rules": try rules(invocation)]
         if let role = invocation.string("role") { change["role"] = .string(role) }
         guard !invocation.has("on") || !invocation.has("off") else {
-            throw invocation.usage("--on and --off go against each other")
+            throw invocation.usage("--on and --off cannot be used together")
         }
         if invocation.has("on") || invocation.has("off") {
             change["enabled"] = .bool(invocation.has("on"))
         }
         guard change.count > 1 || change["rules"] != [] else {
-            throw invocation.usage("nothing is to be changed")
+            throw invocation.usage("nothing to change: pass --role, --allow, --deny, --on or --off")
         }
         return try print(
             self.change(invocation.positionals[0], change, Cluster(invocation)), invocation)
@@ -153,7 +153,7 @@ extension Command {
         let name = invocation.positionals[0]
         let modes = ["beside", "end-old", "none"].filter { invocation.has($0) }
         guard modes.count < 2 else {
-            throw invocation.usage("--\(modes[0]) and --\(modes[1]) go against each other")
+            throw invocation.usage("--\(modes[0]) and --\(modes[1]) cannot be used together")
         }
         let cluster = try Cluster(invocation)
         var change: [String: JSONValue]
@@ -178,10 +178,12 @@ extension Command {
         let name = invocation.positionals[0]
         let cluster = try Cluster(invocation)
         if !invocation.has("yes") {
-            try confirm("user \(name) is gone and out at once", word: name)
+            try confirm("user \(name) will be removed and lose access immediately", word: name)
         }
         _ = try cluster.call("user.remove", ["name": .string(name)])
-        print(["name": .string(name), "removed": true], invocation) { _, _ in ["\(name) is gone"] }
+        print(["name": .string(name), "removed": true], invocation) { _, _ in
+            ["removed user \(name)"]
+        }
         return .ok
     }
 
@@ -197,7 +199,8 @@ enum UserReport {
     static func lines(_ users: [JSONValue], _ palette: Palette) -> [String] {
         guard !users.isEmpty else { return ["there are no users"] }
         var table = TextTable([
-            .text("USER"), .text("ROLE"), .text("STATE"), .number("PASSWORDS"), .text("RIGHTS"),
+            .text("USER"), .text("ROLE"), .text("STATE"), .number("PASSWORDS"),
+            .text("PERMISSIONS"),
         ])
         for user in users {
             let rules = user["rules"].elements.map { "\($0["pattern"].text)=\($0["rights"].text)" }

@@ -13,27 +13,27 @@ extension Command {
     static let whatIfCommands: [Command] = [
         Command(
             path: ["whatif"],
-            summary: "what would happen if a node died, the load doubled, and so on",
+            summary: "simulate a node failure, more load or another change",
             details: """
-                The controller's own rules decide about a copy of the cluster, in fast time. Nothing
-                changes. Shown are who waits and for how long, when all data is whole again, what may
-                fail next, each node before and after, and what would be decided. All that is asked
-                happens at once; with --until, --load and --data get there evenly by then.
-                Keep the answer with -o json, and compare it later with what came: --compare FILE.
+                Runs the controller's rules on a simulated copy of the cluster; nothing is changed.
+                Shows outages, the time until data is fully replicated, remaining risks, each node
+                before and after, and the controller's decisions. All changes apply at once; with
+                --until, --load and --data change linearly until then. Save the forecast with -o json
+                to check it against the real outcome later with --compare FILE.
                 """,
             flags: [
-                .option("lose", "NAME,...", "nodes, zones or controllers that die"),
-                .option("for", "TIME", "these come back after so long, with what they had"),
+                .option("lose", "NAME,...", "nodes, zones or controllers that fail"),
+                .option("for", "TIME", "with --lose: recover after this time, with data intact"),
                 .option("fill", "NAME,...", "nodes or zones whose disks fill up"),
                 .option("add", "N", "empty nodes that join"),
                 .option(
                     "load", "[TABLE=]TIMES", "requests: 2x, 0.5x, +30%; of one table or of all"),
-                .option("data", "[TABLE=]TIMES", "stored records, likewise"),
-                .option("set", "NAME=VALUE", "a setting, as of kvctl config set"),
+                .option("data", "[TABLE=]TIMES", "data size, in the same form as --load"),
+                .option("set", "NAME=VALUE", "change a setting, as with kvctl config set"),
                 .option("until", "TIME", "look ahead until then: march, 2027-03-01, tomorrow, 90d"),
                 .option(
                     "plan", "FILE", "write a plan of what can be done now, for: kvctl apply FILE"),
-                .option("compare", "FILE", "compare a kept answer with what has happened since"),
+                .option("compare", "FILE", "compare a saved forecast with what has happened since"),
             ],
             examples: [
                 "whatif --lose node-3 --dir /tmp/rk",
@@ -52,7 +52,8 @@ extension Command {
                 $0.name != "compare" && invocation.has($0.name)
             }) {
                 throw invocation.usage(
-                    "the question is in \(file): --\(other.name) asks another one")
+                    "--\(other.name) cannot be used with --compare: the scenario comes from \(file)"
+                )
             }
             return try compare(file, invocation)
         }
@@ -95,18 +96,18 @@ extension Command {
         if let until = try invocation.futureTime("until") {
             let seconds = UInt64(clamping: Int(until / 1_000) - time(nil))
             guard seconds <= Forecaster.secondsMax else {
-                throw invocation.usage("--until reaches five years ahead at most")
+                throw invocation.usage("--until must be at most five years ahead")
             }
             question.seconds = max(1, seconds)
         }
         if let away = try invocation.seconds("for") {
-            guard invocation.has("lose") else { throw invocation.usage("--for is for --lose") }
+            guard invocation.has("lose") else { throw invocation.usage("--for requires --lose") }
             question.away = max(1, UInt64(away))
         }
         let isAsked = !list("lose", invocation).isEmpty || !list("fill", invocation).isEmpty
         guard isAsked || !question.isEmpty || question.seconds != nil else {
             throw invocation.usage(
-                "what if what? Say it with --lose, --fill, --add, --load, --data or --set")
+                "no scenario given: pass --lose, --fill, --add, --load, --data or --set")
         }
         return question
     }
@@ -215,7 +216,7 @@ extension Command {
         throw Failure(
             .refused,
             refusals.isEmpty
-                ? "there is nothing to be done about it now, so there is no plan"
+                ? "the forecast recommends no action now, so there is no plan"
                 : "there is no plan: " + refusals.joined(separator: "; "))
     }
 

@@ -6,23 +6,24 @@ import OperatorClient
 extension Command {
     static let whoCommands: [Command] = [
         Command(
-            path: ["who"], summary: "who takes up the cluster's time: tables and clients",
+            path: ["who"], summary: "show the busiest tables and clients, p99 latency and errors",
             details: """
-                Figures of the last minute or two, the busiest first. TIME is the share of the time that all
-                routers, or all nodes, worked for requests: an estimate by requests, records and bytes. Errors are failures of
-                the cluster, not wrong commands. The last line, if any, shows those of the last day.
+                Covers the last one to two minutes. TIME is the share of all request processing time
+                on routers or nodes, estimated from requests, records and bytes. Errors count cluster
+                failures, not invalid commands. A final line sums up the last day's slow requests and
+                errors, if there were any.
                 """,
             flags: [.option("limit", "N", "tables and clients shown; default: 10 of each")],
             examples: ["who --dir /tmp/rk", "who --limit 50 --dir /tmp/rk -o json"], run: who),
         Command(
-            path: ["slow"], summary: "requests that took long, and where their time went",
+            path: ["slow"], summary: "show the slow request log, with a latency breakdown",
             details: """
-                The last 128 of each router that took longer than slow.request, newest last. If a request
-                was tried more than once: every node that had it, and what it waited for.
+                Each router keeps its last 128 requests that exceeded slow.request; the newest is
+                shown last. A retried request lists each node tried and the reason for each wait.
                 """,
             flags: [
-                .option("limit", "N", "how many, the newest; default: 20"), sinceFlag,
-                .option("table", "NAME", "only of this table"),
+                .option("limit", "N", "maximum number of requests; default: 20"), sinceFlag,
+                .option("table", "NAME", "only requests to this table"),
             ],
             examples: ["slow --dir /tmp/rk", "slow --table orders --since 10m --dir /tmp/rk"],
             run: slow),
@@ -80,7 +81,7 @@ extension Command {
         let (pages, silent) = DaemonPage.read(
             path, of: daemons, identity: cluster.controllers.identity,
             timeout: min(cluster.timeout, 2))
-        for daemon in silent { Terminal.say("without \(daemon.name): \(daemon.reason)") }
+        for daemon in silent { Terminal.say("skipped \(daemon.name): \(daemon.reason)") }
         guard daemons.isEmpty || !pages.isEmpty else {
             throw Failure(.unreachable, "none of the \(kinds.joined(separator: " and ")) answers")
         }
@@ -91,26 +92,26 @@ extension Command {
 extension WhoReport {
     func lines(_ palette: Palette) -> [String] {
         guard !tables.isEmpty || answers?.errors ?? 0 > 0 else {
-            return ["nobody has asked for anything in the last minute"] + troubleLines
+            return ["no requests in the last minute"] + troubleLines
         }
         let figures: [TextTable.Column] = [
             .number("OPS/S"), .number("RECORDS/S"), .number("IN/S"), .number("OUT/S"),
         ]
         var tableLines = TextTable(
-            [.text("TABLE"), .number("TIME OF ROUTERS"), .number("OF NODES")] + figures)
+            [.text("TABLE"), .number("ROUTER TIME"), .number("NODE TIME")] + figures)
         for line in tables.prefix(limit) {
             tableLines.add(
                 line.name + [Self.percent(line.routers), Self.percent(line.nodes)]
                     + Self.figures(line))
         }
         var clientLines = TextTable(
-            [.text("CLIENT"), .text("USER"), .text("ADDRESS"), .number("TIME OF ROUTERS")] + figures
+            [.text("CLIENT"), .text("USER"), .text("ADDRESS"), .number("ROUTER TIME")] + figures
         )
         for line in clients.prefix(limit) {
             let name = line.name.map { $0.isEmpty ? "-" : $0 }
             clientLines.add(name + [Self.percent(line.routers)] + Self.figures(line))
         }
-        return ["of the last \(Quantity.duration(seconds: seconds))", answerLine]
+        return ["over the last \(Quantity.duration(seconds: seconds))", answerLine]
             + tableLines.lines(palette)
             + [""] + clientLines.lines(palette) + troubleLines
     }
@@ -120,7 +121,7 @@ extension WhoReport {
         guard let answers else { return parts[0] }
         if let time = answers.slowestPercentMs {
             let text = time < 10 ? "\(Quantity.decimal(time)) ms" : Quantity.milliseconds(Int(time))
-            parts.append("slowest 1 % from about \(text)")
+            parts.append("p99 about \(text)")
         }
         let commands = Quantity.of(Int(answers.commands), "command")
         parts.append(
@@ -128,7 +129,7 @@ extension WhoReport {
                 ? "\(Quantity.of(Int(answers.errors), "error")) in \(commands)" : "no errors")
         let without = answers.without.joined(separator: ", ")
         return parts.joined(separator: ", ")
-            + (without.isEmpty ? "" : " (times and errors without \(without): an older version)")
+            + (without.isEmpty ? "" : " (latency and errors exclude \(without): older version)")
     }
 
     private var troubleLines: [String] {
@@ -156,7 +157,7 @@ extension WhoReport {
 /// Slow requests as lines of text.
 enum SlowReport {
     static func lines(_ requests: [JSONValue]) -> [String] {
-        guard !requests.isEmpty else { return ["nothing took long"] }
+        guard !requests.isEmpty else { return ["no slow requests"] }
         var lines: [String] = []
         var day = ""
         for request in requests {
@@ -187,7 +188,7 @@ enum SlowReport {
         }
         let stays = tried.map { stay in
             "\(Quantity.milliseconds(stay["took_ms"].int)) "
-                + (stay["node"].string.map { "at \($0)" } ?? "without a node to ask")
+                + (stay["node"].string.map { "at \($0)" } ?? "waiting for an available node")
                 + (stay["reason"].string.map { " (\($0))" } ?? "")
         }
         return "\n          " + stays.joined(separator: ", then ")

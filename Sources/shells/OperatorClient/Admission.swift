@@ -48,7 +48,7 @@ extension ControllerConnection {
         let peer = try ToolGreeting.exchange(socket, &received, as: .joiner, deadline: deadline)
         guard peer.role == .controller else {
             throw ClientError(
-                .answered(.invalidRequest), "\(address) is no controller but a \(peer.role)")
+                .answered(.invalidRequest), "\(address) is a \(peer.role), not a controller")
         }
         var writer = ByteWriter()
         Frame.append(.admission, to: &writer) { request.encode(into: &$0) }

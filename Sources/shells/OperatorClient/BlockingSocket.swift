@@ -101,7 +101,8 @@ final class BlockingSocket {
             throw ClientError(
                 .unreachable,
                 session.isEstablished
-                    ? "connection to \(address) broke" : "\(address) closed it in the TLS handshake"
+                    ? "connection to \(address) broke"
+                    : "\(address) closed the connection during the TLS handshake"
             )
         }
         let piece = UnsafeMutableRawBufferPointer.allocate(byteCount: 64 << 10, alignment: 1)
@@ -124,7 +125,7 @@ final class BlockingSocket {
     private func refused(_ error: DatabaseError) -> ClientError {
         ClientError(
             error.code == .malformed ? .malformed : .answered(error.code),
-            "no TLS with \(address): \(error.message)")
+            "TLS with \(address) failed: \(error.message)")
     }
 
     // MARK: Bytes as they are

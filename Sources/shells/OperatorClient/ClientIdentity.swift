@@ -68,8 +68,8 @@ public struct ClientIdentity: Sendable {
     ) -> String {
         if let own = content.chain.first, own.identity != nil {
             return now < own.validity.lowerBound
-                ? "the certificate in \(place) is not valid yet: look at the clock of this machine"
-                : "the certificate in \(place) has ended: kvctl login makes a new one"
+                ? "the certificate in \(place) is not valid yet: check the clock of this machine"
+                : "the certificate in \(place) has expired: run kvctl login for a new one"
         }
         if !content.chain.isEmpty {
             return
@@ -78,11 +78,11 @@ public struct ClientIdentity: Sendable {
         guard content.seal != nil else {
             return
                 "\(place) has no certificate: kvctl login makes one, and each controller has one in DATA/security; "
-                + "with an authority of your own, put key.pem and certificate.pem there"
+                + "with an external CA, put key.pem and certificate.pem there"
         }
         return content.state?.signing == nil
-            ? "\(place) has a seal, but no file state that names an authority: copy it from DATA/security of any node"
-            : "the seal in \(place) is not that of the cluster's present authority"
+            ? "\(place) has a CA root secret, but no 'state' file that names a CA: copy it from DATA/security of any node"
+            : "the CA root secret in \(place) does not match the cluster's current CA"
     }
 
     private static func failure(_ error: DatabaseError) -> ClientError {

@@ -52,7 +52,9 @@ public struct DaemonPage: Sendable {
                     deadline: Deadline(seconds: timeout))
                 guard page.status == 200 else { return (nil, page.body) }
                 let json = JSONValue(parsing: Array(page.body.utf8))
-                return (json.map { DaemonPage(name: daemon.name, page: $0) }, "it answers no JSON")
+                return (
+                    json.map { DaemonPage(name: daemon.name, page: $0) }, "its response is not JSON"
+                )
             } catch {
                 return (nil, error.message)
             }

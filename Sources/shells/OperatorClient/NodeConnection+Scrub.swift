@@ -15,7 +15,7 @@ extension NodeConnection {
         let peer = try ToolGreeting.exchange(socket, &received, deadline: deadline)
         guard peer.role == .node else {
             throw ClientError(
-                .answered(.invalidRequest), "\(address) is no node but a \(peer.role)")
+                .answered(.invalidRequest), "\(address) is a \(peer.role), not a node")
         }
         var writer = ByteWriter()
         Frame.append(.scrubRequest, to: &writer) {
@@ -33,7 +33,8 @@ extension NodeConnection {
                     }
                 }
             } catch {
-                throw ClientError(.malformed, "the scrubs of \(address): \(error.message)")
+                throw ClientError(
+                    .malformed, "invalid scrub report from \(address): \(error.message)")
             }
         }
     }

@@ -15,7 +15,7 @@ public enum NodeConnection {
         let peer = try ToolGreeting.exchange(socket, &received, deadline: deadline)
         guard peer.role == .node else {
             throw ClientError(
-                .answered(.invalidRequest), "\(address) is no node but a \(peer.role)")
+                .answered(.invalidRequest), "\(address) is a \(peer.role), not a node")
         }
         var writer = ByteWriter()
         Frame.append(.holdingsRequest, to: &writer) { _ in }
@@ -39,7 +39,8 @@ public enum NodeConnection {
                         })
                 }
             } catch {
-                throw ClientError(.malformed, "holdings of \(address): \(error.message)")
+                throw ClientError(
+                    .malformed, "invalid replica list from \(address): \(error.message)")
             }
         }
     }

@@ -25,7 +25,8 @@ public enum ToolGreeting {
                 try Hello(from: &reader, levels: levels)
             }
         } catch {
-            throw ClientError(.malformed, "hello of \(socket.address): \(error.message)")
+            throw ClientError(
+                .malformed, "invalid handshake from \(socket.address): \(error.message)")
         }
         if let certificate = socket.peerCertificate,
             certificate.identity.map({ hello.isProven(by: $0) }) != true
@@ -33,7 +34,7 @@ public enum ToolGreeting {
             throw ClientError(
                 .answered(.unauthenticated),
                 "\(socket.address) calls itself \(hello.role) \(hello.name), and its certificate is that of "
-                    + (certificate.identity.map { "\($0)" } ?? "nobody"))
+                    + (certificate.identity.map { "\($0)" } ?? "an unknown identity"))
         }
         return hello
     }
@@ -89,7 +90,7 @@ public enum ToolGreeting {
             (try reader.readUInt8(), try reader.readString())
         }
         guard let (code, message) = decoded else {
-            return ClientError(.unreachable, "\(address) said goodbye")
+            return ClientError(.unreachable, "\(address) closed the connection")
         }
         return ClientError(
             .answered(ErrorCode(rawValue: code) ?? .unavailable), "\(address): \(message)")

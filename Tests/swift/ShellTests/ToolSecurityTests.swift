@@ -184,7 +184,7 @@ private final class Controller: RPCConnectionDelegate {
         try write(Identity(.user, "anna"), ended: true)
         #expect {
             try ClientIdentity(directory: directory.path)
-        } throws: { "\($0)".contains("has ended") }
+        } throws: { "\($0)".contains("has expired") }
         try write(Identity(.controller, "c1"), ended: true, seal: Bytes(repeating: 1, count: 32))
         let identity = try ClientIdentity(directory: directory.path)
         try withController { address in

@@ -81,7 +81,8 @@ final class ConsolePages: Sendable {
                 guard !isTaken else { return }
                 reply.send(
                     .failure(
-                        DatabaseError(.overloaded, "the controller has too much to do"), status: 503
+                        DatabaseError(.overloaded, "the controller is overloaded; try again"),
+                        status: 503
                     ))
             }
         }

@@ -31,7 +31,7 @@ final class ConsoleJobs {
     ) throws(DatabaseError) {
         guard waiting < Self.waitingMax else {
             throw DatabaseError(
-                .overloaded, "\(waiting) questions of the console wait already; \(instead)")
+                .overloaded, "\(waiting) requests are already queued; \(instead)")
         }
         waiting += 1
         jobs.run(name, body) { [unowned self] in
@@ -104,18 +104,21 @@ extension ControllerServer {
     func forecast(_ call: AdminCall) throws(DatabaseError) {
         let request: ForecastRequest
         do { request = try AdminJSON.decode(call.body) } catch {
-            throw DatabaseError(.invalidRequest, "this is no question: \(error)")
+            throw DatabaseError(.invalidRequest, "invalid forecast request: \(error)")
         }
         let asked = request.arguments
         try asked.question.check()
         guard
             !asked.question.isEmpty || asked.question.seconds != nil || !asked.lose.isEmpty
                 || !asked.fill.isEmpty
-        else { throw DatabaseError(.invalidRequest, "what if what?") }
+        else {
+            throw DatabaseError(
+                .invalidRequest, "no scenario given: specify a failure or a change to simulate")
+        }
         let (copy, census) = try clusterCopy()
         let (order, deadline) = (ForecastOrder(asked, census), loop.now + ForecastProcess.patience)
         let (wish, page) = (ForecastWish(), call.arguments.page)
-        // Whoever has mistyped does not wait for the answer to that.
+        // A new request from the same page cancels its previous one.
         page.flatMap { desk.wishes[$0] }?.isWithdrawn.store(true, ordering: .relaxed)
         try desk.forecasts.run("forecast") { () throws(DatabaseError) -> Bytes in
             try ForecastProcess.answer(order, for: wish, until: deadline, about: copy)

@@ -57,9 +57,10 @@ final class ConsoleDesk {
     let runbooks: ConsoleJobs
 
     init(_ loop: EventLoop) {
-        inquiries = ConsoleJobs(loop, instead: "kvctl who and kvctl slow ask by themselves")
-        forecasts = ConsoleJobs(loop, instead: "kvctl whatif makes its own")
-        heat = ConsoleJobs(loop, instead: "pictures of the load need not wait")
+        inquiries = ConsoleJobs(
+            loop, instead: "kvctl who and kvctl slow query the daemons directly")
+        forecasts = ConsoleJobs(loop, instead: "kvctl whatif runs the simulation locally")
+        heat = ConsoleJobs(loop, instead: "retry, or choose a measure other than slow requests")
         runbooks = ConsoleJobs(loop, instead: "the pages are at /runbooks/")
     }
 }
@@ -100,7 +101,7 @@ extension ControllerServer {
         pages.console.publish(standbyPicture())
         for call in desk.calls.values
         where !isActing || loop.now - call.askedAt > ConsoleDesk.patience {
-            let reason = isActing ? "did not answer in time" : "stopped acting meanwhile"
+            let reason = isActing ? "did not answer in time" : "became a standby during the request"
             call.adminFailure(0, DatabaseError(.unknownOutcome, "the controller \(reason)"))
         }
     }
@@ -161,7 +162,7 @@ extension ControllerServer {
         let (asked, reply) = (request.request, request.reply)
         guard let login: ConsoleLogin = try? AdminJSON.decode(asked.body) else {
             return reply.send(
-                .failure(DatabaseError(.invalidRequest, "not a request of the console")))
+                .failure(DatabaseError(.invalidRequest, "invalid login request")))
         }
         if login.end == true {
             if let holder = ticketHolder(asked, of: cluster) {
@@ -232,7 +233,7 @@ extension ControllerServer {
     private func obstacle(to request: AdminHTTP.AdminRequest) -> String? {
         guard !request.isSecure, request.client?.isLoopback != true else { return nil }
         return
-            "passwords are taken over TLS only: set admin.tls of the controllers, or come through a "
+            "passwords are accepted over TLS only: set admin.tls on the controllers, or connect through a "
             + "tunnel to this machine"
     }
 }

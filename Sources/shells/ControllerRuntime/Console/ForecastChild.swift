@@ -72,7 +72,7 @@ enum ForecastChild {
 
     private static func forecast(_ json: Bytes, _ bytes: Bytes) throws(DatabaseError) -> Forecast {
         guard let order: ForecastOrder = try? AdminJSON.decode(json) else {
-            throw DatabaseError(.malformed, "this is no order of a forecast")
+            throw DatabaseError(.malformed, "invalid forecast request")
         }
         let copy = try ClusterCopy(bytes)
         var question = order.asked.question
@@ -112,7 +112,7 @@ enum ForecastChild {
             let got = read(STDIN_FILENO, &buffer, wanted)
             if got < 0, errno == EINTR { continue }
             guard got > 0 else {
-                throw DatabaseError(.malformed, "the order of a forecast ends early")
+                throw DatabaseError(.malformed, "the forecast request is truncated")
             }
             bytes += buffer[..<got]
         }

@@ -64,7 +64,8 @@ enum ForecastProcess {
 
     private static func check(_ wish: ForecastWish, _ deadline: Instant) throws(DatabaseError) {
         if wish.isWithdrawn.load(ordering: .relaxed) {
-            throw DatabaseError(.refused, "the same page has asked another question since")
+            throw DatabaseError(
+                .refused, "the forecast was superseded by a newer request from the same page")
         }
         guard EventLoop.monotonicNow() < deadline else {
             throw failure("it was not ready after \(patience.count / 1_000_000_000) s")
@@ -74,7 +75,7 @@ enum ForecastProcess {
     private static func failure(_ reason: String) -> DatabaseError {
         DatabaseError(
             .unavailable,
-            "there is no forecast: \(reason). The cluster is not affected; kvctl whatif makes one on your machine"
+            "the forecast failed: \(reason). The cluster is not affected; kvctl whatif makes one on your machine"
         )
     }
 

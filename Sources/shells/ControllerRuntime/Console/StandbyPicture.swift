@@ -21,12 +21,12 @@ struct StandbyPicture: Sendable {
         }
         var page: PlainPage
         if let acting {
-            page = PlainPage("\(name) knows no address of the console")
+            page = PlainPage("\(name) does not know the console's address")
             page.paragraph(
-                .text(acting.name), " acts, and has reported no admin address. It needs ",
+                .text(acting.name), " is active, but has reported no admin address. It needs ",
                 .code("listen.admin"), " in its settings.")
         } else {
-            page = PlainPage("\(name) knows no acting controller")
+            page = PlainPage("\(name) knows no active controller")
             page.paragraph("It has known none \(PlainPage.since(actingKnownAt)).")
             if let reason { page.paragraph(.text(reason + ".")) }
             page.addAdvice(node: nil, controllers: controllers.map(\.rpc), runbooks: "../runbooks/")

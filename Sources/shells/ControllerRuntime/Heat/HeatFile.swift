@@ -50,7 +50,7 @@ struct HeatFile: Sendable {
             let magic = try reader.readUInt64()
             guard magic == Self.magic else {
                 throw FormVersion.newer(path, magic: magic, known: Self.magic)
-                    ?? DatabaseError(.malformed, "it is something else")
+                    ?? DatabaseError(.malformed, "it is not a load history file")
             }
             guard try reader.readUInt64() == cluster else { return [] }
             return try [HeatRecord](from: &reader)

@@ -151,7 +151,8 @@ final class HeatKeeper {
             } _: { [weak self] result in
                 guard let self, case .failure(let error) = result else { return }
                 log.warning(
-                    "goes on without its history of load", [LogField("reason", error.message)])
+                    "cannot read the load history; continuing without it",
+                    [LogField("reason", error.message)])
                 // No thread or no descriptor was left for it, perhaps: that passes.
                 if error.fault != .damaged, error.fault != .newer {
                     readsAt = loop.now + Self.readInterval
@@ -168,7 +169,7 @@ final class HeatKeeper {
     }
 
     private func cannotWrite(_ error: DatabaseError) {
-        log.warning("the history of load is not on disk", [LogField("reason", error.message)])
+        log.warning("cannot save the load history", [LogField("reason", error.message)])
     }
 
     // MARK: Use
@@ -211,7 +212,8 @@ final class HeatKeeper {
         guard waiting < Self.waitingMax else {
             return completion(
                 .failure(
-                    DatabaseError(.overloaded, "too many ask for the history of load; repeat")))
+                    DatabaseError(
+                        .overloaded, "too many concurrent load history requests; try again")))
         }
         waiting += 1
         jobs.run("heat") { [history] in

@@ -49,7 +49,7 @@ final class PasswordDesk {
         let there = waiting[network] ?? 0
         let totalMax = Self.waitingMax + (there == 0 ? Self.waitingReserve : 0)
         guard there < Self.waitingThereMax, waiting.values.reduce(0, +) < totalMax else {
-            throw DatabaseError(.overloaded, "too many log in at once; repeat in a moment")
+            throw DatabaseError(.overloaded, "too many concurrent logins; try again shortly")
         }
         waiting[network] = there + 1
         return min(brake.wait(for: user, from: address, now: now), Self.delayMax)
@@ -78,13 +78,13 @@ extension ControllerServer {
             guard signing == 0 || signer != nil else {
                 throw DatabaseError(
                     .unavailable,
-                    "\(settings.core.name) has no seal yet, and cannot sign; see: kvctl security status"
+                    "\(settings.core.name) lacks the CA root secret and cannot issue certificates yet; see: kvctl security status"
                 )
             }
             guard let publicKey = SigningRequest.publicKey(request.signingRequest) else {
                 throw DatabaseError(
                     .invalidRequest,
-                    "the request for a certificate is not signed by its own key, of the curve P-256"
+                    "the certificate signing request must be signed by its own P-256 key"
                 )
             }
             let hosts = request.hosts.filter(Signer.isHost).prefix(Self.hostsMax)
@@ -237,7 +237,7 @@ extension ControllerServer {
     ) throws(DatabaseError) -> Admission {
         guard let signer = signers[grant.authority] else {
             throw DatabaseError(
-                .unavailable, "\(settings.core.name) cannot sign for authority \(grant.authority)")
+                .unavailable, "\(settings.core.name) cannot sign for CA \(grant.authority)")
         }
         func serial() -> UInt64 {
             CertificateSerial.make(at: grant.issuedAt, drawn: SecureRandom.number())

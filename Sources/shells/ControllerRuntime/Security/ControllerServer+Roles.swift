@@ -1,4 +1,4 @@
-// Which verbs somebody may use.
+// Authorization of admin calls by role.
 
 import ControllerCore
 import KVBase
@@ -8,7 +8,7 @@ import ShardCore
 import Trust
 
 extension ControllerServer {
-    /// Nil: none. Who has proven nothing comes here only where nothing has to be proven, and may what it always might.
+    /// Nil: no role. Unauthenticated callers get here only if authentication is optional, and have full access.
     func role(of speaker: Speaker) -> OperatorRole? {
         switch speaker {
         case .nobody: return .admin
@@ -35,7 +35,7 @@ extension ControllerServer {
                 + "permission on \(source) or the role admin; choose another name, or ask an admin")
     }
 
-    /// Why whoever speaks may not use the verb, and what it takes; nil when it may.
+    /// The error for a caller without the required role; nil if the call is allowed.
     func refusal(of verb: AdminVerb, to speaker: Speaker) -> DatabaseError? {
         let role = role(of: speaker)
         if let role, role >= verb.role { return nil }
@@ -45,7 +45,7 @@ extension ControllerServer {
         let name = identity.name
         guard let user = keyring.state.user(named: name), user.isEnabled else {
             return DatabaseError(
-                .unauthenticated, "there is no user \(name), or it is off")
+                .unauthenticated, "there is no user \(name), or it is disabled")
         }
         return DatabaseError(
             .refused,

@@ -117,7 +117,8 @@ extension ControllerServer {
             look.revision = record.modRevision
         } catch {
             // Whoever comes to act ends with it.
-            log.error("cannot read the cluster's security", [LogField("reason", error.message)])
+            log.error(
+                "cannot read the cluster's security state", [LogField("reason", error.message)])
         }
     }
 
@@ -127,7 +128,7 @@ extension ControllerServer {
             !copy.range(prefix: Security.nodePrefix).isEmpty
         else { return }
         log.warning(
-            "this cluster was founded without security.mode = require, and takes connections without proof: see "
+            "this cluster was created without security.mode = require, and accepts unauthenticated connections: see "
                 + "kvctl security status")
         keyring.learn(SecurityState(number: 2))
     }

@@ -40,7 +40,7 @@ final class SealCourier: ConnectionSecurity {
             certificate.identity == Identity(.controller, hello.name)
         else {
             return DatabaseError(
-                .unauthenticated, "\(hello.name) does not prove that it is a controller")
+                .unauthenticated, "\(hello.name) did not present a controller certificate")
         }
         return nil
     }
@@ -97,7 +97,7 @@ extension ControllerServer {
 
     private func keep(_ seal: Bytes) {
         do throws(DatabaseError) { try keyring.keep(seal: seal) } catch {
-            log.warning("cannot keep the seal", [LogField("reason", error.message)])
+            log.warning("cannot store the CA root secret", [LogField("reason", error.message)])
         }
     }
 
@@ -105,7 +105,10 @@ extension ControllerServer {
     func keepSeal(_ call: AdminCall) throws(DatabaseError) {
         guard case .member(let identity) = call.caller.speaker,
             identity.kind == .controller
-        else { throw DatabaseError(.refused, "only a controller may do that, by its certificate") }
+        else {
+            throw DatabaseError(
+                .refused, "only a controller, authenticated by mTLS, may call security.keep")
+        }
         let offered = try HexText.decode(try required(call.arguments.secret, "secret"))
         let own = keyring.seal ?? []
         let seal = Seal.joined(own, with: offered, for: keyring.state.authorities)

@@ -26,16 +26,16 @@ extension ControllerServer {
         var question = try heatQuestion(call)
         if question.by == HeatQuestion.slow { return try showSlowHeat(question, call) }
         if let node = question.node {
-            question.notes.append("Only what \(node) served. That is known of the last day.")
+            question.notes.append("Only load on \(node). Per-node history covers the last day.")
         }
         guard let client = question.client else { return showLoad(question, call) }
         guard question.node == nil else {
             throw DatabaseError(
                 .invalidRequest,
-                "load is kept by node and by client, not by both: ask for one of them")
+                "load can be filtered by node or by client, not by both")
         }
         question.frame.part = .client(client)
-        question.notes.append("Only what \(client) asked for. That is known of the last day.")
+        question.notes.append("Only load from \(client). Per-client history covers the last day.")
         ifKnown(client: client, call) { [unowned self, question] in showLoad(question, call) }
     }
 
@@ -49,8 +49,8 @@ extension ControllerServer {
                 guard try result.get() else {
                     throw DatabaseError(
                         .refused,
-                        "no load of a client \(client) is known: the history has the "
-                            + "\(HeatPart.Kind.clients.countMax) busiest of each minute of the last day, "
+                        "no load is recorded for client \(client): the history has the "
+                            + "\(HeatPart.Kind.clients.countMax) busiest clients of each minute of the last day, "
                             + "by name or else by user, and may lack the last 20 seconds"
                             + (silence.map { ". \($0)" } ?? ""))
                 }
@@ -116,7 +116,7 @@ extension ControllerServer {
             let requests = Self.slowRequests(pages, tables, &question)
             if let first = silent.first {
                 let more = silent.count > 1 ? " and \(silent.count - 1) more" : ""
-                question.silence = "Without \(first.name)\(more): \(first.reason)."
+                question.silence = "Skipped \(first.name)\(more): \(first.reason)."
             }
             return (
                 HeatMap(requests, shards: shards, question.frame), question,
@@ -160,14 +160,14 @@ extension ControllerServer {
             requests.append(HeatMap.SlowRequest(minute: minute, table: tables[name], key: key))
         }
         if let node = question.node {
-            question.notes.append("Only those that \(node) had longest.")
+            question.notes.append("Only requests that waited longest at \(node).")
         }
-        if let client = question.client { question.notes.append("Only those of \(client).") }
+        if let client = question.client { question.notes.append("Only requests from \(client).") }
         let isLacking =
             SlowRequests.keptSince(routers).map { $0 / 60_000 >= question.frame.from } ?? false
         question.notes.append(
             "Each router keeps its last \(SlowRequests.keptMax) slow requests while it runs"
-                + (isLacking ? ": earlier ones of this time are missing." : "."))
+                + (isLacking ? ": earlier ones in this period are missing." : "."))
         return requests
     }
 

@@ -29,11 +29,11 @@ extension ControllerServer {
 
     func acceptProof(_ call: AdminCall) throws(DatabaseError) {
         let controller = try acting()
-        // Before a seal is drawn for it.
+        // Checked before a CA root secret is generated.
         guard controller.level >= .third || controller.rise.isFounding else {
             throw DatabaseError(
                 .refused,
-                "certificates need level 3 of the cluster, in force is \(controller.level.rawValue): see "
+                "certificates need format version 3, but the cluster is at \(controller.level.rawValue): see "
                     + "kvctl upgrade status")
         }
         guard controller.security.state.signing == nil else { return submit(.accept(nil), call) }
@@ -47,7 +47,7 @@ extension ControllerServer {
         }
         guard try acting().security.state.mode != .open else {
             throw DatabaseError(
-                .refused, "nobody has a certificate before: kvctl security accept")
+                .refused, "certificates are not enabled; run kvctl security accept")
         }
         try showSecurity(call)
     }
@@ -72,7 +72,7 @@ extension ControllerServer {
     private var hasNoSeal: DatabaseError {
         DatabaseError(
             .refused,
-            "\(settings.core.name) has not the seal: start the controller that has it, or if none has it any more: "
+            "\(settings.core.name) lacks the CA root secret: start a controller that has it or, if it is lost, run "
                 + "kvctl certs rotate --new-seal")
     }
 
@@ -89,18 +89,19 @@ extension ControllerServer {
         let arguments = call.arguments
         let seconds = try required(arguments.seconds, "seconds")
         guard seconds >= 1, seconds <= 30 * 86_400 else {
-            throw DatabaseError(.invalidRequest, "a join token is good for a time from 1s to 30d")
+            throw DatabaseError(.invalidRequest, "a join token's lifetime must be from 1s to 30d")
         }
         if let name = arguments.name, !Identity.isValidName(name) {
-            throw DatabaseError(.invalidRequest, "'\(name)' is no name of a daemon")
+            throw DatabaseError(.invalidRequest, "'\(name)' is not a valid daemon name")
         }
         let kind = try kind(arguments)
         guard kind != .user else {
-            throw DatabaseError(.invalidRequest, "users come by password: kvctl login")
+            throw DatabaseError(
+                .invalidRequest, "join tokens are for daemons; users run kvctl login")
         }
         let hash = try HexText.decode(try required(arguments.secret, "secret"))
         guard hash.count == SHA256.byteCount else {
-            throw DatabaseError(.invalidRequest, "secret is the SHA-256 of the token's secret")
+            throw DatabaseError(.invalidRequest, "secret must be the SHA-256 of the token's secret")
         }
         let controller = try acting()
         guard
@@ -108,7 +109,8 @@ extension ControllerServer {
                 || controller.securityInForce.mode == .open
         else {
             throw DatabaseError(
-                .unavailable, "the cluster is new, and gives tokens in some seconds: try again")
+                .unavailable, "the cluster is still initializing its CA: try again in a few seconds"
+            )
         }
         let now = EventLoop.wallClockNanoseconds() / 1_000_000
         submit(
@@ -125,7 +127,7 @@ extension ControllerServer {
     func revokeCertificates(_ call: AdminCall) throws(DatabaseError) {
         let name = try required(call.arguments.name, "name")
         guard Identity.isValidName(name) else {
-            throw DatabaseError(.invalidRequest, "'\(name)' is no name that a certificate has")
+            throw DatabaseError(.invalidRequest, "'\(name)' is not a valid daemon or user name")
         }
         submit(.revoke(Identity(try kind(call.arguments), name)), call)
     }
@@ -133,9 +135,9 @@ extension ControllerServer {
     /// Another authority takes over; with `to` = `new-seal` one that follows from a new secret.
     func rotateAuthority(_ call: AdminCall) throws(DatabaseError) {
         let security = try acting().security
-        // Whoever could sign for them would have brought the seal.
+        // A controller that had their root secret would have shared it by now.
         let lost = Set(security.state.authorities.map(\.number).filter { signers[$0] == nil })
-        // Before a secret is drawn for it.
+        // Checked before a new secret is generated.
         if let objection = security.objectionToExchange(lost: lost) { throw objection }
         if call.arguments.to == "new-seal" {
             try keyring.keep(seal: (keyring.seal ?? []) + Seal.draw())
@@ -173,7 +175,7 @@ extension ControllerServer {
             guard pair.count == 2, let rights = pair[1].isEmpty ? [] : TableRights(pair[1]) else {
                 throw DatabaseError(
                     .invalidRequest,
-                    "rights are a list of read, write, create and drop, or all, not '\(pair.last ?? "")'"
+                    "permissions must be a list of read, write, create and drop, or all, not '\(pair.last ?? "")'"
                 )
             }
             let text = Bytes(pair[0].utf8)
@@ -206,7 +208,8 @@ extension ControllerServer {
             try HexText.decode(text)
         }
         if let verifier, !Password.isVerifier(verifier) {
-            throw DatabaseError(.invalidRequest, "secret is no verifier of a password")
+            throw DatabaseError(
+                .invalidRequest, "secret is not a valid password verifier (salted hash)")
         }
         switch (arguments.password, verifier) {
         case (nil, nil): return .kept
@@ -217,7 +220,8 @@ extension ControllerServer {
         default:
             throw DatabaseError(
                 .invalidRequest,
-                "password is only or beside, with a secret, or newest or none, without")
+                "password must be 'only' or 'beside' with a secret, or 'newest' or 'none' without one"
+            )
         }
     }
 

@@ -28,7 +28,9 @@ struct AuditedCommands {
                         proven: Nullable(entry.proven), address: entry.address, verb: entry.verb,
                         arguments: arguments,
                         outcome: "unknown",
-                        text: "no answer was noted: the controller changed or lost its store"))
+                        text:
+                            "no result was recorded: the controller failed over or lost its metadata store"
+                    ))
             case .answered(let request, let isDone, let text):
                 guard let place = all.lastIndex(where: { $0.number <= request }),
                     all[place].number == request

@@ -101,7 +101,7 @@ struct StepView: Encodable, Sendable {
         case .endMaintenance: isCalledFor = true
         // The node need never have had one.
         case .replaceReplica where standing == .done && isFound && !isCalledFor:
-            standing = .needless("what is found now is not about that node")
+            standing = .needless("the current finding is not about that node")
         default: break
         }
         switch standing {
@@ -111,7 +111,7 @@ struct StepView: Encodable, Sendable {
         case .due where isCalledFor:
             let request = step.request
             (state, verb, arguments) = ("next", request.verb, request.arguments)
-        case .due: (state, reason) = ("needless", "nothing calls for it at present")
+        case .due: (state, reason) = ("needless", "no active finding or alert calls for it")
         }
     }
 
@@ -127,7 +127,8 @@ extension ClusterViews {
             guard let node = node(named: name), node.replicas > 0 else { return .done }
             // An alert may be about one that only Prometheus has lost.
             let isWell = node.isLive && !node.isIll
-            return emptying(node) ?? (isWell ? .needless("\(name) is up and well") : ofLost(node))
+            return emptying(node)
+                ?? (isWell ? .needless("\(name) is up and healthy") : ofLost(node))
         case .replaceReplica(let id, let name): return standing(ofReplicaOf: id, on: name)
         case .drain(let name):
             guard let node = node(named: name),
@@ -166,7 +167,7 @@ extension ClusterViews {
     }
 
     private func standing(_ name: String, isDone: (NodeStatus) -> Bool) -> RunbookStep.Standing {
-        guard let node = node(named: name) else { return .needless("\(name) is forgotten") }
+        guard let node = node(named: name) else { return .needless("\(name) was removed") }
         return isDone(node) ? .done : .due
     }
 
@@ -174,7 +175,7 @@ extension ClusterViews {
         _ id: OperationID, isDue: (OperationRecord) -> Bool
     ) -> RunbookStep.Standing {
         guard let record = controller.storedOperation(id)?.record else {
-            return .needless("operation \(id) is not kept any more")
+            return .needless("operation \(id) is no longer in the history")
         }
         guard record.isFinished else { return isDue(record) ? .due : standing(whileOpen: record) }
         return record.step == .done ? .done : .needless("operation \(id) \(record.step.predicate)")

@@ -80,17 +80,18 @@ struct RunbookView: Encodable {
     private static func verdict(on runbook: Runbook, _ matter: Matter) -> (String, String) {
         guard runbook.code.hasPrefix("KV") else {
             switch matter.cases.first?.severity ?? "" {
-            case "": return ("no", "No: it is not found at present.")
+            case "": return ("no", "No: this finding is not active.")
             case "critical": return ("now", "Yes: this is critical.")
-            case "warning": return ("later", "No: this is a warning, for the working day.")
+            case "warning":
+                return ("later", "No: this is a warning and can wait for working hours.")
             default: return ("no", "No: it is a notice.")
             }
         }
         if matter.isOver {
-            // That it fires anew may not have come here yet.
+            // A new notification may not have arrived yet.
             return runbook.severity.contains("critical")
-                ? ("perhaps", "No, unless it fires again: the last that is known of it is its end.")
-                : ("no", "No: the alert is over.")
+                ? ("perhaps", "No, unless it fires again: it was last reported as resolved.")
+                : ("no", "No: the alert is resolved.")
         }
         switch runbook.severity {
         case "critical":
@@ -99,10 +100,12 @@ struct RunbookView: Encodable {
                 ? ("perhaps", "Yes, if the alert fires: it is critical.")
                 : ("now", "Yes: this alert is critical.")
         case "warning":
-            return ("later", "No: this alert is a warning, for the working day.")
+            return ("later", "No: this alert is a warning and can wait for working hours.")
         case "none": return ("no", "No.")
         default:
-            return ("perhaps", "Yes, if the alert says critical; a warning is for the working day.")
+            return (
+                "perhaps", "Yes, if the alert says critical; a warning can wait for working hours."
+            )
         }
     }
 

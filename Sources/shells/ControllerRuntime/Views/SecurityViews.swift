@@ -151,23 +151,24 @@ extension ClusterViews {
         switch state.mode {
         case .open:
             return (
-                "anybody who reaches a port may do everything", "kvctl security accept"
+                "authentication is off; anyone who can reach a port has full access",
+                "kvctl security accept"
             )
-        case .require: return ("only those who prove who they are may connect", nil)
+        case .require: return ("authentication is required on all connections", nil)
         case .accept where obstacles > 0:
             return (
-                "connections with and without proof are taken; not ready yet: "
+                "authentication is optional; not ready for mTLS yet: "
                     + "\(obstacles) of \(controller.securityMembers.count) daemons",
                 "kvctl security status"
             )
         case .accept where !state.dialsSecurely:
             return (
-                "all daemons have certificates, and change over to TLS in some seconds",
+                "all daemons have certificates and will switch to mTLS in a few seconds",
                 "kvctl security status"
             )
         case .accept:
             return (
-                "daemons prove who they are; others need not yet",
+                "daemons use mTLS; authentication is still optional for clients and tools",
                 "kvctl security require --dry-run"
             )
         }
@@ -222,7 +223,7 @@ extension ClusterViews {
         if controller.securityInForce.mode == .open {
             add(
                 "RK070", "notice",
-                "the cluster is open: anybody who reaches a port of it may do everything",
+                "authentication is off: anyone who can reach a port of the cluster has full access",
                 "kvctl security accept")
         }
         for (identity, address) in controller.rivals(now: now) {
@@ -239,15 +240,15 @@ extension ClusterViews {
             let hours = (holder.end - min(holder.end, wallClock)) / 3_600_000
             add(
                 "RK072", "warning",
-                "\(holder.identity) does not renew its certificate, which "
-                    + (hours == 0 ? "has ended" : "ends in \(hours / 24) d \(hours % 24) h"),
+                "\(holder.identity) has not renewed its certificate, which "
+                    + (hours == 0 ? "has expired" : "expires in \(hours / 24) d \(hours % 24) h"),
                 "see its log: journalctl -p warning")
         }
         if let signing = state.signing, signing.number > 0, !canSign {
             add(
                 "RK073", "warning",
-                "the acting controller has not the seal of the authority: it gives no certificates",
-                "start the controller that has it; if none has any more: kvctl certs rotate --new-seal"
+                "the active controller lacks the CA root secret and cannot issue certificates",
+                "start a controller that has it; if it is lost: kvctl certs rotate --new-seal"
             )
         }
         let missing = security.missing(controller.securityMembers, at: wallClock)
@@ -255,7 +256,7 @@ extension ClusterViews {
             let names = missing.prefix(8).map(\.identity.name).joined(separator: ", ")
             add(
                 "RK074", "notice",
-                "the exchange of the authority waits for \(names)"
+                "the CA rotation is waiting for \(names)"
                     + (missing.count > 8 ? " and \(missing.count - 8) more" : ""), "kvctl certs")
         }
         return findings
