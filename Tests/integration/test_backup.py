@@ -83,7 +83,7 @@ def test_every_change_is_in_the_backup_over_changes_of_the_acting_controller(bac
     assert all(before <= after for before, after in zip(seen, seen[1:])), seen
     assert seen[0] == set() and seen[-1] == made
     result = cluster.kvctl("backup", "verify")
-    assert result.returncode == 0 and "all sound" in result.stdout, result.stdout
+    assert result.returncode == 0 and "all intact" in result.stdout, result.stdout
 
 
 def test_a_flipped_bit_in_any_file_is_found_and_named(backed_up, tmp_path):
@@ -338,10 +338,10 @@ def test_the_backup_of_another_history_is_refused_and_that_is_told(tmp_path):
         shutil.rmtree(data)
         shutil.move(tmp_path / "older", data)
         cluster.start("controller-1")
-        wait_for(lambda: any(f["code"] == "RK060" and "another history" in f["text"]
+        wait_for(lambda: any(f["code"] == "RK060" and "histories have diverged" in f["text"]
                              for f in cluster.json("doctor")["findings"]), 20, "the finding")
         status = cluster.json("backup", "status")
-        assert status["lagSeconds"] > 0 and "another history" in status["problem"], status
+        assert status["lagSeconds"] > 0 and "histories have diverged" in status["problem"], status
         assert metrics(cluster, "controller-1")["kvcontroller_backup_lag_seconds"] > 0
         listed, _ = read("list", place=tmp_path / "backup")
         assert listed["spans"][-1]["to"] == held, "nothing was written over it"

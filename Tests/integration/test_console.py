@@ -488,4 +488,4 @@ def test_the_steps_of_a_runbook_are_done_one_by_one(page, cluster):
     assert cluster.kvctl("heat", "--node", lost).returncode == 0
     # The playground does not wait for it.
     again = cluster.kvctl("playground", "up", "--detach")
-    assert again.returncode == 0 and f"{lost} is not waited for" in again.stderr, again.stderr
+    assert again.returncode == 0 and f"not waiting for {lost}" in again.stderr, again.stderr

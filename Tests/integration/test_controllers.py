@@ -288,7 +288,7 @@ def test_the_data_plane_serves_without_controllers(controllers):
     assert "controller-2 does not answer: cannot connect to 127.0.0.1:" in shown, shown
     result = controllers.kvctl("table", "create", "no", "--request-timeout", "1s")
     assert result.returncode != 0
-    assert "does not act" in result.stderr
+    assert "is not active" in result.stderr
     for name in ("controller-2", "controller-3"):
         restart_by_hand(controllers, name, controllers.daemons[name])
     controllers.wait_for_members(*NAMES)
@@ -342,7 +342,7 @@ def test_a_wiped_controller_is_removed_and_added_anew(controllers):
     controllers.wait_for_members(*[name for name in NAMES if name != victim])
     result = controllers.kvctl("controller", "add", victim, address)
     assert result.returncode == 0, result.stderr
-    assert f"every node and router has to name {address}" in result.stderr
+    assert f"add {address} to the controllers setting of every node and router" in result.stderr
     controllers.wait_for_members(*NAMES)
     # It counts: with another one dead the two others, it among them, are a majority.
     other = controllers.acting()
@@ -402,7 +402,7 @@ def test_controllers_are_removed_while_a_majority_stays(controllers):
     # Started again, it has a copy that nobody counts any more.
     controllers.kill(acting)
     controllers.start(acting)
-    wait_for(lambda: f"controller {acting} at {controllers.daemons[acting]['rpc']} runs on a copy"
+    wait_for(lambda: f"controller {acting} at {controllers.daemons[acting]['rpc']} has metadata from a different"
              in " ".join(controllers.json("status")["findings"]), what="word of the removed one")
     result = controllers.kvctl("controller", "remove",
                                next(name for name in rest if name != successor))

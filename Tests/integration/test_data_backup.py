@@ -229,7 +229,7 @@ def test_a_place_that_was_emptied_is_told(backed_up):
     cluster = backed_up
     cluster.load(random.Random(5), ["t"], 1)
     cluster.work("data-backup", "now")
-    for moment, cause in ("30d", "it begins at"), ("2100-01-01", "yet to come"):
+    for moment, cause in ("30d", "it begins at"), ("2100-01-01", "in the future"):
         refused = cluster.kvctl("data-backup", "keep", "--at", moment)
         assert refused.returncode != 0 and cause in refused.stderr, refused
     # Until then a table counts as new.

@@ -93,7 +93,7 @@ def test_a_bucket_that_is_busy_slow_and_lets_nothing_go(tmp_path):
 
         cluster.load(seed, ["dropped"], 2)
         cluster.work("data-backup", "now")
-        assert "its keys" in cluster.kvctl("data-backup", "kit").stdout
+        assert "S3 credentials" in cluster.kvctl("data-backup", "kit").stdout
         old = changes()
         cluster.work("table", "drop", "dropped", "--yes")
         dropped = time.monotonic()
@@ -114,11 +114,11 @@ def test_a_bucket_that_is_busy_slow_and_lets_nothing_go(tmp_path):
         cluster.work("config", "set", "data-backup.keep", "60s")
         time.sleep(max(0, dropped + 65 - time.monotonic()))
         cluster.work("data-backup", "now")
-        assert "may not be deleted" in cluster.json("data-backup", "status")["retentionProblem"]
+        assert "refused to delete" in cluster.json("data-backup", "status")["retentionProblem"]
         assert old <= changes()
         double.is_locked = False
         cluster.work("data-backup", "now")
-        assert "may not be deleted" not in cluster.json("data-backup", "status")["retentionProblem"]
+        assert "refused to delete" not in cluster.json("data-backup", "status")["retentionProblem"]
         assert not old & changes()
         cluster.work("data-backup", "verify")
         cluster.moments = [(int(time.time() * 1000), "t", dict(cluster.model["t"]))]

@@ -194,11 +194,11 @@ def test_no_controller_acts_on_a_session_that_is_nearly_over(tmp_path):
     try:
         etcd.leader()
         cluster.up()
-        before = times("is elected in etcd")
+        before = times("won the election in etcd")
         member.fault = withhold
         wait_for(lambda: began and began[-1] > began[0] + 4.5, what="keep-alives behind the outage")
         assert cluster.kvctl("table", "create", "later").returncode == 0
-        assert times("is elected in etcd") <= before + 1, cluster.log_of("controller-1")
+        assert times("won the election in etcd") <= before + 1, cluster.log_of("controller-1")
     finally:
         close(cluster)
         member.close()

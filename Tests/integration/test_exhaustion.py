@@ -57,7 +57,7 @@ def test_a_node_that_starts_on_a_full_disk_goes_on_by_itself(patient_cluster, sm
         reserve.unlink()
     fill_up(directory)
     late = cluster.kvctl("playground", "start", victim, "--timeout", "5s")
-    assert late.returncode != 0 and f"{victim} runs, and is not ready" in late.stderr, late
+    assert late.returncode != 0 and f"{victim} is running but not ready" in late.stderr, late
     assert re.search(f"cannot start yet: .*{NO_ROOM}", log_of(cluster, victim))
     pid = cluster.pid(victim)
     Path(directory, "ballast").unlink()
@@ -84,7 +84,7 @@ def test_a_controller_on_a_full_disk_names_it_and_goes_on_by_itself(patient_clus
             tables.create()
     refused = cluster.kvctl("table", "create", "late")
     assert refused.returncode != 0, refused
-    assert re.search(rf"{name} does not act: .*{NO_ROOM}", refused.stderr), refused
+    assert re.search(rf"{name} is not active: .*{NO_ROOM}", refused.stderr), refused
     status, _, page = fetch(cluster.daemons[name], "/readyz")
     assert status == 503 and NO_ROOM.encode() in page, page
     # Data is served, and written, without controllers.

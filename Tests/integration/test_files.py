@@ -83,7 +83,7 @@ def test_a_dry_run_says_what_would_be_written(cluster, tmp_path):
     assert result.stdout == "would write 3 of 3 records with 6 B in all\na\t1\nb\t2\na\t3\n"
     assert "rows above the names of the columns, which are left out: 1" in result.stderr
     assert "empty rows, which are left out: 1" in result.stderr
-    assert "which they replace: 1, first in line 5" in result.stderr
+    assert "overwrite earlier records: 1, first in line 5" in result.stderr
     answer = cluster.json("import", "dry", file, "--dry-run")
     assert answer["records"] == 3 and answer["first"] == ["a", "b", "a"] and len(answer["notes"]) == 3
     assert cluster.redis().hlen("dry") == 0
@@ -94,7 +94,7 @@ def test_what_is_no_table_is_not_exported(cluster, tmp_path):
     client = cluster.redis()
     client.set("files:string", 1)
     client.hset("files:hash", "a", 1)
-    for name, message in [("files:string", "is a string, no table"), ("files:hash", "is a small hash, no table"),
+    for name, message in [("files:string", "is a string, not a table"), ("files:hash", "is an inline hash, not a table"),
                           ("misspelt", "there is no table 'misspelt'")]:
         result = cluster.kvctl("export", name, tmp_path / "none.csv")
         assert result.returncode == 7 and message in result.stderr, result.stderr
@@ -116,7 +116,7 @@ def test_an_import_that_broke_off_goes_on_where_it_was(cluster, tmp_path):
     process.send_signal(signal.SIGINT)
     _, errors = process.communicate()
     assert process.returncode == 130, errors
-    assert "1,024 records are written, up to the one in line 1025; the same command goes on from there" in errors
+    assert "1,024 records are written, up to the one in line 1025; run the same command to resume" in errors
     client.hset("resumed", "k0", "changed since")
 
     other = cluster.kvctl(*words[:-2], input=rows(1_100).replace("k7,7", "k7,8"))
@@ -169,7 +169,7 @@ def test_an_export_that_broke_off_can_be_continued(tmp_path, suffix):
     with FakeRouter(records, fault, page=10) as router:
         broken = run("kvctl", "export", "t", file, *router.flags)
         assert broken.returncode == 1 and not file.exists(), broken.stderr
-        assert "40 records are written; --continue goes on behind them" in broken.stderr
+        assert "40 records are written; use --continue to resume" in broken.stderr
         # What this one says about the file is not what the other one said.
         assert run("kvctl", "export", "t", file, "--continue", "--from", "a", *router.flags).returncode == 7
         result = run("kvctl", "export", "t", file, "--continue", *router.flags)

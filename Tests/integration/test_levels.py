@@ -288,15 +288,15 @@ def test_an_upgrade_is_held_finished_and_stays(cluster, first_release):
     cluster.wait_for_members(*NAMES)
     wait_for(lambda: cluster.phase() == "waiting", what="that all daemons are known")
     code, said = cluster.upgrade("status")
-    assert code == 0 and "level 2 follows in 24 h" in said and "ready" in said, said
-    assert "upgrade: level 1 is in force" in cluster.kvctl("status").stdout
+    assert code == 0 and "version 2 will be finalized in 24 h" in said and "ready" in said, said
+    assert "upgrade: cluster format version 1;" in cluster.kvctl("status").stdout
     code, said = cluster.upgrade("hold")
     assert code == 0 and cluster.phase() == "held", said
     code, said = cluster.upgrade("finish", "--yes")
     assert code == EXIT_REFUSED and "kvctl upgrade hold --end" in said, said
     assert cluster.upgrade("hold", "--end")[0] == 0
     code, said = cluster.upgrade("finish")
-    assert code == EXIT_REFUSED and "no daemon can go back" in said and "--yes" in said, said
+    assert code == EXIT_REFUSED and "no daemon can roll back" in said and "--yes" in said, said
     cluster.kill("node-3")
     wait_for(lambda: "down" in str(cluster.json("upgrade", "status")), what="the end of node-3")
     code, said = cluster.upgrade("finish", "--yes")
@@ -306,7 +306,7 @@ def test_an_upgrade_is_held_finished_and_stays(cluster, first_release):
     cluster.wait_until_healthy()
 
     code, said = cluster.upgrade("finish", "--yes")
-    assert code == 0 and f"level {HIGHEST} is in force" in said, said
+    assert code == 0 and f"cluster format version {HIGHEST} " in said, said
     assert cluster.node_marks() == {str(HIGHEST)}
     if cluster.is_embedded:
         assert cluster.controller_marks() == {b"RKQRUM02"}

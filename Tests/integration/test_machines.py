@@ -396,7 +396,7 @@ def test_a_controller_with_etcd_and_without_a_host_is_a_finding(site):
     assert findings(["m1:7300"]) == []
     start("m2", "")
     assert findings(["m1:7300", "[::]:7300"]) == [
-        "controller controller-m2 announces [::]:7300, at which other machines do not reach it"]
+        "controller controller-m2 announces [::]:7300, which other machines cannot reach"]
     site.stop("m2", "kvcontrollerd")
     start("m2", "announce.rpc = m2:7300")
     assert findings(["m1:7300", "m2:7300"]) == []

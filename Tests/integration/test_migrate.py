@@ -333,7 +333,7 @@ def test_the_acting_controller_is_killed(tmp_path, etcd, to, pattern, when, ends
             create(cluster, "with")
             # And the same again, to the end.
             if ends != to:
-                assert "acts now; start again" in said, said
+                assert "is now the active controller; retry" in said, said
                 cluster.migrate(to, *(where if to == "etcd" else []))
                 cluster.wait_for_form(to)
                 create(cluster, "again")
@@ -390,7 +390,7 @@ def test_a_move_waits_for_a_backup_that_hangs(tmp_path, etcd, to):
             with double.holding("PUT", "log-"):
                 create(cluster, "late")
                 failed = cluster.kvctl("metadata", "migrate", "--to", to, *flags, timeout=150)
-                assert failed.returncode == 7 and "is late with" in failed.stderr, failed.stderr
+                assert failed.returncode == 7 and "has not reached" in failed.stderr, failed.stderr
                 cluster.wait_for_form(before, count=1)
                 create(cluster, "goes_on")
             cluster.migrate(to, *flags)
@@ -502,7 +502,7 @@ def test_a_controller_that_was_away_follows(tmp_path, etcd):
         wait_for(lambda: not next(c for c in cluster.json("status")["controllers"]
                                   if c["name"] == away)["reachable"], what="its absence")
         told = cluster.migrate("etcd", "--etcd-endpoints", etcd.endpoints)
-        assert f"follow when they start: {away}" in told.stderr, told.stderr
+        assert f"switch when they start: {away}" in told.stderr, told.stderr
         cluster.wait_for_form("etcd", count=2)
         # Its copy ends before the move: the others tell it.
         cluster.start(away)
@@ -588,7 +588,7 @@ def test_to_the_service_manager_it_is_a_reload(tmp_path, etcd, manager):  # noqa
                     configuration=f"name = controller-1\ndata = {tmp_path / 'data'}\n"
                                   f"[listen]\nrpc = 127.0.0.1:{port}\n")
     try:
-        manager.wait("STATUS=acting: ")
+        manager.wait("STATUS=active: ")
         moved = run("kvctl", "metadata", "migrate", "--to", "etcd", "--etcd-endpoints",
                     etcd.endpoints, "--controllers", f"127.0.0.1:{port}")
         assert moved.returncode == 0, moved.stderr

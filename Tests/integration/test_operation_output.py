@@ -171,7 +171,7 @@ def test_ctrl_c_ends_the_waiting_for_a_backup_only(command):
         process.send_signal(signal.SIGINT)
         _, errors = process.communicate(timeout=10)
     assert process.returncode == 130
-    assert errors == "kvctl: stopped waiting; the job goes on at the controller\n"
+    assert errors == "kvctl: stopped waiting; the job continues on the controller\n"
 
 
 def test_kinds_are_words_and_a_way_back_is_told_as_it_was_asked_for():

@@ -326,7 +326,7 @@ def test_old_controllers_that_were_not_taken_away_are_told_of(tmp_path):
             assert status["verdict"] != "healthy"
             return " ".join(status["findings"])
         names = wait_for(acting, 30, "two that act")
-        for name, said in [(NAMES[0], "may act beside it"),
+        for name, said in [(NAMES[0], "may become a second active controller"),
                            (max(names), "belongs to a newer metadata group")]:
             wait_for(lambda: said in findings(name), what=f"'{said}' from {name}")
         # Who hears both asks the new one: the router, which ran all the while, and kvctl.

@@ -136,7 +136,7 @@ def test_life_of_a_service(program, start, manager):
     # Ready is who can be reached: without controller, map and quorum.
     assert daemon.page("/metrics")[0] == 200
     status = {"kvnode": "waiting to be admitted", "kvrouter": "waiting for the cluster map",
-              "kvcontrollerd": "acting: "}[program]
+              "kvcontrollerd": "active: "}[program]
     manager.wait("STATUS=" + status)
     assert not any("WATCHDOG" in message for message in manager.messages[:ready])
     pinged = manager.wait("WATCHDOG=1", since=ready)

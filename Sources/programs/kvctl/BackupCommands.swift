@@ -6,27 +6,28 @@ import OperatorClient
 extension Command {
     static let backupCommands: [Command] = [
         Command(
-            path: ["backup", "status"], summary: "how current the backup of the metadata is",
-            details: "Exits 5 when the backup is behind for more than 10 s, or fails.",
+            path: ["backup", "status"], summary: "show the lag and errors of the metadata backup",
+            details: "Exits 5 if the backup is more than 10 s behind, or is failing.",
             examples: ["backup status --dir /tmp/rk"], run: backupStatus),
         Command(
-            path: ["backup", "now"], summary: "store everything and a full snapshot now",
+            path: ["backup", "now"], summary: "take a snapshot of the metadata now (no table data)",
             details:
-                "Returns when it is stored and was read back. Until then it is in: kvctl ops list",
-            flags: [.toggle("no-wait", "return when it is under way")],
+                "Backs up metadata only; for table data, see kvctl data-backup.¶Returns once the snapshot is stored and read back. Track it with kvctl ops list.",
+            flags: [.toggle("no-wait", "return once the operation has started")],
             examples: ["backup now --dir /tmp/rk"],
             run: { invocation throws(Failure) in
                 try start("backup.now", [:], invocation, waitsUnlessTold: true)
             }),
         Command(
-            path: ["backup", "list"], summary: "the snapshots, and what can be restored",
+            path: ["backup", "list"], summary: "list metadata snapshots and restorable revisions",
             flags: BackupSource.flags,
             examples: [
                 "backup list --dir /tmp/rk", "backup list --from /var/backups/rangekeeper",
                 "backup list --from 's3://backups/prod?endpoint=https://s3.example.com' -o json",
             ], run: listBackup),
         Command(
-            path: ["backup", "show"], summary: "what a state in the backup contains",
+            path: ["backup", "show"],
+            summary: "show the backed-up metadata at a revision or point in time",
             flags: BackupSource.flags + [BackupSource.momentFlag],
             examples: [
                 "backup show --from /var/backups/rangekeeper",
@@ -34,14 +35,15 @@ extension Command {
                 "backup show --dir /tmp/rk --at 4711",
             ], run: showBackup),
         Command(
-            path: ["backup", "verify"], summary: "read every object and name what is damaged",
+            path: ["backup", "verify"],
+            summary: "check the metadata backup for damaged or missing objects",
             details: """
-                Without --from the acting controller reads it, as an operation (kvctl ops list)
-                that the next one starts again. Exits 5 when something is damaged or missing,
-                and 1 when nothing can be restored.
+                Without --from, the active controller reads every object as an operation (kvctl ops list),
+                which restarts after a failover. Exits 5 if an object is damaged or missing,
+                and 1 if nothing can be restored.
                 """,
             flags: BackupSource.flags + [
-                .toggle("no-wait", "without --from: return when it is under way")
+                .toggle("no-wait", "without --from: return once the operation has started")
             ],
             examples: [
                 "backup verify --dir /tmp/rk", "backup verify --from /var/backups/rangekeeper",
@@ -79,7 +81,7 @@ extension Command {
         let result: JSONValue
         if let source = try BackupSource(invocation) {
             guard !invocation.has("no-wait") else {
-                throw invocation.usage("--no-wait is for a backup that a controller reads")
+                throw invocation.usage("--no-wait cannot be used with --from")
             }
             result = try source.verify { progress($0, $1) }
             endProgress()
@@ -109,7 +111,7 @@ extension Command {
     ) throws(Failure) -> JSONValue {
         let job = try job(verb, arguments, Cluster(invocation), asking: "backup.job")
         guard job["state"].string == "done" else {
-            throw Failure(.failure, job["message"].string ?? "the job on the backup failed")
+            throw Failure(.failure, job["message"].string ?? "the backup job failed")
         }
         return job["result"]
     }
@@ -123,7 +125,7 @@ extension Command {
         let signals = SignalWatch()
         while job["state"].string == "running" {
             guard !signals.waitForStop(milliseconds: 100) else {
-                throw Failure(.interrupted, "stopped waiting; the job goes on at the controller")
+                throw Failure(.interrupted, "stopped waiting; the job continues on the controller")
             }
             job = try cluster.call(asking, ["job": job["job"]])
             progress(job["done"].int ?? 0, job["total"].int ?? 0)
@@ -203,7 +205,8 @@ enum BackupReport {
             "nodes: \(nodes)",
         ]
         for damaged in contents["damaged"].elements {
-            lines.append(palette.warning("\(damaged.text); other objects lead to this state too"))
+            lines.append(
+                palette.warning("\(damaged.text); this revision was rebuilt from other objects"))
         }
         if let doubt = contents["doubt"].string { lines.append(palette.warning(doubt)) }
         var table = TextTable([
@@ -228,7 +231,7 @@ enum BackupReport {
             "\(count(result, "objects", "object")), \(Quantity.bytes(result["bytes"].int)) read"
                 + (!findings.isEmpty
                     ? ": " + palette.bad(Quantity.of(findings.count, "finding"))
-                    : isEmpty ? "" : ": " + palette.good("all sound")))
+                    : isEmpty ? "" : ": " + palette.good("all intact")))
         let gaps = result["gaps"].elements
         if !gaps.isEmpty {
             lines.append(

@@ -22,15 +22,15 @@ func failing<Result>(
 
 struct BackupSource {
     static let flags: [Flag] = [
-        .option("from", "PLACE", "a directory or s3://..., read without any controller"),
+        .option("from", "PLACE", "read the backup directly from this directory or s3:// URL"),
         .option(
             "credentials", "FILE",
-            "keys for s3://: aws_access_key_id and aws_secret_access_key; else from the environment"
+            "S3 credentials file (aws_access_key_id, aws_secret_access_key); default: the environment"
         ),
     ]
     static let momentFlag = Flag.option(
         "at", "REVISION|TIME",
-        "the state of a revision, or of a time: 2026-03-01T12:00:00Z, 2026-03-01, or how long ago: 10m, 7d"
+        "a revision, a point in time (2026-03-01T12:00:00Z, 2026-03-01) or an age (10m, 7d)"
     )
 
     let archive: BackupArchive

@@ -11,11 +11,11 @@ extension Command {
     static let dataFlags: [Flag] = [
         .toggle(
             "data",
-            "all tables of a lost cluster into an empty one that runs; --from is the backup of its metadata"
+            "restore all tables of a lost cluster into a running, empty one; --from is its metadata backup"
         ),
         .option(
             "cluster", "ID",
-            "with --data: which one, where there are several; as `kvctl status` showed it"),
+            "with --data: the lost cluster's ID (from `kvctl status`), if the backup holds several"),
     ]
 
     static func restoreCluster(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -34,7 +34,7 @@ extension Command {
             print(plan, invocation, ClusterRestoreReport.plan)
             guard !mayGoOn else { return .ok }
             Terminal.say(
-                "kvctl: nothing is restored: not all tables can be had; without those: --incomplete"
+                "kvctl: nothing is restored: some tables cannot be restored; use --incomplete to skip them"
             )
             return .refused
         }
@@ -142,7 +142,7 @@ enum ClusterRestoreReport {
             }
         }
         return [
-            "cluster \(plan["cluster"].text), of which something was stored last at "
+            "cluster \(plan["cluster"].text), last backed up at "
                 + Clock.text(plan["newest"].int)
         ] + table.lines(palette) + lacks
             + plan["problems"].elements.map { palette.bad($0["problem"].text) }
@@ -152,7 +152,7 @@ enum ClusterRestoreReport {
         let operations = document["operations"].elements
         let failed = operations.filter { $0["step"].string != "done" }
         let present = document["present"].elements.map {
-            palette.warning("table \($0.text) is there already, and stays as it is")
+            palette.warning("table \($0.text) already exists and was not changed")
         }
         return plan(document, palette) + present
             + failed.map { palette.bad("operation \($0["id"].text): \($0["outcome"].text)") } + [

@@ -5,32 +5,34 @@ import OperatorClient
 
 extension Command {
     private static let membershipFlags: [Flag] = [
-        .toggle("no-wait", "return when the change is stored, not when it is done")
+        .toggle("no-wait", "return once the change is accepted, without waiting for it to complete")
     ]
 
     static let controllerCommands: [Command] = [
         Command(
-            path: ["controller", "list"], summary: "the controllers, who leads and who answers",
+            path: ["controller", "list"],
+            summary: "list the controllers, their roles and reachability",
             details: """
-                Asks every controller that the flags name, so it answers without a majority too.
-                If none of these acts, it asks the others that they know of. Exits 5 when none acts.
+                Queries every listed controller, so it also works after quorum loss. If none of them is active,
+                it also queries their peers. Exits 5 if no controller is active.
                 """,
             examples: ["controller list --dir /tmp/rk"], run: listControllers),
         Command(
-            path: ["controller", "add"], summary: "make a running, empty controller a member",
+            path: ["controller", "add"], summary: "add a running, empty controller to the cluster",
             details: """
-                It must run with an empty data directory and with --peers that name it and the members;
-                it gets the metadata first and votes when it has caught up.
+                Start it with an empty data directory and with --peers listing itself and the current members.
+                It receives the metadata first, and votes once it has caught up.
                 """,
             positionals: [Positional(name: "NAME"), Positional(name: "HOST:PORT")],
             flags: membershipFlags,
             examples: ["controller add controller-4 127.0.0.1:7326 --dir /tmp/rk"],
             run: addController),
         Command(
-            path: ["controller", "remove"], summary: "take a controller out, dead or alive",
+            path: ["controller", "remove"],
+            summary: "remove a running or failed controller from the cluster",
             details: """
-                Refused when the others would have no majority that answers.
-                The removed one may come back with an empty data directory only.
+                Refused if the remaining controllers would have no reachable majority.
+                A removed controller can rejoin only with an empty data directory.
                 """,
             positionals: [Positional(name: "NAME", kind: .controller)], flags: membershipFlags,
             examples: ["controller remove controller-2 --dir /tmp/rk"], run: removeController),
@@ -72,8 +74,9 @@ extension Command {
             if acting == nil {
                 let isInEtcd = answers.contains { $0["form"].string == "etcd" }
                 Terminal.say(
-                    "no controller acts: "
-                        + (isInEtcd ? "one of them must reach etcd" : "a majority must answer"))
+                    "no active controller: "
+                        + (isInEtcd
+                            ? "one of them must reach etcd" : "a majority must be reachable"))
             }
         }
         return acting == nil ? .unhealthy : .ok
@@ -87,12 +90,12 @@ extension Command {
         let code = try change("controller.add", of: name, arguments, invocation) { controllers in
             controllers.first { $0["name"].string == name }?["state"].string == "member"
         } wayOut: {
-            "when it runs there with an empty data directory it becomes a member yet; to take it out again: "
+            "it will join once it runs at that address with an empty data directory; to undo: "
                 + Shell.kvctl("controller remove", name)
         }
         Terminal.say(
-            "kvctl: the setting controllers of every node and router has to name "
-                + "\(invocation.positionals[1]), or they have no controller while \(name) acts")
+            "kvctl: add \(invocation.positionals[1]) to the controllers setting of every node and "
+                + "router, or they have no controller while \(name) is active")
         return code
     }
 
@@ -103,7 +106,7 @@ extension Command {
         ) { controllers in
             !controllers.contains { $0["name"].string == name }
         } wayOut: {
-            "it goes on; see: kvctl controller list"
+            "the removal continues; see: kvctl controller list"
         }
     }
 
@@ -122,7 +125,7 @@ extension Command {
                 let problem = controllers.first { $0["name"].string == name }?["problem"].string
                 throw Failure(
                     isInterrupted ? .interrupted : .timeout,
-                    "the change is stored and not done"
+                    "the membership change was accepted but is not complete"
                         + (isInterrupted ? " yet" : " after 30 s")
                         + (problem.map { ": \($0)" } ?? "") + "\n" + wayOut())
             }

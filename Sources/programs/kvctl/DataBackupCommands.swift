@@ -9,35 +9,36 @@ import OperatorClient
 extension Command {
     static let dataBackupCommands: [Command] = [
         Command(
-            path: ["data-backup", "status"], summary: "how current the backup of the data is",
-            details: "Exits 5 when more than 10 s of writes are at risk, or something fails.",
+            path: ["data-backup", "status"],
+            summary: "show the lag (current RPO) and errors of the data backup",
+            details:
+                "The data backup is continuous and provides point-in-time recovery (kvctl restore-table).¶The line 'at risk' is the current RPO: the writes that would be lost with all nodes.¶Exits 5 if more than 10 s of writes are at risk, or the backup is failing.",
             examples: ["data-backup status --dir /tmp/rk"], run: dataBackupStatus),
         Command(
             path: ["data-backup", "now"],
-            summary: "return when everything that was written before is stored",
-            flags: [.toggle("no-wait", "return when it is under way")],
+            summary: "wait until all earlier writes are in the data backup",
+            flags: [.toggle("no-wait", "return once the operation has started")],
             examples: ["data-backup now --dir /tmp/rk"],
             run: { invocation throws(Failure) in
                 try start("data-backup.now", [:], invocation, waitsUnlessTold: true)
             }),
         Command(
             path: ["data-backup", "list"],
-            summary: "tables, dropped ones too, and to which moments each can be restored",
+            summary: "list the recovery window of each table, including dropped tables",
             examples: ["data-backup list --dir /tmp/rk", "data-backup list --dir /tmp/rk -o json"],
             run: listDataBackup),
         Command(
             path: ["data-backup", "verify"],
-            summary: "read every object and name what is damaged",
-            details: "Exits 5 when something is damaged or missing.",
-            flags: [.toggle("no-wait", "return when it is under way")],
+            summary: "check the data backup for damaged or missing objects",
+            details: "Reads every object. Exits 5 if one is damaged or missing.",
+            flags: [.toggle("no-wait", "return once the operation has started")],
             examples: ["data-backup verify --dir /tmp/rk"], run: verifyDataBackup),
         Command(
             path: ["data-backup", "drill"],
-            summary: "restore a table, compare it with the live one, and drop it",
+            summary: "test the backup: restore a table, compare it, and drop the copy",
             details: """
-                Without a name it is the turn of the table that was tried longest ago. Clients notice nothing: the \
-                restored table is hidden.
-                To have one tried each night: kvctl config set data-backup.drill on
+                Without TABLE, tests the least recently tested table. The restored copy is hidden from clients.
+                To run a drill every night: kvctl config set data-backup.drill on
                 """,
             positionals: [Positional(name: "TABLE", isRequired: false, kind: .table)],
             flags: waitFlags,
@@ -51,10 +52,12 @@ extension Command {
             }),
         Command(
             path: ["data-backup", "keep"],
-            summary: "keep a moment restorable whatever its age",
+            summary: "keep a recovery point beyond the retention period",
             flags: [
-                momentFlag, .option("note", "TEXT", "why; shown by: kvctl data-backup list"),
-                .toggle("end", "keep it no longer: with --at as the list has it"),
+                momentFlag, .option("note", "TEXT", "a reason, shown by kvctl data-backup list"),
+                .toggle(
+                    "end",
+                    "release the recovery point; pass --at as kvctl data-backup list shows it"),
             ],
             examples: [
                 "data-backup keep --at 10m --note 'before the release' --dir /tmp/rk",
@@ -62,13 +65,13 @@ extension Command {
             ], run: keepMoment),
         Command(
             path: ["data-backup", "kit"],
-            summary: "what must be kept outside of the cluster to restore all of it",
+            summary: "list what to keep off-site for disaster recovery",
             examples: ["data-backup kit --dir /tmp/rk"], run: showKit),
         Command(
-            path: ["data-backup", "key"], summary: "draw a key that the backup is encrypted with",
+            path: ["data-backup", "key"], summary: "generate an encryption key for the data backup",
             details: """
-                Goes into the file of data-backup.key, the same on all nodes and controllers. The last line encrypts. \
-                To exchange it, put the new line above the old ones everywhere and restart each daemon; \
+                Put the key in the data-backup.key file of every node and controller. The last line is used to encrypt.
+                To rotate keys, add the new line above the old ones everywhere and restart each daemon;
                 then make it the last line, and restart again.
                 """,
             examples: ["data-backup key > backup.key"],
@@ -77,18 +80,19 @@ extension Command {
                 return .ok
             }),
         Command(
-            path: ["restore-table"], summary: "a table as it was at any moment, beside the others",
+            path: ["restore-table"],
+            summary: "point-in-time recovery: restore a table under a new name",
             details: """
-                The table appears under the new name once all of it is there; the one of the old name, if there is one, \
-                stays as it is.
-                Stop it with: kvctl ops cancel. With --dry-run: how much is read, and about how long it takes.
+                The restored table appears once it is complete. The original table, if it exists, is not changed.
+                Cancel with kvctl ops cancel. --dry-run estimates the bytes to read and the duration.
+                kvctl data-backup list shows the recovery window, and kvctl data-backup status the RPO.
                 """,
             positionals: [Positional(name: "TABLE")],
             flags: [
-                momentFlag, .option("as", "NAME", "what the restored table is called"),
-                .option("from", "KEY", "only keys from this one on"),
-                .option("to", "KEY", "only keys below this one"),
-                .toggle("dry-run", "show what would be done, and do nothing"),
+                momentFlag, .option("as", "NAME", "name of the restored table"),
+                .option("from", "KEY", "first key to restore (inclusive)"),
+                .option("to", "KEY", "end of the key range (exclusive)"),
+                .toggle("dry-run", "show the plan without restoring"),
             ] + waitFlags,
             examples: [
                 "restore-table stocks --at 10m --as stocks-before --dir /tmp/rk",
@@ -154,18 +158,18 @@ extension Command {
         _ = try dataJob("data-backup.keep", .object(arguments), Cluster(invocation))
         let done =
             invocation.has("end")
-            ? "this moment is no longer kept beyond data-backup.keep"
-            : "this moment is kept until you say --end; kvctl data-backup list shows it"
+            ? "recovery point released; the retention period (data-backup.keep) applies again"
+            : "recovery point kept until released with --end; see kvctl data-backup list"
         Terminal.data(invocation.wantsJSON ? "{}" : done)
         return .ok
     }
 
     private static func restoreTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
         guard let name = invocation.string("as") else {
-            throw invocation.usage("--as says what the restored table is called")
+            throw invocation.usage("--as is required: the name of the restored table")
         }
         if invocation.has("dry-run"), invocation.has("wait") {
-            throw invocation.usage("--dry-run starts nothing that could be waited for")
+            throw invocation.usage("--wait cannot be used with --dry-run")
         }
         var arguments: [String: JSONValue] = [
             "table": .string(invocation.positionals[0]), "name": .string(name),
@@ -191,7 +195,7 @@ extension Command {
     ) throws(Failure) -> JSONValue {
         let job = try job(verb, arguments, cluster, asking: "data-backup.job")
         if job["state"].string == "done" { return job }
-        let message = job["message"].string ?? "the job on the backup failed"
+        let message = job["message"].string ?? "the backup job failed"
         guard let code = ErrorCode.allCases.first(where: { "\($0)" == job["code"].string }) else {
             throw Failure(.failure, message)
         }
@@ -203,7 +207,7 @@ extension Invocation {
     /// What `--at` names, as controllers read it.
     func dataMoment() throws(Failure) -> String {
         guard let text = string("at") else {
-            throw usage("--at says which moment: a time, how long ago, or a sequencer")
+            throw usage("--at is required: a time, how long ago, or a sequencer")
         }
         if let sequencer = Sequencer(text) { return "\(sequencer)" }
         // By the cluster's clock: the one here may be wrong.
@@ -251,7 +255,7 @@ enum DataBackupReport {
             "drill        " + trial(status["lastDrill"], palette),
         ]
         if let problem = status["retentionProblem"].string, !problem.isEmpty {
-            lines.append("keeps more   " + palette.warning(problem))
+            lines.append("retention    " + palette.warning(problem))
         }
         let gap = status["gap"]
         if !gap["tables"].elements.isEmpty {
@@ -260,9 +264,10 @@ enum DataBackupReport {
                 "gap          "
                     + palette.warning(
                         (since == 0
-                            ? "not whole yet: " : "no moment since \(Clock.text(since)) of: ")
+                            ? "first full copy pending: "
+                            : "no recovery point since \(Clock.text(since)) for: ")
                             + gap["tables"].elements.map(\.text).joined(separator: ", "))
-                    + "; copies are taken until about \(Clock.text(gap["until"].int))")
+                    + "; new copies should finish by \(Clock.text(gap["until"].int))")
         }
         if let problem = status["problem"].string, !problem.isEmpty {
             lines.append("problem      " + palette.bad(problem))
@@ -330,14 +335,14 @@ enum DataBackupReport {
             "\(Quantity.of(result["objects"].int ?? 0, "object")), "
                 + "\(Quantity.bytes(result["bytes"].int)) read: "
                 + (findings.isEmpty
-                    ? palette.good("all sound")
+                    ? palette.good("all intact")
                     : palette.bad(Quantity.of(findings.count, "finding")))
         ]
     }
 
     static func plan(_ plan: JSONValue, _ palette: Palette) -> [String] {
         let time = plan["seconds"].int.map {
-            "about \(Quantity.duration(seconds: Double($0))), at the pace of the last copy"
+            "about \(Quantity.duration(seconds: Double($0))), at the rate of the last copy"
         }
         return [
             palette.strong("plan")
@@ -347,32 +352,32 @@ enum DataBackupReport {
             "  makes    \(plan["partitioning"].text) \(plan["engine"].text), "
                 + "\(Quantity.of(plan["shards"].int ?? 0, "shard")), "
                 + "\(plan["replicas"].text) replicas"
-                + (plan["isLeaderless"].bool == true ? " without a leader" : ""),
+                + (plan["isLeaderless"].bool == true ? ", quorum table" : ""),
             "  reads    \(Quantity.bytes(plan["bytes"].int))",
-            "  takes    " + (time ?? "not known: no copy was timed yet"),
+            "  takes    " + (time ?? "unknown: no copy has been timed yet"),
         ] + (plan["mayLack"].string.map { ["  may lack " + palette.warning($0)] } ?? [])
     }
 
     static func kit(_ status: JSONValue, _ palette: Palette) -> [String] {
         var lines = [
-            "To restore this cluster when all its machines are gone, keep outside of it:",
-            "  the place      \(status["destination"].text)",
+            "To restore this cluster after losing all its machines, keep these off-site:",
+            "  destination      \(status["destination"].text)",
         ]
         // A bucket is shown by its endpoint.
         if ["http://", "https://"].contains(where: status["destination"].text.hasPrefix) {
             lines += [
-                "  its URL        s3://..., as data-backup.to has it",
-                "  its keys       those that the daemons have for S3, or others that may read there",
+                "  S3 URL           the value of data-backup.to",
+                "  S3 credentials   those of the daemons, or any with read access",
             ]
         }
         if status["isEncrypted"].bool == true {
             lines.append(
-                "  the data's key the file of data-backup.key: "
-                    + palette.bad("without it nothing can be read"))
+                "  encryption key   the data-backup.key file: "
+                    + palette.bad("the backup is unreadable without it"))
         }
         lines += [
-            "  the metadata   backup.to of the controllers, for users and settings (kvctl backup status)",
-            "  the seal       DATA/security/seal of a controller, so that certificates go on (kvctl security status)",
+            "  metadata backup  backup.to of the controllers, for users and settings (kvctl backup status)",
+            "  CA root secret   DATA/security/seal of a controller, to keep certificates valid (kvctl security status)",
         ]
         return lines
     }

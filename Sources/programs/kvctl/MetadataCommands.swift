@@ -6,33 +6,29 @@ import OperatorClient
 extension Command {
     static let metadataCommands: [Command] = [
         Command(
-            path: ["metadata", "show"], summary: "where each controller keeps the metadata",
+            path: ["metadata", "show"], summary: "show the metadata backend of each controller",
             details: """
-                Asks every controller that the flags name, and says which settings still name a store that the \
-                metadata has left.
-                Exits 5 when none of them acts.
+                Queries every listed controller, and reports settings that still name the previous backend.
+                Exits 5 if no controller is active.
                 """,
             examples: ["metadata show --dir /tmp/rk"],
             run: { (invocation) throws(Failure) in try showHomes(invocation) }),
         Command(
             path: ["metadata", "migrate"],
-            summary: "move the metadata of a running cluster into etcd, or out of it",
+            summary: "migrate the metadata of a running cluster to or from etcd",
             details: """
-                The acting controller moves it; nodes and routers go on, and every controller follows in its own \
-                process. First
-                every controller that answers must be able to use the new store, with the certificates and the user \
-                of its own
-                etcd.* settings. A controller that is killed meanwhile leaves one valid store: look with kvctl \
-                metadata show, and
-                repeat if it is the old one. Afterwards change the settings of the controllers: until then they follow, \
-                and report it.
+                Nodes and routers keep serving, and controllers switch without a restart. Every reachable controller
+                must be able to use the new backend, with the certificates and user in its own etcd.* settings.
+                If a controller crashes during the migration, exactly one backend stays valid: check kvctl metadata
+                show, and retry if it is the old one. Afterwards update each controller's settings; until then it
+                uses the new backend and reports the mismatch.
                 """,
             flags: [
-                .option("to", "STORE", choices: ["etcd", "embedded"], "where to"),
+                .option("to", "STORE", choices: ["etcd", "embedded"], "the new metadata backend"),
                 .option(
                     "etcd-endpoints", "URL,...", "with --to etcd: http://HOST:PORT of its members"),
                 .option("etcd-prefix", "PREFIX", "with --to etcd; default: rangekeeper/"),
-                .toggle("dry-run", "check everything and say what would be moved"),
+                .toggle("dry-run", "run the checks and show what would be migrated"),
             ],
             examples: [
                 "metadata migrate --to etcd --etcd-endpoints http://10.0.0.21:2379 --dry-run",
@@ -67,7 +63,7 @@ extension Command {
                 }
                 if let obstacle = answer["obstacle"].string {
                     Terminal.data(
-                        "\(palette.warning(answer["name"].text)): does not act: \(obstacle)")
+                        "\(palette.warning(answer["name"].text)): not active: \(obstacle)")
                 }
                 if let staleness = answer["staleness"].string {
                     Terminal.data("\(palette.warning(answer["name"].text)): \(staleness)")
@@ -111,7 +107,8 @@ extension Command {
         let absent = plan["absent"].elements.map(\.text)
         if !absent.isEmpty {
             Terminal.say(
-                "not running, and to follow when they start: " + absent.joined(separator: ", "))
+                "these controllers are down and will switch when they start: "
+                    + absent.joined(separator: ", "))
         }
         if invocation.has("dry-run") {
             if invocation.wantsJSON {
@@ -131,7 +128,7 @@ extension Command {
             Terminal.data(home.encoded(pretty: true))
         } else {
             Terminal.data(
-                "moved to \(to) by revision \(home["move"]["revision"].text); \(home["name"].text) acts"
+                "moved to \(to) at revision \(home["move"]["revision"].text); \(home["name"].text) is active"
             )
             if let staleness = home["staleness"].string {
                 Terminal.data("on every controller: " + staleness)
@@ -164,7 +161,9 @@ extension Command {
                             .refused,
                             "nothing was moved: "
                                 + (isSame
-                                    ? failure ?? "" : "\(home["name"].text) acts now; start again"))
+                                    ? failure ?? ""
+                                    : "\(home["name"].text) is now the active controller; retry the migration")
+                        )
                     }
                 } else if migration["id"].string == id, migration["failure"].string == nil {
                     let line =
@@ -179,7 +178,7 @@ extension Command {
         }
         throw Failure(
             .timeout,
-            "no controller acts, \(Int(patienceSeconds)) s after the last word of the move; see: kvctl "
-                + "metadata show")
+            "no active controller, and no migration progress "
+                + "for \(Int(patienceSeconds)) s; see: kvctl metadata show")
     }
 }

@@ -29,38 +29,33 @@ extension Command {
             ),
             .option(
                 "nodes", "HOST:PORT,...",
-                "RPC addresses of nodes to ask, beside those that are known"),
+                "RPC addresses of additional nodes to query"),
             .option(
                 "metadata", "STORE", choices: ["embedded", "etcd"],
-                "where it is written: embedded (default); etcd needs --etcd-endpoints, and neither --into, "
-                    + "--name nor --peers"),
+                "metadata backend: embedded (default), or etcd, which takes "
+                    + "--etcd-endpoints instead of --into, --name and --peers"),
         ] + EtcdFlags.all + [
-            .toggle("incomplete", "go on although something is missing, as the findings say"),
-            .toggle("dry-run", "say what would be restored, and write nothing"),
+            .toggle("incomplete", "proceed even if the findings report missing data"),
+            .toggle("dry-run", "show what would be restored without writing"),
         ]
     private static let targetDetails = """
-        All controllers must be stopped, and the nodes must run. The groups themselves decide what is \
-        where: their
-        members and shards are asked for and win over anything older. Afterwards start the controller; \
-        never start an
-        old one with its old data. With --dir the first controller of that playground is meant. With --metadata \
-        etcd it is
-        written into etcd, below a prefix that holds no metadata.
+        Stop all controllers and keep the nodes running. The members and shards that each group reports
+        override older records. Then start the restored controller; never start an old controller with
+        its old data. --dir targets the playground's first controller. --metadata etcd writes to etcd,
+        under a prefix that holds no metadata.
         """
     private static let dataDetails = """
 
-        When the nodes are lost too: start a new, empty cluster whose data-backup.to is that of the lost one, and \
-        say --data. All
-        tables come back, each as new as it was stored; with --from also users and settings. Of the flags below only \
-        --incomplete
-        and --dry-run go with it.
+        If the nodes are lost too, start an empty cluster with the lost cluster's data-backup.to, and use
+        --data. Each table is restored to its latest recovery point, or to --at; --from also restores users
+        and settings. --data ignores --into, --name, --peers and the metadata backend flags.
         """
 
     static let restoreCommands: [Command] = [
         Command(
             path: ["restore"],
             summary:
-                "new metadata for a cluster without controllers, from a backup; or all data of a lost one",
+                "restore the metadata, or a whole lost cluster, from a backup",
             details: targetDetails + dataDetails,
             flags: BackupSource.flags + [BackupSource.momentFlag] + dataFlags + targetFlags,
             examples: [
@@ -71,12 +66,11 @@ extension Command {
             ], run: { (invocation) throws(Failure) in try restore(invocation) }),
         Command(
             path: ["recover"],
-            summary: "as restore, without any backup: from the nodes' records alone",
+            summary: "rebuild lost metadata from the nodes, without a backup",
             details: targetDetails + """
 
-                Lost are: settings changed at run time, weights, maintenance, held nodes, histories, \
-                the operation list, and
-                names of tables that no node has kept.
+                Not recovered: runtime settings, node weights, maintenance windows, held nodes, history,
+                the operation list, and table names that no node has stored.
                 """,
             flags: targetFlags,
             examples: [
@@ -88,17 +82,17 @@ extension Command {
     private static func restore(_ invocation: Invocation) throws(Failure) -> ExitCode {
         guard !invocation.has("data") else { return try restoreCluster(invocation) }
         guard !invocation.has("cluster") else {
-            throw invocation.usage("--cluster goes with --data")
+            throw invocation.usage("--cluster requires --data")
         }
         guard let source = try BackupSource(invocation) else {
-            throw invocation.usage("--from is missing; without any backup: kvctl recover")
+            throw invocation.usage("--from is missing; if there is no backup, use kvctl recover")
         }
         let moment = try invocation.moment()
         let target = try RestoreTarget(invocation)
-        RestoreProgress.show("reads \(source.place)")
+        RestoreProgress.show("reading \(source.place)")
         let (state, newest) = try failing { () throws(DatabaseError) in
             let state = try source.archive.state(at: moment, now: Clock.now) {
-                RestoreProgress.show("reads \(source.place): \($0) of \($1) objects")
+                RestoreProgress.show("reading \(source.place): \($0) of \($1) objects")
             }
             return (state, try source.archive.catalog().objects.last?.to ?? state.revision)
         }
@@ -121,8 +115,9 @@ extension Command {
     }
 
     private static let lackOfProof =
-        "nodes refuse who has no proof of today's authority. The controller's directory security needs "
-        + "its old files, or else the seal and the file state as a node has it now: Runbooks/restore.md"
+        "the nodes require a certificate from the current CA. Put the controller's "
+        + "old files back in its security directory, or the CA root secret (file seal) "
+        + "and a node's current state file; see Runbooks/restore.md"
 
     private static func rebuild(
         older: [MetadataRecord], newest: Revision, addresses: [String], damaged: [String],
@@ -130,7 +125,7 @@ extension Command {
     ) throws(Failure) -> ExitCode {
         let asked = addresses + target.nodes
         guard !asked.isEmpty else {
-            throw invocation.usage("no node is known: name some by --nodes")
+            throw invocation.usage("no node addresses are known: pass some with --nodes")
         }
         let isDry = invocation.has("dry-run")
         let objection = try target.objection()
@@ -141,20 +136,25 @@ extension Command {
             throw Failure(.refused, "nothing is restored: \(lackOfProof)")
         }
         let clock = Clock.now
-        RestoreProgress.show("puts the metadata together")
+        RestoreProgress.show("rebuilding the metadata")
         var recovered = try failing { () throws(DatabaseError) in
             try MetadataRecovery.recover(
                 older: older, revision: newest, holdings: census.holdings, clock: clock,
                 origin: origin, request: request(invocation, target))
         }
-        recovered.note("damaged", damaged.map { $0 + "; other objects lead to this state too" })
+        recovered.note(
+            "damaged", damaged.map { $0 + "; this revision was rebuilt from other objects" })
         recovered.note("unsure", [doubt].compactMap(\.self))
         recovered.note("refused", [objection?.message].compactMap { $0 })
         if let lack = target.lack(of: recovered.security) {
             let isClosed = recovered.security?.mode == .require
             recovered.note(
                 isClosed ? "incomplete" : "unsure",
-                [isClosed ? lack + "; until then the cluster would admit anybody" : lack])
+                [
+                    isClosed
+                        ? lack + "; until then the cluster would accept unauthenticated connections"
+                        : lack
+                ])
             recovered.takePlainText()
         }
         let isRefused = recovered.findings.contains { $0.kind == "refused" }
@@ -162,7 +162,8 @@ extension Command {
         let mayWrite = !isRefused && (!isIncomplete || invocation.has("incomplete"))
         let writes = mayWrite && !isDry
         if writes {
-            RestoreProgress.show("writes \(recovered.records.count) records to \(target.directory)")
+            RestoreProgress.show(
+                "writing \(recovered.records.count) records to \(target.directory)")
             try target.write(recovered, clock: clock)
         }
         RestoreProgress.end()
@@ -188,9 +189,9 @@ extension Command {
             } else if isRefused {
                 "the findings above forbid it"
             } else if census.failures.isEmpty {
-                "something is missing, see above; mend that and repeat, or say --incomplete"
+                "something is missing, see above; fix it and retry, or use --incomplete"
             } else {
-                "something is missing, see above; start the nodes that do not answer and repeat, or say --incomplete"
+                "something is missing, see above; start the unreachable nodes and retry, or use --incomplete"
             }
         Terminal.say("kvctl: nothing is restored: \(reason)")
         return .refused
@@ -295,7 +296,7 @@ struct RestoreTarget {
         do throws(ClientError) { return try ClientIdentity(directory: security) } catch {
             // A cluster that requires no proof answers all the same.
             if FileManager.default.fileExists(atPath: security) {
-                Terminal.say("kvctl: asks the nodes without proof: \(error.message)")
+                Terminal.say("kvctl: querying the nodes without authentication: \(error.message)")
             }
             return nil
         }
@@ -313,8 +314,8 @@ struct RestoreTarget {
         }
         guard !isKnown else { return nil }
         return
-            "\(security)/seal has not the seal of this cluster: put it there before the controller starts, or "
-            + "have it exchanged afterwards (kvctl certs rotate --new-seal)"
+            "\(security)/seal does not hold this cluster's CA root secret: put it there before the controller "
+            + "starts, or replace the secret afterwards (kvctl certs rotate --new-seal)"
     }
 
     /// Why nothing may be written there: it holds metadata, or the directory of another controller does,
@@ -326,8 +327,8 @@ struct RestoreTarget {
             let places = beside.map(\.data).joined(separator: ", ")
             return Failure(
                 .refused,
-                "\(names): metadata in \(places), with which they would act beside the restored "
-                    + "controller; stop all controllers, move these directories away and keep them")
+                "\(names): metadata in \(places) could make a second controller active; stop all "
+                    + "controllers, move these directories away and keep them")
         }
         if let etcd {
             return try failing { () throws(DatabaseError) in
@@ -370,7 +371,7 @@ struct RestoreTarget {
                     leaseHighest: .none, now: .origin)
                 try etcd.transfer.bring(state, id: clock, cluster: recovered.cluster) {
                     RestoreProgress.show(
-                        "writes to \(directory): \($0) of \(state.records.count) records")
+                        "writing to \(directory): \($0) of \(state.records.count) records")
                 }
                 try etcd.transfer.complete(id: clock)
             }
@@ -379,7 +380,7 @@ struct RestoreTarget {
             try FileManager.default.createDirectory(
                 atPath: directory, withIntermediateDirectories: true)
         } catch {
-            throw Failure(.failure, "cannot make \(directory): \(error)")
+            throw Failure(.failure, "cannot create \(directory): \(error)")
         }
         // Ids of their own: what is left of the lost group is never taken for a member of this one.
         let replica = ReplicaID(UInt32(truncatingIfNeeded: clock / 1_000))

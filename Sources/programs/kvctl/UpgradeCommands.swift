@@ -8,11 +8,11 @@ extension Command {
     static let upgradeCommands: [Command] = [
         Command(
             path: ["upgrade", "status"],
-            summary: "versions and levels of all daemons, and what is to be done next",
+            summary: "show the progress of a rolling upgrade and the next step",
             details: """
-                A level says which forms the cluster writes. The next one comes into force when all daemons have known \
-                it for
-                upgrade.after (kvctl config). Until then each of them can go back to the version before, with its data.
+                The format version sets which disk and wire formats the cluster writes. The next one is finalized
+                once all daemons have supported it for upgrade.after (kvctl config). Until then rollback is possible:
+                each daemon can run the previous release on its current data.
                 """,
             examples: ["upgrade status --dir /tmp/rk", "upgrade status --dir /tmp/rk -o json"],
             run: { (invocation) throws(Failure) in
@@ -21,24 +21,24 @@ extension Command {
             }),
         Command(
             path: ["upgrade", "finish"],
-            summary: "have the next level come into force now: there is no way back",
+            summary: "finalize a rolling upgrade now; rollback becomes impossible",
             details: """
-                All daemons must run and know it. Asks on a terminal; elsewhere --yes is needed. Returns when the \
-                level is in force.
+                All daemons must be running and support the new format version. Returns once it is finalized.
+                Asks for confirmation; --yes is required in non-interactive use.
                 """,
             flags: [
                 .option(
                     "without", "NAME,...",
-                    "nodes without replicas or lost for good, and routers, that are stopped: the older version cannot come back"
+                    "skip these stopped routers and empty or permanently lost nodes; they cannot rejoin with the old release"
                 ),
-                .toggle("yes", "do not ask"),
+                .toggle("yes", "do not ask for confirmation"),
             ],
             examples: ["upgrade finish --dir /tmp/rk", "upgrade finish --yes --dir /tmp/rk"],
             run: finishUpgrade),
         Command(
             path: ["upgrade", "hold"],
-            summary: "keep the level that is in force, and with it the way back",
-            flags: [.toggle("end", "go on")],
+            summary: "postpone finalizing an upgrade, to keep rollback possible",
+            flags: [.toggle("end", "release the hold")],
             examples: ["upgrade hold --dir /tmp/rk", "upgrade hold --end --dir /tmp/rk"],
             run: holdUpgrade),
     ]
@@ -50,8 +50,8 @@ extension Command {
             guard error.message.contains("no verb upgrade.status") else { throw error }
             throw Failure(
                 .refused,
-                "the acting controller is of version 0.1: the controllers are next, the acting one last "
-                    + "(kvctl controller list)")
+                "the active controller runs version 0.1: upgrade the controllers "
+                    + "next, the active one last (kvctl controller list)")
         }
     }
 
@@ -64,12 +64,12 @@ extension Command {
         while let next = status["next"].int, isFirst || knowsAll(status, next, without: names) {
             if isFirst, !invocation.has("yes") {
                 try confirm(
-                    "once level \(next) is in force no daemon can go back to the version before",
+                    "once format version \(next) is finalized, no daemon can roll back to the previous release",
                     word: "finish")
             }
             isFirst = false
             try finish(cluster, ["without": .array(names.map { .string(String($0)) })])
-            status = try wait(cluster, "is not in force yet") { $0["level"].int ?? 0 >= next }
+            status = try wait(cluster, "is not finalized yet") { $0["level"].int ?? 0 >= next }
         }
         print(status, invocation) { status, _ in [status["summary"].text] }
         return .ok
@@ -106,7 +106,7 @@ extension Command {
                 "name": .string("upgrade.hold"),
                 "value": .string(invocation.has("end") ? "default" : "on"),
             ])
-        let status = try wait(cluster, "is still about to come into force") {
+        let status = try wait(cluster, "is still being finalized") {
             guard invocation.has("end") else { return $0["phase"].string != "closing" }
             // With nobody in the way the controller is about to see that it may go on.
             return $0["phase"].string != "mixed"
@@ -114,7 +114,7 @@ extension Command {
         }
         print(status, invocation) { status, _ in [status["summary"].text] }
         guard invocation.has("end") || status["level"].int == before else {
-            throw Failure(.refused, "it came into force before it could be held")
+            throw Failure(.refused, "the format version was finalized before the hold took effect")
         }
         return .ok
     }
@@ -132,7 +132,7 @@ extension Command {
             guard isInterrupted || patience.hasPassed else { continue }
             throw Failure(
                 isInterrupted ? .interrupted : .timeout,
-                "level \(status["next"].text) \(problem), and that goes on; see: kvctl upgrade status"
+                "format version \(status["next"].text) \(problem); the request stays in effect, see: kvctl upgrade status"
             )
         }
     }
@@ -169,9 +169,9 @@ enum UpgradeReport {
         }
         switch status["phase"].text {
         case "waiting":
-            lines.append("sooner: kvctl upgrade finish; not yet: kvctl upgrade hold")
-        case "closing": lines.append("not yet: kvctl upgrade hold")
-        case "held": lines.append("to go on: kvctl upgrade hold --end")
+            lines.append("to finalize now: kvctl upgrade finish; to postpone: kvctl upgrade hold")
+        case "closing": lines.append("to postpone: kvctl upgrade hold")
+        case "held": lines.append("to resume: kvctl upgrade hold --end")
         default: break
         }
         return lines

@@ -18,12 +18,12 @@ extension Command {
 
     private static let toolCommands: [Command] = [
         Command(
-            path: ["version"], summary: "the version of kvctl, and of the daemons",
+            path: ["version"], summary: "show the version of kvctl and of the daemons",
             flags: [.toggle("all", "also ask every daemon of the cluster for its version")],
             examples: ["version", "version -o json", "version --all --dir /tmp/rk"],
             run: version),
         Command(
-            path: ["completion"], summary: "a script that completes kvctl's words in a shell",
+            path: ["completion"], summary: "print a shell completion script",
             positionals: [Positional(name: "bash|zsh|fish", kind: .shell)],
             examples: [
                 "completion bash > ~/.local/share/bash-completion/completions/kvctl",

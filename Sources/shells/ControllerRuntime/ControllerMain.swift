@@ -43,21 +43,21 @@ public enum ControllerMain {
         Setting(
             "peers", .list,
             help:
-                "NAME=HOST:PORT of every controller when the cluster is founded, this one included; "
-                + "without it, one alone. Later: kvctl controller."),
+                "NAME=HOST:PORT of every controller at bootstrap, this one included; default: a "
+                + "single controller. Change members later with kvctl controller."),
         Setting(
             "metadata", .choice(["embedded", "etcd"]), default: "embedded",
             help:
-                "Where the metadata is kept: among the controllers themselves, or in etcd. The same for all "
-                + "controllers."),
+                "Metadata backend: embedded in the controllers, or etcd. The same for all controllers."
+        ),
         Setting(
             "etcd.endpoints", .list,
             help: "With metadata = etcd: http://HOST:PORT or https://HOST:PORT of its members."),
         Setting(
             "etcd.prefix", .string, default: "rangekeeper/",
-            help: "In front of every key in etcd: one of its own for each Rangekeeper cluster."),
+            help: "Prefix of every key in etcd; must be unique to each Rangekeeper cluster."),
         Setting(
-            "etcd.ca", .path, help: "PEM file of the authority of etcd's certificates."),
+            "etcd.ca", .path, help: "PEM file of the CA that signs etcd's certificates."),
         Setting(
             "etcd.cert", .path, help: "PEM file of this controller's certificate for etcd."),
         Setting(
@@ -69,14 +69,16 @@ public enum ControllerMain {
         Setting(
             "etcd.session", .duration(.seconds(2)...(.seconds(60))), default: "3s",
             help:
-                "How long after its death an acting controller keeps others from acting; whole seconds."
+                "TTL of the etcd session, in whole seconds: how long a failed active controller delays failover."
         ),
         Setting(
             "groups.initial", .integer(1...1_000), default: "2",
-            help: "Groups formed when enough nodes are there, and for each further kind of group."),
+            help:
+                "Number of groups created once enough nodes have joined, and for each further kind of group."
+        ),
         Setting(
             "replicas.default", .choice(["1", "3", "5"]), default: "3",
-            help: "Replicas of a group when a table does not say."),
+            help: "Default replication factor of tables."),
         Setting(
             "node.suspect.after", .duration(.milliseconds(100)...(.seconds(600))),
             default: "600ms", help: "A node without a heartbeat for this long loses its leaders."),
@@ -92,16 +94,17 @@ public enum ControllerMain {
             help: "How long a node is down before its replicas are replaced."),
         Setting(
             "ill.after", .duration(.seconds(1)...(.seconds(86_400))), default: "30s",
-            help: "How long a node or disk answers late before its replicas are replaced."),
+            help: "How long a node or disk is degraded before its replicas are replaced."),
         Setting(
             "gray.detection", .choice(["off", "auto"]), default: "auto",
-            help: "auto: a node that is much slower than its peers counts as ill, and one that"
-                + " keeps failing is put on probation."),
+            help: "auto: a node that is much slower than its peers is marked "
+                + "degraded, and one that keeps failing is put on probation."),
         Setting(
             "backup.to", .string,
             help:
-                "Where the metadata is backed up to, without pause: a directory, or "
-                + "s3://BUCKET/PREFIX?endpoint=URL&region=NAME&ca=FILE. The same for all controllers."
+                "Destination of the continuous metadata backup: a directory, or "
+                + "s3://BUCKET/PREFIX?endpoint=URL&region=NAME&ca=FILE. The same for all "
+                + "controllers."
         ),
         Setting(
             "backup.credentials", .path,
@@ -114,7 +117,7 @@ public enum ControllerMain {
         Setting(
             "backup.keep", .duration(.seconds(60)...(.seconds(3_650 * 86_400))),
             default: "7d", reloads: true,
-            help: "States of this time can be restored; older ones are deleted."),
+            help: "Retention period of the metadata backup; older revisions are deleted."),
     ]
 
     /// Runs the daemon; never returns.
@@ -359,7 +362,7 @@ extension ControllerServerSettings {
             let parts = text.filter { !$0.isWhitespace }.split(separator: "=").map(String.init)
             guard parts.count == 2 else {
                 throw refusePeers(
-                    settings, "is a list of NAME=HOST:PORT apart by commas, not '\(text)'")
+                    settings, "is a list of NAME=HOST:PORT separated by commas, not '\(text)'")
             }
             let peer = QuorumNode.Peer(
                 name: parts[0], address: try SocketAddress.parse(parts[1]).description)

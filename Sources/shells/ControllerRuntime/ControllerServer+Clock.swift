@@ -91,10 +91,11 @@ extension ControllerServer {
                 text: "the clock of \(name) is "
                     + (millis < 10_000 ? "\(millis) ms " : "\((millis + 500) / 1_000) s ")
                     + (offset > 0 ? "ahead of" : "behind")
-                    + " that of the acting controller, \(settings.core.name)",
+                    + " that of the active controller, \(settings.core.name)",
                 advice: isOwnSuspect
                     ? "most differ: check the clock of \(settings.core.name) first (timedatectl)"
-                    : "set it: check the time service there (timedatectl, chronyc tracking)")
+                    : "set it: check the time service on that machine (timedatectl, chronyc tracking)"
+            )
         }
     }
 
@@ -134,7 +135,7 @@ extension ControllerServer {
         guard routers.isEmpty else { return nil }
         return FindingView(
             code: "RK003", severity: "critical",
-            text: "no router is connected: clients reach nothing",
+            text: "no router is connected: clients cannot reach the cluster",
             advice: "start one: systemctl start kvrouter; if one runs, see whether its controllers "
                 + "setting names \(ownAddress)")
     }

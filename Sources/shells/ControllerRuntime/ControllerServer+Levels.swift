@@ -205,25 +205,25 @@ extension ClusterViews {
         let rise = controller.rise
         let level = rise.level.rawValue
         guard let next = rise.target?.rawValue else {
-            return "level \(level) is in force, and this controller knows no higher one"
+            return "cluster format version \(level) (the latest that this controller supports)"
         }
         let rest: String
         switch rise.phase(isHeld: controller.isRiseHeld) {
-        case .done, .held: rest = "and is kept"
-        case .closing: rest = "level \(next) follows when all disks are marked"
+        case .done, .held: rest = "the upgrade is on hold"
+        case .closing: rest = "version \(next) will be finalized once every disk has recorded it"
         case .waiting:
             let (left, isOver) = (controller.risesAt ?? 0).subtractingReportingOverflow(wallClock)
             let minutes = left / 60_000 + 1
             rest =
-                "level \(next) follows "
+                "version \(next) will be finalized "
                 + (isOver
-                    ? "when all daemons run"
+                    ? "once all daemons are running"
                     : minutes > 120 ? "in \(minutes / 60) h" : "in \(minutes) min")
         case .mixed:
             let daemons = controller.daemons
             let ready = daemons.count { ($0.levels?.highest ?? 0) >= next }
-            rest = "\(ready) of \(daemons.count) daemons know level \(next)"
+            rest = "\(ready) of \(daemons.count) daemons support version \(next)"
         }
-        return "level \(level) is in force, \(rest)"
+        return "cluster format version \(level); \(rest)"
     }
 }

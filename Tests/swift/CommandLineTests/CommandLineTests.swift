@@ -54,7 +54,7 @@ import Testing
         (["put", "t", "k", "v", "--if", "x", "--controllers", "127.0.0.1:1"], 2, "--if takes"),
         (["export"], 2, "TABLE is missing"),
         (["export", "t", "--format", "xml"], 2, "--format is one of csv, tsv, jsonl"),
-        (["export", "t", "--continue"], 2, "--continue is for files"),
+        (["export", "t", "--continue"], 2, "--continue requires an output file"),
         (["export", "t", "/proc/self/exe"], 7, "exists: --replace"),
         (["import", "t"], 2, "FILE|- is missing"),
         (["import", "t", "/nonexistent/x.csv"], 1, "cannot read /nonexistent/x.csv: No such file"),
@@ -143,7 +143,7 @@ import Testing
         (["playground", "up", "--dir", "/nonexistent/x", "--replicas", "2"], 2, "1, 3 or 5"),
         (
             ["playground", "up", "--dir", "/nonexistent/x", "--nodes", "2"], 2,
-            "3 replicas need 3 nodes that are no spares"
+            "3 replicas need 3 nodes that are not spares"
         ),
         (["playground", "start", "node-1", "--dir", "/nonexistent"], 7, "there is no playground"),
         (["completion", "tcsh"], 2, "bash, zsh or fish"),

@@ -10,11 +10,11 @@ import Testing
     @Test func whoCouldNotTakeOverIsNotReadyAndSaysWhy() {
         let registry = MetricsRegistry()
         let (metrics, quorum) = (ControllerMetrics(registry), QuorumMetrics(registry))
-        #expect(metrics.unreadiness(obstacle: nil) == "knows no acting controller")
+        #expect(metrics.unreadiness(obstacle: nil) == "no active controller is known")
         metrics.hasLeader.set(1)
         #expect(metrics.unreadiness(obstacle: nil) == nil)
         #expect(metrics.unreadiness(obstacle: "no room") == "no room")
-        #expect(metrics.sentence(quorum, obstacle: "no room") == "cannot act: no room")
+        #expect(metrics.sentence(quorum, obstacle: "no room") == "cannot become active: no room")
         metrics.isServing.set(1)
         #expect(metrics.unreadiness(obstacle: "no room") == nil)
     }

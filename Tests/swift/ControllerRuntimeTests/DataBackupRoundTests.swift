@@ -102,7 +102,7 @@ private final class SmallStore: ObjectStore {
         try storeChanges(40)
         #expect(try keep(Self.hour, inUse: Self.at(5)).retentionProblem == nil)
         let found = try keep(0, inUse: Self.at(5))
-        #expect(found.retentionProblem?.contains("stays for a restore") == true)
+        #expect(found.retentionProblem?.contains("planned or running restore") == true)
         #expect(try objects("f") == 1)
         #expect(try keep(0).retentionProblem == nil)
         #expect(try objects("f") == 0)
@@ -113,6 +113,6 @@ private final class SmallStore: ObjectStore {
         try storeChanges(3)
         #expect(try keep(Self.hour, stored: [Self.group: LogIndex(3)]).placeProblem == nil)
         let found = try keep(Self.hour, stored: [Self.group: LogIndex(4)])
-        #expect(found.placeProblem?.contains("one place for all machines") == true)
+        #expect(found.placeProblem?.contains("same shared destination") == true)
     }
 }

@@ -94,7 +94,7 @@ import Testing
             try Self.inquiry(Sequencer(endOf: 7_999_999)).plan(in: archive)
         }
         let named = Sequencer(endOf: 6_999_999)
-        #expect(refusal?.message.hasSuffix("it can be had at \(named.utc)") == true)
+        #expect(refusal?.message.hasSuffix("it can be restored at \(named.utc)") == true)
         #expect(try Self.inquiry(named).plan(in: archive).records.moment == named)
     }
 
@@ -108,7 +108,7 @@ import Testing
         let early = #expect(throws: DatabaseError.self) {
             try Self.inquiry(Self.at(3)).plan(in: Self.archive)
         }
-        #expect(early?.code == .refused && early?.message.contains("it can be had at") == true)
+        #expect(early?.code == .refused && early?.message.contains("it can be restored at") == true)
         let unknown = #expect(throws: DatabaseError.self) {
             try Self.inquiry(Self.at(40), of: "u").plan(in: Self.archive)
         }

@@ -12,21 +12,22 @@ extension Command {
     private static let formFlags: [Flag] = [
         .option(
             "format", "FORMAT", choices: formats,
-            "csv, tsv or jsonl; default: by the file's name"),
+            "csv, tsv or jsonl; default: from the file extension"),
         .option("key", "COLUMN", "the column or field with the keys; default: key"),
         .option("value", "COLUMN", "the column or field with the values; default: value"),
         .option(
-            "deadline", "COLUMN", "one with the moment when the record expires, in ms since 1970"),
-        .option("key-as", "FORM", choices: forms, "how keys are written; default: mixed"),
-        .option("value-as", "FORM", choices: forms, "how values are written; default: mixed"),
+            "deadline", "COLUMN",
+            "the column or field with the expiry time (TTL), in Unix milliseconds"),
+        .option("key-as", "FORM", choices: forms, "encoding of keys; default: mixed"),
+        .option("value-as", "FORM", choices: forms, "encoding of values; default: mixed"),
     ]
 
     static let fileCommands: [Command] = [
         Command(
-            path: ["export"], summary: "the records of a table as CSV, TSV or JSON Lines",
+            path: ["export"], summary: "export a table as CSV, TSV or JSON Lines",
             details: """
-                Without FILE they go to standard output. FILE has its name only when it is whole; .gz and .zst compress it.
-                Forms: text; base64; hex; mixed: text, and what is none as data:;base64,AAE=
+                Writes to standard output without FILE. FILE appears only once complete; .gz and .zst compress it.
+                Encodings: text, base64, hex, or mixed (text, with binary data as data:;base64,AAE=).
                 """,
             positionals: [
                 Positional(name: "TABLE", kind: .table),
@@ -34,11 +35,11 @@ extension Command {
             ],
             flags: formFlags + [
                 .option("from", "KEY", "first key; default: the table's first"),
-                .option("to", "KEY", "key before which the export ends"),
-                .toggle("replace", "FILE may exist, and stays as it is until the new one is whole"),
-                .toggle("bom", "begin with a byte order mark, by which Excel knows UTF-8"),
+                .option("to", "KEY", "end of the key range (exclusive)"),
+                .toggle("replace", "overwrite FILE once the export is complete"),
+                .toggle("bom", "write a byte order mark, so that Excel detects UTF-8"),
                 .toggle(
-                    "continue", "go on with the file where the last export of this kind broke off"),
+                    "continue", "resume an interrupted export with the same options"),
             ],
             examples: [
                 "export stocks --dir /tmp/rk", "export stocks stocks.csv.gz --dir /tmp/rk",
@@ -47,30 +48,30 @@ extension Command {
             run: exportTable),
         Command(
             path: ["import"],
-            summary: "write the records of a CSV, TSV or JSON Lines file to a table",
+            summary: "import a CSV, TSV or JSON Lines file into a table",
             details: """
-                The whole file is read before the first record is written; a pipe (-) is written as it comes.
-                After a failure the same command goes on where it was. Of records with the same key the last one counts.
-                Forms: text; base64; hex; mixed: text, and what begins with data:;base64, as these bytes.
+                The whole file is validated before the first record is written; a pipe (-) is streamed.
+                After a failure, the same command resumes the import. For duplicate keys, the last record wins.
+                Encodings: text, base64, hex, or mixed (text, with binary data after data:;base64,).
                 """,
             positionals: [Positional(name: "TABLE", kind: .table), Positional(name: "FILE|-")],
             flags: formFlags + [
-                .toggle("dry-run", "only read the file, and say what would be written"),
-                .toggle("anew", "write all records, also those that an earlier run has written"),
+                .toggle("dry-run", "validate the file and show what would be written"),
+                .toggle("anew", "start over instead of resuming an earlier run"),
                 .option(
-                    "note", "FILE", "where it notes its position; default: FILE.import"),
+                    "note", "FILE", "checkpoint file for resuming; default: FILE.import"),
                 .option(
                     "separator", "CHARACTER",
-                    "between columns: one of , ; | or tab, as the header has it"),
+                    "column separator; default: one of , ; | or tab, detected from the header"),
                 .option(
                     "encoding", "NAME", choices: TextEncoding.allCases.map(\.rawValue),
-                    "of a file without byte order mark; default: utf-8"),
-                .toggle("trim", "take spaces away around fields without quotes"),
-                .toggle("short-rows", "rows may lack empty fields at their end"),
+                    "character encoding of a file without a byte order mark; default: utf-8"),
+                .toggle("trim", "trim spaces around unquoted fields"),
+                .toggle("short-rows", "allow rows to omit trailing empty fields"),
                 .option(
                     "line-breaks", "HOW",
                     choices: ReadingOptions.QuotedBreaks.allCases.map(\.rawValue),
-                    "CR LF within quotes, where rows end so too: keep it, or make it a line feed (lf)"
+                    "quoted CR LF in a file with CR LF line endings: keep it, or convert it to a line feed (lf)"
                 ),
             ],
             examples: [
@@ -108,7 +109,7 @@ extension Invocation {
         columns.deadline = string("deadline")
         let names = [columns.key, columns.value] + [columns.deadline].compactMap { $0 }
         guard Set(names).count == names.count, !names.contains("") else {
-            throw usage("--key, --value and --deadline name different columns")
+            throw usage("--key, --value and --deadline must name different columns")
         }
         return columns
     }

@@ -57,7 +57,7 @@ final class OutputFile {
             stat(partial, &named) == 0, opened.st_ino == named.st_ino
         else { throw Failure(.refused, "another export writes \(target)") }
         guard opened.st_size >= kept else {
-            throw Failure(.refused, "\(partial) is not whole: leave --continue out")
+            throw Failure(.refused, "\(partial) is incomplete: retry without --continue")
         }
         guard ftruncate(descriptor, off_t(kept)) == 0, lseek(descriptor, 0, SEEK_END) >= 0 else {
             throw failure(partial)
@@ -80,7 +80,7 @@ final class OutputFile {
 
     /// Has everything on the disk, so that another run can go on from `bytes`.
     func settle() throws(Failure) {
-        guard !hasFailed else { throw Failure(.failure, "\(name) is not whole") }
+        guard !hasFailed else { throw Failure(.failure, "\(name) is incomplete") }
         try endPacking()
         guard target != nil else { return }
         guard fdatasync(descriptor) == 0 else { throw Self.failure(name) }

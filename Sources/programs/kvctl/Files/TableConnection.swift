@@ -66,7 +66,7 @@ final class TableConnection {
                 Double(now - since) / 1e9 < Self.patienceSeconds
             else { throw failure }
             if signals.waitForStop(milliseconds: pause) {
-                throw Failure(.interrupted, "stopped while this lasted: \(failure.message)")
+                throw Failure(.interrupted, "interrupted while retrying: \(failure.message)")
             }
         }
     }
@@ -105,7 +105,7 @@ final class TableConnection {
             throw Failure(.failure, "the router's answer is not understood: \(reply)")
         }
         guard number.isEmpty || number == found else {
-            throw Failure(.refused, "the table was dropped, and there is a new one of its name")
+            throw Failure(.refused, "the table was dropped and recreated")
         }
         number = found
         hasLeader = field("consistency") != "QUORUM"
@@ -118,8 +118,8 @@ final class TableConnection {
         let name = String(decoding: table, as: UTF8.self)
         let kind = try? router.call([Bytes("TYPE".utf8), table], deadline: cluster.deadline)
         switch kind?.text {
-        case "string": return "'\(name)' is a string, no table: clients read it with GET"
-        case "hash": return "'\(name)' is a small hash, no table: clients read it with HGETALL"
+        case "string": return "'\(name)' is a string, not a table: read it with GET"
+        case "hash": return "'\(name)' is an inline hash, not a table: read it with HGETALL"
         default:
             return "there is no table '\(name)'; to make one: " + Shell.kvctl("table create", name)
         }

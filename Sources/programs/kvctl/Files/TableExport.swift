@@ -32,7 +32,7 @@ struct TableExport {
             keyForm: invocation.choice("key-as") ?? .mixed,
             valueForm: invocation.choice("value-as") ?? .mixed)
         guard target != nil || !invocation.has("continue") else {
-            throw invocation.usage("--continue is for files")
+            throw invocation.usage("--continue requires an output file")
         }
         if let target, !invocation.has("replace"), FileManager.default.fileExists(atPath: target) {
             throw Failure(.refused, "\(target) exists: --replace overwrites it")
@@ -50,7 +50,7 @@ struct TableExport {
                 earlier.table == noted.table, earlier.form == form
             else {
                 throw Failure(
-                    .refused, "there is no such export to be continued: leave --continue out")
+                    .refused, "no matching export to resume: retry without --continue")
             }
             noted = earlier
         }
@@ -70,12 +70,12 @@ struct TableExport {
         note?.remove()
         if hasLostDeadline {
             Terminal.say(
-                "there are records that expire, and the file does not say when: --deadline NAME adds a column"
+                "some records have a TTL, which is not exported: --deadline NAME adds a column for it"
             )
         }
         if connection.keepsConflicts {
             Terminal.say(
-                "the table keeps conflicts: of several values of a key the file has the newest")
+                "the table keeps conflicts: only the newest value of each key is exported")
         }
         if note != nil {
             let json: JSONValue = [
@@ -214,7 +214,7 @@ struct TableExport {
         }
         guard deadlines.count == records.count else {
             throw ClientError(
-                .malformed, "the router's answer to HPEXPIRETIME is not understood")
+                .malformed, "unexpected response to HPEXPIRETIME from the router")
         }
         return deadlines
     }
@@ -239,7 +239,7 @@ struct TableExport {
         }
 
         private static let malformed = ClientError(
-            .malformed, "the router's answer to KV.LIST is not understood")
+            .malformed, "unexpected response to KV.LIST from the router")
     }
 
     // MARK: Notes
@@ -263,7 +263,7 @@ struct TableExport {
         }
         return Failure(
             failure.code,
-            "\(failure.message)\n\(Quantity.grouped(kept.records)) records are written; --continue goes on "
-                + "behind them")
+            "\(failure.message)\n\(Quantity.grouped(kept.records)) records are written; use "
+                + "--continue to resume")
     }
 }

@@ -47,8 +47,8 @@ private struct RecordSource {
     var notes: [String] {
         guard keys.found.count > 0 else { return reader.notes.sentences }
         return reader.notes.sentences + [
-            "records with the key of an earlier one, which they replace: \(keys.found.count), first in "
-                + "line \(keys.found.line)"
+            "duplicate keys, which overwrite earlier "
+                + "records: \(keys.found.count), first in line \(keys.found.line)"
         ]
     }
 
@@ -162,8 +162,8 @@ struct TableImport {
             found.table == connection.number
         else { return ReadingMark() }
         Terminal.say(
-            "an earlier run has written \(Quantity.grouped(found.mark.records)) records: this one goes on "
-                + "behind them; --anew writes all")
+            "an earlier run has written \(Quantity.grouped(found.mark.records)) records: resuming "
+                + "after them; --anew writes all")
         return found.mark
     }
 
@@ -176,8 +176,8 @@ struct TableImport {
             guard record.deadline == nil || connection.hasLeader else {
                 throw Failure(
                     .refused,
-                    "\(source.file.name), line \(record.line): records of a table without a leader do not "
-                        + "expire; leave --deadline out")
+                    "\(source.file.name), line \(record.line): quorum tables do not support TTLs; leave --deadline out"
+                )
             }
             bytes += record.key.count + record.value.count
             if isDryRun, shown.count < Self.recordsShown { shown.append(record) }
@@ -299,7 +299,8 @@ struct TableImport {
         guard let file = note, written.records > 0 else { return }
         let content = ImportNote(cluster: cluster, table: connection.number, mark: written)
         guard !file.write(content) else { return }
-        Terminal.say("cannot write \(file.path): if this run breaks off, the next one starts over")
+        Terminal.say(
+            "cannot write \(file.path): if this run is interrupted, the next one starts over")
         note = nil
     }
 
@@ -311,7 +312,7 @@ struct TableImport {
         message +=
             "\n\(Quantity.grouped(written.records)) records are written, up to the one in line "
         message += "\(written.line)"
-        message += note == nil ? "" : "; the same command goes on from there"
+        message += note == nil ? "" : "; run the same command to resume"
         return Failure(failure.code, message)
     }
 }

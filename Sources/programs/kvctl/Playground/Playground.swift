@@ -65,8 +65,8 @@ struct Playground {
         if let running = daemons.first(where: { kinds.contains($0.kind) && isRunning($0) }) {
             throw Failure(
                 .refused,
-                "\(running.name) runs, and backs up to \(present ?? "nowhere"): stop the "
-                    + "playground first (kvctl playground down --dir \(Shell.quote(directory.path)))"
+                "\(running.name) is running and backs up to \(present ?? "nowhere"): stop the playground "
+                    + "first (kvctl playground down --dir \(Shell.quote(directory.path)))"
             )
         }
         state.plan[keyPath: backup] = place
@@ -192,7 +192,7 @@ struct Playground {
             try waitUnlessStopped(milliseconds: 50)
         }
         for name in readiness.forgotten?.sorted() ?? [] {
-            Terminal.say("\(name) is not waited for: it was removed from the cluster")
+            Terminal.say("not waiting for \(name): it was removed from the cluster")
         }
     }
 
@@ -211,12 +211,12 @@ struct Playground {
             if deadline.hasPassed {
                 throw Failure(
                     .failure,
-                    "\(daemon.name) runs, and is not ready after \(Int(seconds)) s: \(obstacle.reason)"
+                    "\(daemon.name) is running but not ready after \(Int(seconds)) s: \(obstacle.reason)"
                         + tail(of: daemon))
             }
             if signals.waitForStop(milliseconds: 50) {
                 throw Failure(
-                    .interrupted, "\(daemon.name) runs, and is not ready yet: \(obstacle.reason)")
+                    .interrupted, "\(daemon.name) is running but not ready yet: \(obstacle.reason)")
             }
         }
         return nil
@@ -227,7 +227,7 @@ struct Playground {
         to daemons: [DaemonPlan], _ readiness: inout ReadinessCheck
     ) throws(Failure) -> ReadinessCheck.Obstacle? {
         for daemon in daemons where !isRunning(daemon) {
-            throw Failure(.failure, "\(daemon.name) ended while starting" + tail(of: daemon))
+            throw Failure(.failure, "\(daemon.name) exited while starting" + tail(of: daemon))
         }
         let (obstacle, nodes) = readiness.obstacle(to: daemons)
         if nodes != state.nodeIDs, !nodes.isEmpty {
@@ -244,7 +244,7 @@ struct Playground {
         let running = daemons.filter(isRunning)
         signal(SIGKILL, running)
         if let survivor = waitForEnd(of: running, seconds: 5).first {
-            throw Failure(.failure, "\(survivor.name) cannot be ended")
+            throw Failure(.failure, "cannot stop \(survivor.name)")
         }
         for daemon in daemons { state.processes[daemon.name] = nil }
         try directory.save(state)
@@ -264,12 +264,12 @@ struct Playground {
             var left = waitForEnd(of: running, seconds: Self.stopSeconds)
             if !left.isEmpty {
                 let names = left.map(\.name).joined(separator: ", ")
-                Terminal.say("\(names): still there after \(Int(Self.stopSeconds)) s, killing")
+                Terminal.say("\(names): still running after \(Int(Self.stopSeconds)) s, killing")
                 signal(SIGKILL, left)
                 left = waitForEnd(of: left, seconds: 5)
             }
             if let survivor = left.first {
-                throw Failure(.failure, "\(survivor.name) cannot be ended")
+                throw Failure(.failure, "cannot stop \(survivor.name)")
             }
             stopped += running.map(\.name)
         }

@@ -6,22 +6,22 @@ import ObjectStore
 import OperatorClient
 
 extension Command {
-    private static let directoryFlag = "a directory of the playground's own"
+    private static let directoryFlag = "the playground's directory"
 
     static let playgroundCommands: [Command] = [
         Command(
             path: ["playground", "up"],
-            summary: "start a cluster of separate processes in --dir DIR",
+            summary: "start a local test cluster in --dir DIR",
             details: """
-                A new directory gets a new cluster; an existing one gets its daemons started again,
-                with the data that they had. All daemons listen on 127.0.0.1. Without --detach it
-                stays in the foreground and shows the cluster until Ctrl-C stops all.
+                Creates a cluster in a new directory, or restarts an existing one with its data.
+                All daemons listen on 127.0.0.1. Without --detach, it stays in the foreground and
+                shows the cluster's status until Ctrl-C stops it.
                 """,
             flags: [
                 .option("nodes", "N", "nodes, spares included; default: 4"),
                 .option(
                     "spares", "N",
-                    "how many of them are spares; default: 1, or 0 where the replicas need all"),
+                    "number of spare nodes; default: 1, or 0 if the replicas need every node"),
                 .option("routers", "N", "routers; default: 1"),
                 .option("controllers", "N", "controllers: 1, 3 or 5; default: 1"),
                 .option(
@@ -36,12 +36,12 @@ extension Command {
                 .option("disks", "N", "data directories of each node; default: 1"),
                 .option("zones", "N", "zones that the nodes are spread over; default: none"),
                 .option("port-base", "PORT", "first port, that of the first router; default: 7000"),
-                .toggle("secure", "require proof of who speaks, of clients too"),
-                .toggle("open", "no certificates between the daemons either"),
+                .toggle("secure", "require authentication of daemons and clients"),
+                .toggle("open", "disable mTLS between the daemons"),
                 .toggle("with-prometheus", "run Prometheus beside the cluster, with alert rules"),
-                .option("rules", "DIR", "its rules; default: those that came with kvctl"),
+                .option("rules", "DIR", "Prometheus rules; default: those installed with kvctl"),
                 .toggle("detach", "return as soon as writes are accepted"),
-                .option("timeout", "TIME", "bound of the start; default: 60s"),
+                .option("timeout", "TIME", "startup timeout; default: 60s"),
             ],
             examples: [
                 "playground up --dir /tmp/rk",
@@ -57,44 +57,45 @@ extension Command {
             path: ["playground", "down"], summary: "stop all daemons of a playground",
             flags: [
                 .toggle("wipe", "remove its data, logs and files as well"),
-                .toggle("yes", "do not ask before removing"),
+                .toggle("yes", "do not ask for confirmation"),
             ],
             examples: [
                 "playground down --dir /tmp/rk", "playground down --dir /tmp/rk --wipe --yes",
             ],
             run: down),
         Command(
-            path: ["playground", "add"], summary: "add nodes to a playground that runs",
-            details: "They hold nothing yet: kvctl rebalance gives them their share.",
+            path: ["playground", "add"], summary: "add nodes to a running playground",
+            details: "New nodes are empty; run kvctl rebalance to move data to them.",
             flags: [
                 .option("count", "N", "how many; default: 1"),
-                .toggle("spare", "they begin as spares"),
-                .option("timeout", "TIME", "bound of each start; default: 60s"),
+                .toggle("spare", "add the nodes as spares"),
+                .option("timeout", "TIME", "startup timeout per daemon; default: 60s"),
             ],
             examples: ["playground add --dir /tmp/rk", "playground add --count 2 --dir /tmp/rk"],
             run: add),
         Command(
             path: ["playground", "start"], summary: "start a daemon that died or was stopped",
             details: """
-                NAME is a daemon, or a zone: then all of its nodes. If a daemon depends on
-                something that is missing, such as an acting controller, this is reported after
+                NAME is a daemon, or a zone for all of its nodes. If a daemon depends on
+                something that is missing, such as an active controller, this is reported after
                 15 s. The daemon keeps running.
                 """,
             positionals: [Positional(name: "NAME", kind: .daemon)],
-            flags: [.option("timeout", "TIME", "bound of the start; default: 60s")],
+            flags: [.option("timeout", "TIME", "startup timeout; default: 60s")],
             examples: ["playground start node-2 --dir /tmp/rk"], run: start),
         Command(
-            path: ["playground", "stop"], summary: "stop a daemon, as an operator would",
-            details: "NAME is a daemon, or a zone: then all of its nodes.",
+            path: ["playground", "stop"], summary: "stop a playground daemon",
+            details: "NAME is a daemon, or a zone for all of its nodes.",
             positionals: [Positional(name: "NAME", kind: .daemon)],
-            flags: [.toggle("kill", "at once, as when the machine fails")],
+            flags: [.toggle("kill", "kill it immediately, to simulate a crash")],
             examples: [
                 "playground stop node-2 --dir /tmp/rk",
                 "playground stop zone-2 --kill --dir /tmp/rk",
             ],
             run: stop),
         Command(
-            path: ["playground", "status"], summary: "which daemons run, and how the cluster is",
+            path: ["playground", "status"],
+            summary: "show the playground's daemons and cluster health",
             details: "Exits 5 when a daemon does not run or the cluster is not healthy.",
             examples: ["playground status --dir /tmp/rk"], run: playgroundStatus),
     ]
@@ -222,14 +223,14 @@ extension Command {
         }
         guard plan.nodes - plan.spares >= plan.replicas else {
             throw invocation.usage(
-                "\(plan.replicas) replicas need \(plan.replicas) nodes that are no spares;"
-                    + " --nodes \(plan.nodes) --spares \(plan.spares) leaves"
-                    + " \(max(0, plan.nodes - plan.spares))")
+                "\(plan.replicas) replicas need \(plan.replicas) nodes that are not spares; "
+                    + "--nodes \(plan.nodes) --spares \(plan.spares) leaves \(max(0, plan.nodes - plan.spares))"
+            )
         }
         guard plan.controllers % 2 == 1 else {
             throw invocation.usage(
-                "--controllers is 1, 3 or 5, not \(plan.controllers): an even number survives no more "
-                    + "deaths than one less")
+                "--controllers is 1, 3 or 5, not \(plan.controllers): an even number adds no fault tolerance"
+            )
         }
         guard !invocation.has("secure") || !invocation.has("open") else {
             throw invocation.usage("--secure and --open contradict each other")
@@ -240,7 +241,7 @@ extension Command {
         if invocation.has("with-prometheus") {
             plan.prometheus = try .found(rulesIn: rules, binaries: binaries)
         } else if rules != nil {
-            throw invocation.usage("--rules goes with --with-prometheus")
+            throw invocation.usage("--rules requires --with-prometheus")
         }
         return plan
     }
@@ -268,8 +269,8 @@ extension Command {
         {
             throw Failure(
                 .refused,
-                "the playground in \(directory.path) was made without --\(flag). kvctl security changes a cluster"
-                    + " that runs; or use another --dir")
+                "the playground in \(directory.path) was made without --\(flag). Change a running "
+                    + "cluster with kvctl security, or use another --dir")
         }
         for (flag, old, asked) in numbers where invocation.has(flag) && old != asked {
             throw Failure(

@@ -19,7 +19,7 @@ final class JobProgress: Sendable {
     func goOn(done: Int, total: Int) throws(DatabaseError) {
         set(done: done, total: total)
         guard !state.withLock({ $0.isStopped }) else {
-            throw DatabaseError(.notLeader, "nobody waits for it any more")
+            throw DatabaseError(.notLeader, "the job was cancelled")
         }
     }
 
@@ -65,7 +65,8 @@ final class BackupJobs {
     func add(_ verb: String) throws(DatabaseError) -> (id: UInt64, progress: JobProgress) {
         guard jobs.count(where: { $0.outcome == nil }) < Self.runningMax else {
             throw DatabaseError(
-                .overloaded, "\(Self.runningMax) jobs on the backup run already; wait for one")
+                .overloaded,
+                "\(Self.runningMax) backup jobs are already running; wait for one to finish")
         }
         if jobs.count >= Self.keptMax,
             let oldest = jobs.firstIndex(where: { $0.outcome != nil })

@@ -220,7 +220,7 @@ final class BackupService: Sendable {
             if !isMerging { wakeUp.wait(.milliseconds(isBusy ? 100 : 1_000)) }
             guard receive(&work) else { return }
             if work.writer == nil {
-                end(&work, DatabaseError(.notLeader, "this controller stands by"))
+                end(&work, DatabaseError(.notLeader, "this controller is a standby"))
             } else if EventLoop.monotonicNow() >= work.retryAt ?? .origin {
                 attempt(&work)
                 if work.retryAt == nil { makeRoom(&work) }
@@ -284,7 +284,7 @@ final class BackupService: Sendable {
     private func attempt(_ work: inout Work) {
         do throws(DatabaseError) {
             try proceed(&work, now: EventLoop.monotonicNow())
-            if work.problem != nil { log.notice("the backup goes on") }
+            if work.problem != nil { log.notice("the metadata backup resumed") }
             work.problem = nil
             work.retryAt = nil
             work.retryPause = Self.retryPauseMin
@@ -293,7 +293,7 @@ final class BackupService: Sendable {
             work.failures += 1
             if work.problem != error.message {
                 log.warning(
-                    "the backup fails",
+                    "the metadata backup is failing",
                     [
                         LogField("destination", destination.description),
                         LogField("reason", error.message),
@@ -323,7 +323,7 @@ final class BackupService: Sendable {
             metrics.failed(error)
             work.failures += 1
             log.warning(
-                "old objects of the backup stay",
+                "cannot delete expired backup objects",
                 [
                     LogField("destination", destination.description),
                     LogField("reason", error.message),

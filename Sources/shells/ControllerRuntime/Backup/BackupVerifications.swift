@@ -61,8 +61,8 @@ final class BackupVerifications<View: Encodable & Sendable> {
         guard operation?.rawValue == id, let result else {
             throw DatabaseError(
                 .refused,
-                "this controller has no result of operation \(id): another one acted, or a later "
-                    + "verification was started; kvctl ops show \(id) says how it ended")
+                "this controller has no result for operation \(id): the active controller "
+                    + "changed, or a later verification was started; see kvctl ops show \(id)")
         }
         call.succeed(result)
     }

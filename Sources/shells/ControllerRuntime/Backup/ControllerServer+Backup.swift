@@ -107,8 +107,8 @@ extension ControllerServer {
                     .backupEnded(
                         id,
                         .success(
-                            "a snapshot of revision \(written.snapshot) is in "
-                                + "\(backup.service.destination.description), read back")))
+                            "a metadata snapshot of revision \(written.snapshot) "
+                                + "is in \(backup.service.destination.description), read back")))
             }
         }
     }
@@ -157,9 +157,8 @@ extension ControllerServer {
             return backup.service.refuse(
                 DatabaseError(
                     .refused,
-                    "the backup holds revision \(from.rawValue - 1) and the metadata is at "
-                        + "\(state.revision): it was written by another history of this "
-                        + "cluster; give the backup another destination"))
+                    "the backup holds revision \(from.rawValue - 1) but the metadata is at \(state.revision): their "
+                        + "histories have diverged; set backup.to to another destination"))
         }
         let session = backup.session
         let handler: (Result<MetadataEvent, MetadataError>) -> Void = { [unowned self] result in
@@ -200,8 +199,8 @@ extension ControllerServer {
         let held = backup.service.status.writer.revision
         guard held.next() < revision else { return nil }
         return backupProblem
-            ?? "the backup in \(backup.service.destination.description) holds revision \(held) and is "
-            + "late with \(revision.rawValue - 1)"
+            ?? "the backup in \(backup.service.destination.description) holds revision \(held) "
+            + "and has not reached \(revision.rawValue - 1)"
     }
 
     // MARK: What operators see
@@ -235,8 +234,8 @@ extension ControllerServer {
             severity: lag >= Self.backupLagCriticalMillis ? "critical" : "warning",
             text: "the backup of the metadata in \(place) is \(lag / 1_000) s behind"
                 + (status.problem.map { ": \($0)" } ?? ""),
-            advice: "kvctl backup status; see to the destination, and the backup catches up by "
-                + "itself; one that is refused stays as it is: set another backup.to")
+            advice: "kvctl backup status; the backup catches up once its destination works. If the "
+                + "existing backup is refused, it is left unchanged: set another backup.to")
     }
 
     // MARK: Verbs
@@ -268,7 +267,9 @@ extension ControllerServer {
         let id = try required(call.arguments.job, "job")
         guard let view = try keeper().jobs.view(id) else {
             throw DatabaseError(
-                .refused, "there is no job \(id) on the backup; the controller changed, perhaps")
+                .refused,
+                "backup job \(id) not found; the active controller may have changed, so retry the command"
+            )
         }
         call.succeed(view)
     }

@@ -14,8 +14,8 @@ import WireProtocol
 extension ControllerServer {
     private static let hasNoDataBackup = DatabaseError(
         .refused,
-        "this controller knows no backup of the data: set data-backup.to of every controller and node to a "
-            + "directory that all see, or s3://...")
+        "no data backup is configured on this controller: set data-backup.to of "
+            + "every controller and node to a shared directory or s3://...")
 
     // MARK: Keeping
 
@@ -71,9 +71,11 @@ extension ControllerServer {
             return FindingView(
                 code: "RK065", severity: "warning",
                 text:
-                    "\(settings.core.name) acts and does not know the backup of the data that nodes store: it "
-                    + "grows, and lacks the names of new tables",
-                advice: "set data-backup.to of every controller as of the nodes, and restart it")
+                    "nodes write a data backup, but the active controller \(settings.core.name) has none configured: old "
+                    + "objects are not deleted, and names of new tables are not stored",
+                advice:
+                    "set data-backup.to on every controller to the value that the nodes use, and restart it"
+            )
         }
         // A new cluster comes to its level by itself, and until then there is nothing to be done.
         if controller.level >= .fourth, let obstacle = controller.dataBackupObstacle,
@@ -81,17 +83,17 @@ extension ControllerServer {
         {
             return FindingView(
                 code: "RK064", severity: "warning",
-                text: "nothing is stored in the backup of the data: \(obstacle.message)",
+                text: "nothing is stored in the data backup: \(obstacle.message)",
                 advice: "give nodes the data-backup settings of the controllers, and restart them")
         }
         if let time = keeper.emptiedAfter {
             return FindingView(
                 code: "RK065", severity: "warning",
                 text:
-                    "\(keeper.place.store.description) was emptied after \(Sequencer(endOf: time * 1_000_000).utc): "
-                    + "no earlier moment of the data can be restored",
+                    "\(keeper.place.store.description) was emptied after \(Sequencer(endOf: time * 1_000_000).utc): no earlier point "
+                    + "in time can be restored",
                 advice:
-                    "if a mount is missing, mount it; else find out who deletes there. New copies are taken"
+                    "check for a missing mount, or find out what deletes objects there. New copies are being taken"
             )
         }
         let failure = keeper.problem ?? keeper.summary?.placeProblem
@@ -99,8 +101,8 @@ extension ControllerServer {
         return FindingView(
             code: "RK065", severity: failure == nil ? "notice" : "warning",
             text:
-                "the backup of the data in \(keeper.place.store.description) is not kept in order: \(problem)",
-            advice: "it goes on growing; see to what is in the way")
+                "cannot maintain the data backup in \(keeper.place.store.description): \(problem)",
+            advice: "fix the cause; until then the backup keeps growing")
     }
 
     func dataBackupGapFinding() -> FindingView? {
@@ -144,7 +146,9 @@ extension ControllerServer {
         let id = try required(call.arguments.job, "job")
         guard let view = try dataKeeper().jobs.view(id) else {
             throw DatabaseError(
-                .refused, "there is no job \(id) on the backup; the controller changed, perhaps")
+                .refused,
+                "backup job \(id) not found; the active controller may have changed, so retry the command"
+            )
         }
         call.succeed(view)
     }
@@ -172,13 +176,14 @@ extension ControllerServer {
             let before = known.kept.count
             known.kept.removeAll { $0.moment == moment }
             guard !ends || known.kept.count < before else {
-                throw DatabaseError(.refused, "no such moment is kept; see: kvctl data-backup list")
+                throw DatabaseError(
+                    .refused, "no such recovery point is kept; see: kvctl data-backup list")
             }
             if !ends {
                 if let oldest = known.oldest, moment < oldest {
                     throw DatabaseError(
                         .refused,
-                        "the backup has nothing of \(moment.utc): it begins at \(oldest.utc)")
+                        "the backup does not cover \(moment.utc): it begins at \(oldest.utc)")
                 }
                 known.kept.append(KeptMoment(moment: moment, note: note))
             }
@@ -193,7 +198,7 @@ extension ControllerServer {
     private func checkHasCome(_ moment: Sequencer) throws(DatabaseError) {
         // Clocks differ a little.
         guard moment.time <= EventLoop.wallClockNanoseconds() + 1_000_000_000 else {
-            throw DatabaseError(.invalidRequest, "\(moment.utc) is yet to come")
+            throw DatabaseError(.invalidRequest, "\(moment.utc) is in the future")
         }
     }
 
@@ -319,9 +324,9 @@ extension ControllerServer {
             throw DatabaseError(
                 .refused,
                 others.isEmpty
-                    ? "\(place.store.description) has nothing of another cluster: set data-backup.to of this "
-                        + "cluster to the place of the lost one"
-                    : "\(place.store.description) has data of the clusters \(found): say which, by --cluster"
+                    ? "\(place.store.description) holds no backup of another cluster: set data-backup.to to "
+                        + "the backup destination of the lost cluster"
+                    : "\(place.store.description) has data of the clusters \(found): choose one with --cluster"
             )
         }
         return only
@@ -336,7 +341,7 @@ extension ControllerServer {
         guard let request = plans.first(where: { wanted == nil || $0.source.name == wanted }) else {
             throw DatabaseError(
                 .refused,
-                "this controller has no plan \(job): another one acts now; ask for the restore again"
+                "restore plan \(job) not found; the active controller may have changed, so retry the restore"
             )
         }
         try authorize(request, by: call.caller.speaker)
@@ -379,7 +384,7 @@ extension ControllerServer {
 
     private func key(_ text: String) throws(DatabaseError) -> Bytes {
         guard let key = KeyText.key(text) else {
-            throw DatabaseError(.invalidRequest, "key \(text): after a backslash comes xNN")
+            throw DatabaseError(.invalidRequest, "key \(text): a backslash must be followed by xNN")
         }
         return key
     }

@@ -213,8 +213,8 @@ final class DataBackupKeeper {
         return .failure(
             DatabaseError(
                 .refused,
-                "table \(table.name) cannot be restored as it is now, until its copies are taken: see kvctl "
-                    + "data-backup status"))
+                "table \(table.name) has no current recovery point until its copies "
+                    + "are taken: see kvctl data-backup status"))
     }
 
     /// Operators are told for a day, unless the earlier moments are back: a mount may have been missing.
@@ -267,8 +267,8 @@ final class DataBackupKeeper {
     }
 
     private static func isElsewhere(_ group: GroupID, _ archive: DataArchive) -> String {
-        "what nodes have stored of group \(group) is not in \(archive.store.description) as the acting "
-            + "controller sees it: data-backup.to has to be one place for all machines"
+        "the active controller cannot find the backup of group \(group) in \(archive.store.description): "
+            + "data-backup.to must be the same shared destination on all machines"
     }
 
     /// For so long a directory on the network may show what it held before.
@@ -304,11 +304,11 @@ final class DataBackupKeeper {
             let horizon = Sequencer(endOf: time - min(time, keep))
             let refused = try archive.deleteSurplus(&known, before: min(horizon, inUse ?? .highest))
             if refused > 0 {
-                summary.retentionProblem = "\(refused) objects that nobody needs may not be deleted"
+                summary.retentionProblem =
+                    "the destination refused to delete \(refused) expired objects"
             } else if let inUse, inUse < horizon {
                 summary.retentionProblem =
-                    "what was stored since \(inUse.utc) stays for a restore that is planned or has not "
-                    + "ended: see kvctl ops list"
+                    "objects stored since \(inUse.utc) are retained for a planned or running restore: see kvctl ops list"
             }
         } else {
             summary.retentionProblem =

@@ -14,7 +14,7 @@ extension RestoreInquiry {
         if let moment, moment != Sequencer(endOf: moment.time) {
             throw DatabaseError(
                 .invalidRequest,
-                "table \(table) had no leader: --at takes a time of it, not the sequencer of a record"
+                "table \(table) is a quorum table: --at must be a time, not the sequencer of a record"
             )
         }
         var moments: [Sequencer] = []
@@ -39,7 +39,8 @@ extension RestoreInquiry {
             if !found.hasEveryWrite {
                 if found.mayGrow, let clock, clock < time.time + Self.arrivalTime {
                     throw DatabaseError(
-                        .unavailable, "not all replicas of table \(table) have stored it yet")
+                        .unavailable,
+                        "not all replicas of table \(table) have backed up that point in time yet")
                 }
                 hasEveryWrite = false
             }
@@ -67,8 +68,8 @@ extension RestoreInquiry {
     private var aheadOfClock: DatabaseError {
         DatabaseError(
             .refused,
-            "table \(table) cannot be had\(time): what was written to its replicas is dated ahead of the clock, and "
-                + "would be missing; ask again when the clock has caught up, for a time behind that"
+            "table \(table) cannot be restored\(time): writes to its replicas have timestamps ahead of the clock "
+                + "and would be missing; once the clock has caught up, retry with a later time"
         )
     }
 
@@ -77,9 +78,9 @@ extension RestoreInquiry {
         let isOld = span.map { moment ?? .highest < $0.lowerBound } ?? false
         return DatabaseError(
             mayCome && !isOld ? .unavailable : .refused,
-            "table \(table) cannot be had\(time): of some keys the backup has fewer owners than a read asks"
+            "table \(table) cannot be restored\(time): for some keys the backup has fewer replicas than the read quorum"
                 + (span.map {
-                    "; it can be had from \($0.lowerBound.utc) to \($0.newestToAskFor.utc)"
+                    "; it can be restored from \($0.lowerBound.utc) to \($0.newestToAskFor.utc)"
                 }
                     ?? ""))
     }

@@ -40,9 +40,9 @@ struct RestoreInquiry: Sendable {
         {
             throw DatabaseError(
                 .refused,
-                "table \(table) cannot be had\(time): what was written since \(ahead.since.lastWholeMillisecond.utc) is dated up to "
-                    + "\(ahead.last.utc), ahead of the clock, and would be missing; ask for a time up to the first, or "
-                    + "for the second once it has come")
+                "table \(table) cannot be restored\(time): writes since \(ahead.since.lastWholeMillisecond.utc) have timestamps up to "
+                    + "\(ahead.last.utc), ahead of the clock, and would be missing; use a time up to "
+                    + "the first, or the second once it has passed")
         }
         return request
     }
@@ -181,7 +181,7 @@ struct RestoreInquiry: Sendable {
                 problems.append(
                     (
                         table.name,
-                        "table \(table.name) is what a restore or a drill had filled so far, and may lack records"
+                        "table \(table.name) comes from an unfinished restore or drill, and may lack records"
                     ))
                 continue
             }
@@ -211,9 +211,9 @@ struct RestoreInquiry: Sendable {
         }
         return DatabaseError(
             .tableNotFound,
-            "the backup knows no table \(table)" + time
+            "the backup has no table \(table)" + time
                 + (times.isEmpty
-                    ? "; it has: kvctl data-backup list"
+                    ? "; see: kvctl data-backup list"
                     : ": there was one " + times.joined(separator: ", and one "))
                 + (others.isEmpty ? "" : "; it lacks the names of: \(others)"))
     }
@@ -237,10 +237,10 @@ struct RestoreInquiry: Sendable {
             }
         return DatabaseError(
             mayCome ? .unavailable : .refused,
-            "table \(table) cannot be had\(time): "
+            "table \(table) cannot be restored\(time): "
                 + gap.message + keys(of: gap, source.partitioning)
                 + (moments.isEmpty
-                    ? "" : "; it can be had at " + moments.joined(separator: " and at ")))
+                    ? "" : "; it can be restored at " + moments.joined(separator: " and at ")))
     }
 }
 

@@ -44,8 +44,8 @@ final class CertificateWatch {
         let expiries = expiries
         registry.collector(
             "kv_tls_certificate_expiry_timestamp_seconds", .gauge,
-            "When the first of the certificates in a file ends, in seconds since 1970; 0 when the"
-                + " file cannot be read."
+            "Earliest expiry time of the certificates in a file, in "
+                + "seconds since 1970; 0 if the file cannot be read."
         ) {
             zip(files, expiries.values).map { file, expiry in
                 MetricSample(labels: [MetricLabel("use", file.use)], value: Double(expiry))

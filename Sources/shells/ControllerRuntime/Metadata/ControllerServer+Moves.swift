@@ -1,5 +1,6 @@
 // The controller's part in moves of the metadata: the verbs, freezing, and following a mark.
 
+import AdminAPI
 import ControllerCore
 import Cryptography
 import EtcdMetadata
@@ -99,14 +100,14 @@ extension ControllerServer {
                 .refused, "the metadata is kept \(to == .etcd ? "in etcd" : "embedded") already")
         }
         if let running = moves.migration, running.failure == nil {
-            throw DatabaseError(.refused, "a move to \(running.to) is under way")
+            throw DatabaseError(.refused, "a migration to \(running.to) is in progress")
         }
         let endpoints =
             to == .etcd ? arguments.endpoints ?? [] : settings.etcd?.etcd.endpoints ?? []
         let prefix =
             to == .etcd ? arguments.prefix ?? "rangekeeper/" : settings.etcd?.etcd.prefix ?? ""
         guard !endpoints.isEmpty else {
-            throw DatabaseError(.invalidRequest, "a move to etcd needs its endpoints")
+            throw DatabaseError(.invalidRequest, "a migration to etcd requires its endpoints")
         }
         let known = auditRequest(call.token, of: call.caller.id)
         let migration = try MetadataMigration(
@@ -146,6 +147,17 @@ extension ControllerServer {
     ) {
         PeerRequest.send(
             verb, arguments, to: address, transport: transport,
+            hello: Hello(role: .operatorTool, cluster: home.cluster, name: settings.core.name),
+            timeout: timeout, completion)
+    }
+
+    /// Sends `request` to the controller at `address`.
+    func ask<Request: APIRequest>(
+        _ address: String, _ request: Request, timeout: Nanoseconds,
+        _ completion: @escaping (Result<Request.Response, DatabaseError>) -> Void
+    ) {
+        PeerRequest.send(
+            request, to: address, transport: transport,
             hello: Hello(role: .operatorTool, cluster: home.cluster, name: settings.core.name),
             timeout: timeout, completion)
     }
@@ -203,10 +215,11 @@ extension ControllerServer {
         do throws(DatabaseError) {
             let move = try MetadataMove(try HexText.decode(try required(arguments.move, "move")))
             guard settings.form == .etcd, move.to == .embedded, move.cluster == home.cluster else {
-                throw DatabaseError(.refused, "this is no copy of that metadata")
+                throw DatabaseError(
+                    .refused, "this controller does not hold the metadata that is being migrated")
             }
             guard let state = home.state, state.revision.next() <= move.revision else {
-                throw DatabaseError(.refused, "the metadata has changed since")
+                throw DatabaseError(.refused, "the metadata changed during the migration")
             }
             guard state.revision.next() == move.revision, state.leases.isEmpty else {
                 guard loop.now - began < Self.preparePatience else {
@@ -249,7 +262,7 @@ extension ControllerServer {
 
     /// Acts again, if it may.
     func notMoved(_ error: DatabaseError, _ request: MoveMark.Request) {
-        log.warning("the metadata is not moved", [LogField("reason", error.message)])
+        log.warning("the metadata migration failed", [LogField("reason", error.message)])
         moves.untold = (error, request)
         guard moves.following == nil else { return }
         moves.isFrozen = false
@@ -265,7 +278,7 @@ extension ControllerServer {
 
     func moved(_ move: MetadataMove) {
         log.notice(
-            "the metadata is moved",
+            "the metadata migration finished",
             [LogField("to", "\(move.to)"), LogField("revision", move.revision)])
         follow(move)
     }
@@ -303,7 +316,7 @@ extension ControllerServer {
             return fail(error)
         }
         log.notice(
-            "follows the metadata",
+            "switching to the new metadata backend",
             [LogField("to", "\(move.to)"), LogField("revision", move.revision)])
         moves.following = (move, loop.now)
     }

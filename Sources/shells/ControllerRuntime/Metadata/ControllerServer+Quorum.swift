@@ -37,13 +37,14 @@ extension ControllerServer {
         let standing = standing
         let name = settings.core.name
         if let obstacle = home.obstacle {
-            return DatabaseError(.notLeader, "\(name) does not act: \(obstacle)")
+            return DatabaseError(.notLeader, "\(name) is not active: \(obstacle)")
         }
         return DatabaseError(
             .notLeader,
             standing.acting.isEmpty
-                ? "\(name) does not act, and knows no controller that does"
-                : "\(name) does not act; \(standing.acting) at \(standing.address) acts")
+                ? "\(name) is not active, and knows of no active controller"
+                : "\(name) is not active; the active controller is \(standing.acting) at \(standing.address)"
+        )
     }
 
     // MARK: Views
@@ -68,7 +69,7 @@ extension ControllerServer {
                 guard needsHosts, (try? SocketAddress.parse(view.rpc))?.isEveryInterface == true
                 else { return nil }
                 (text, advice) = (
-                    "controller \(name) announces \(view.rpc), at which other machines do not reach it",
+                    "controller \(name) announces \(view.rpc), which other machines cannot reach",
                     "set announce.rpc = HOST:PORT in its settings, and restart it"
                 )
             case "member":
@@ -86,13 +87,14 @@ extension ControllerServer {
             case "joining" where !view.reachable:
                 (text, advice) = (
                     "controller \(name) is joining and does not answer",
-                    "start it at \(view.rpc) with an empty data directory, and with a join token if the cluster requires "
-                        + "proof; or: " + Shell.kvctl("controller remove", name)
+                    "start it at \(view.rpc) with an empty data directory, and with a join "
+                        + "token if the cluster requires authentication; or: "
+                        + Shell.kvctl("controller remove", name)
                 )
             default:
                 (text, advice) = (
                     "controller \(name) is \(view.state)",
-                    "wait for it, or take it back: " + Shell.kvctl("controller remove", name)
+                    "wait for it, or remove it: " + Shell.kvctl("controller remove", name)
                 )
             }
             return FindingView(code: "RK002", severity: "warning", text: text, advice: advice)
@@ -121,8 +123,8 @@ extension ControllerServer {
         guard let store = quorum?.store else {
             throw DatabaseError(
                 .refused,
-                "the metadata is in etcd: a controller belongs to the cluster when it is started "
-                    + "with the same etcd.endpoints and etcd.prefix, and no more when it is stopped"
+                "the metadata is in etcd: to add a controller, start it with the same "
+                    + "etcd.endpoints and etcd.prefix; to remove one, stop it"
             )
         }
         let name = try required(call.arguments.name, "name")
@@ -150,7 +152,9 @@ extension ControllerServer {
         }
         let place = try SocketAddress.parse(address)
         guard !place.isEveryInterface else {
-            throw DatabaseError(.invalidRequest, "\(address) is no address that others reach")
+            throw DatabaseError(
+                .invalidRequest,
+                "\(address) is a wildcard address; use one that other machines can reach")
         }
         let parsed = place.description
         // Tried on a copy: what the roster would refuse is refused before it is logged.

@@ -94,7 +94,9 @@ final class EtcdMemory {
             switch result {
             case .success: note = new
             case .failure(let error):
-                log.warning("cannot note what was seen", [LogField("reason", error.message)])
+                log.warning(
+                    "cannot record the last seen etcd revision", [LogField("reason", error.message)]
+                )
             }
         }
     }

@@ -158,7 +158,7 @@ final class EtcdNode: MetadataHome {
 
     func start() throws(DatabaseError) {
         log.notice(
-            "keeps its metadata in etcd",
+            "using etcd as the metadata backend",
             [
                 LogField("endpoints", settings.etcd.endpoints.joined(separator: ",")),
                 LogField("prefix", settings.etcd.prefix),
@@ -229,8 +229,7 @@ final class EtcdNode: MetadataHome {
         guard !isLossSaid else { return }
         isLossSaid = true
         log.error(
-            "decides nothing any more: etcd does not hold the metadata that it held; nodes and routers go "
-                + "on",
+            "controller halted: etcd no longer holds the expected metadata; nodes and routers keep serving",
             [LogField("reason", failure.message), LogField("runbook", "KVMetadataWentBack")])
     }
 
@@ -243,7 +242,7 @@ final class EtcdNode: MetadataHome {
         if session.isNameTaken, said != settings.name {
             said = settings.name
             log.warning(
-                "waits: another controller of this name has a session in etcd",
+                "waiting: another controller of this name has a session in etcd",
                 [LogField("controller", settings.name)])
         }
         var held: UInt64?
@@ -260,11 +259,11 @@ final class EtcdNode: MetadataHome {
             leaderships += 1
             leadership = leaderships
             store.fence = .held(held)
-            log.notice("is elected in etcd", [LogField("election", held)])
+            log.notice("won the election in etcd", [LogField("election", held)])
         } else {
             leadership = nil
             store.fence = .closed
-            log.notice("is not elected in etcd any more")
+            log.notice("lost leadership in etcd")
         }
         onChange()
     }
@@ -273,7 +272,7 @@ final class EtcdNode: MetadataHome {
         if let outage, outageSince == nil {
             outageSince = loop.now
             log.error(
-                "etcd does not answer: no decisions until it does; nodes and routers go on",
+                "etcd does not answer: controller paused; nodes and routers keep serving",
                 [LogField("reason", outage)])
             onChange()
         } else if outage == nil, let since = outageSince {
@@ -335,7 +334,7 @@ final class EtcdNode: MetadataHome {
         case .incoming:
             isValid = false
             invalidity =
-                "metadata is being moved to \(settings.etcd.prefix) in etcd, and does not count yet"
+                "the metadata migration to \(settings.etcd.prefix) in etcd is not committed yet"
         case .moved(let move?):
             isValid = false
             if let known = settings.move, known.revision > move.revision {
@@ -389,7 +388,7 @@ final class EtcdNode: MetadataHome {
             try DurableFile.replace(sessionFile, with: Bytes(String(leaseWritten).utf8))
         } catch {
             // A restart waits for the session to end, nothing more.
-            log.warning("cannot note the session", [LogField("reason", error.message)])
+            log.warning("cannot record the etcd session", [LogField("reason", error.message)])
         }
     }
 

@@ -89,7 +89,8 @@ final class MetadataMigration {
         let others = server.controllerViews().filter { $0.name != own }
         if let problem = server.backupProblem {
             objections.append(
-                "\(problem); see to it first, for what it lacks could not be had later")
+                "\(problem); fix it first, because it cannot get the missing revisions after the migration"
+            )
         }
         waiting = others.count + 1
         server.checkTarget(to, endpoints, prefix) { [weak self] result in
@@ -156,7 +157,7 @@ final class MetadataMigration {
 
     func begin() {
         guard server.isActing else {
-            return fail(DatabaseError(.notLeader, "this controller does not act any more"))
+            return fail(DatabaseError(.notLeader, "this controller is no longer active"))
         }
         phase = .freeze
         leadership = server.home.leadership
@@ -168,7 +169,8 @@ final class MetadataMigration {
     func leadershipChanged() {
         guard phase != .check, failure == nil, server.home.leadership != leadership else { return }
         fail(
-            DatabaseError(.unavailable, "another controller may act: nothing was moved by this one")
+            DatabaseError(
+                .unavailable, "another controller may be active: nothing was moved by this one")
         )
     }
 
@@ -218,7 +220,7 @@ final class MetadataMigration {
         phase = .copy
         records = final.records.count
         server.log.notice(
-            "moves the metadata",
+            "migrating the metadata",
             [
                 LogField("to", "\(to)"), LogField("revision", move.revision),
                 LogField("records", records), LogField("move", hex(id)),

@@ -1,5 +1,6 @@
 // One admin request from a controller to another one, for what they have to agree on while the metadata moves.
 
+import AdminAPI
 import EventLoop
 import FoundationEssentials
 import KVBase
@@ -15,9 +16,9 @@ final class PeerRequest: RPCConnectionDelegate {
         var message: String?
     }
 
-    private struct Request: Encodable {
+    private struct Request<Arguments: Encodable>: Encodable {
         var verb: String
-        var arguments: AdminRequest.Arguments
+        var arguments: Arguments
     }
 
     private let body: Bytes
@@ -29,7 +30,7 @@ final class PeerRequest: RPCConnectionDelegate {
     /// A failure `.unavailable` means that the controller could not be reached; any other is its answer, or that
     /// none came in time.
     static func send<Value: Decodable>(
-        _ verb: String, _ arguments: AdminRequest.Arguments, to address: String,
+        _ verb: String, _ arguments: some Encodable, to address: String,
         transport: RPCTransport, hello: Hello, timeout: Nanoseconds,
         _ completion: @escaping (Result<Value, DatabaseError>) -> Void
     ) {
@@ -56,6 +57,16 @@ final class PeerRequest: RPCConnectionDelegate {
             }
         }
         request.begin(place, transport, hello, timeout)
+    }
+
+    static func send<Call: APIRequest>(
+        _ call: Call, to address: String, transport: RPCTransport, hello: Hello,
+        timeout: Nanoseconds,
+        _ completion: @escaping (Result<Call.Response, DatabaseError>) -> Void
+    ) {
+        send(
+            Call.endpoint.verb, call, to: address, transport: transport, hello: hello,
+            timeout: timeout, completion)
     }
 
     private init(_ body: Bytes, _ completion: @escaping (Result<Bytes, DatabaseError>) -> Void) {

@@ -99,7 +99,7 @@ extension QuorumNode: MetadataHome {
             text: place
                 + (stray.isNewer
                     ? " belongs to a newer metadata group of this cluster"
-                    : " runs on a copy of the metadata that is not of this group, and may act beside it"),
+                    : " has metadata from a different metadata group, and may become a second active controller"),
             advice: stray.isNewer
                 ? "if the metadata was restored: stop \(settings.name) and move its data directory away"
                 : "it was removed, or the metadata was restored without it: stop it and move its data "

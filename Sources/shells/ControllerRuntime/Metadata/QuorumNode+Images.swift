@@ -31,7 +31,7 @@ extension QuorumNode {
                 snapshot: UInt64.random(in: 0...UInt64.max), now: loop.now)
             senders.append(sender)
             log.notice(
-                "sends a metadata snapshot",
+                "sending a metadata snapshot",
                 [LogField("to", target), LogField("bytes", bytes.count)])
             if let link = links[target], link.isIntroduced {
                 sender.pump(link)
@@ -43,7 +43,7 @@ extension QuorumNode {
 
     func receive(_ chunk: MetadataChunk, from sender: ReplicaID) throws(DatabaseError) {
         guard chunk.sender == sender, chunk.total <= MetadataChunk.snapshotBytesMax else {
-            throw DatabaseError(.malformed, "a snapshot that is not taken")
+            throw DatabaseError(.malformed, "rejected a metadata snapshot")
         }
         guard !isInstalling else { return }
         if receiver == nil || receiver?.snapshot != chunk.snapshot {

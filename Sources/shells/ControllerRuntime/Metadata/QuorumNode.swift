@@ -123,7 +123,7 @@ final class QuorumNode {
         if let known {
             try open(known)
         } else if !settings.mayFound {
-            sayOnce("waits to be welcomed by the controllers that have the metadata")
+            sayOnce("waiting to be admitted by the existing controllers")
         } else if settings.peers.allSatisfy({ $0.name == settings.name }) {
             try found(UInt64.random(in: 1...UInt64.max))
         } else if isFounder {
@@ -196,7 +196,7 @@ final class QuorumNode {
         }
         try files.create(founded, image: image)
         log.notice(
-            "founds the metadata group", [LogField("members", image.roster.members.count)])
+            "bootstrapping the metadata group", [LogField("members", image.roster.members.count)])
         try open(founded)
     }
 
@@ -254,7 +254,8 @@ final class QuorumNode {
         guard store == nil, isFounder, settings.mayFound else { return }
         for peer in settings.peers where peer.name != settings.name {
             guard let hello = links.links.first(where: { $0.place.name == peer.name })?.peer else {
-                return sayOnce("waits for \(peer.name) at \(peer.address) to found the group with")
+                return sayOnce(
+                    "waiting for \(peer.name) at \(peer.address) to bootstrap the metadata group")
             }
             guard hello.role == .controller, hello.name == peer.name else {
                 return sayOnce("\(peer.address) is \(hello.name), not \(peer.name)")
@@ -266,8 +267,8 @@ final class QuorumNode {
             }
             guard hello.node == .none else {
                 return sayOnce(
-                    "\(peer.name) belongs to a group already: waits to be added; see: kvctl "
-                        + "controller add")
+                    "\(peer.name) already belongs to a metadata group: waiting to be added; see: kvctl controller add"
+                )
             }
         }
         do throws(DatabaseError) {
@@ -317,7 +318,9 @@ final class QuorumNode {
                 isMarkUnsure = false
             case .failure(let error):
                 isMarkUnsure = true
-                log.warning("cannot mark the metadata", [LogField("reason", error.message)])
+                log.warning(
+                    "cannot record the format version of the metadata",
+                    [LogField("reason", error.message)])
             }
         }
     }
@@ -385,9 +388,9 @@ final class QuorumNode {
         guard isHeldUp != (obstacle != nil) else { return }
         isHeldUp = obstacle != nil
         if let obstacle {
-            log.warning("the metadata's log waits", [LogField("reason", obstacle.message)])
+            log.warning("metadata log writes are paused", [LogField("reason", obstacle.message)])
         } else {
-            log.notice("the metadata's log goes on")
+            log.notice("metadata log writes resumed")
         }
     }
 
@@ -560,7 +563,7 @@ final class QuorumNode {
         guard introduction.mayAdopt else {
             return sayOnce(
                 "the group knows \(settings.name) as replica \(target.replica), which is not in this "
-                    + "directory: waits to be welcomed; after a lost disk: "
+                    + "directory: waiting to be admitted; after a lost disk: "
                     + Shell.kvctl("controller remove", settings.name)
                     + ", then kvctl controller add")
         }
@@ -571,7 +574,7 @@ final class QuorumNode {
             mark: levels.lowest > Level.first.rawValue ? mark : nil)
         links.update([])
         try files.create(adopted, image: nil)
-        log.notice("joins the metadata group", [LogField("replica", target.replica)])
+        log.notice("joining the metadata group", [LogField("replica", target.replica)])
         try open(adopted)
     }
 
@@ -580,7 +583,7 @@ final class QuorumNode {
             let message = try PeerMessage(from: &messages)
             guard message.from == sender, message.to == identity?.replica,
                 message.group == MetadataReplica.group
-            else { throw DatabaseError(.fenced, "a message that is not for this controller") }
+            else { throw DatabaseError(.fenced, "ignored a message meant for another controller") }
             store?.handle(.replication(.message(from: sender, message.message)))
         }
     }

@@ -24,7 +24,7 @@ struct BackupMetrics: Sendable {
     init(_ registry: MetricsRegistry) {
         lastSuccess = registry.gauge(
             "kvcontroller_backup_last_success_timestamp_seconds",
-            "When the backup last held everything, in seconds since 1970; 0: not since the start.",
+            "When the metadata backup was last up to date, in seconds since 1970; 0: not since the start.",
             shownBy: keeping)
         revision = registry.gauge(
             "kvcontroller_backup_revision", "The newest revision that the backup holds.",
@@ -34,7 +34,7 @@ struct BackupMetrics: Sendable {
             "Age of the oldest change that is not in the backup; 0 when it holds everything.",
             shownBy: keeping)
         bytes = registry.counter(
-            "kvcontroller_backup_bytes_total", "Written to the backup, compressed.")
+            "kvcontroller_backup_bytes_total", "Compressed bytes written to the metadata backup.")
         objects = registry.counter(
             "kvcontroller_backup_objects_total", "Objects written to the backup.")
         lastVerify = registry.gauge(

@@ -33,7 +33,7 @@ final class BalanceMetrics: Sendable {
             "kvcontroller_balance_budget_bytes", "Bytes that balancing may copy per hour.",
             shownBy: acting)
         budgetUsed = registry.gauge(
-            "kvcontroller_balance_budget_used_bytes", "The part of that budget that is in use.",
+            "kvcontroller_balance_budget_used_bytes", "Bytes used of the hourly balancing budget.",
             shownBy: acting)
         checks = Self.verdicts.map {
             registry.counter(
@@ -51,7 +51,7 @@ final class BalanceMetrics: Sendable {
         ) { [self] in acting.isOn ? state.withLock { $0.imbalance } : [] }
         registry.collector(
             "kvcontroller_groups_domain_majority", .gauge,
-            "Groups that have no quorum without one zone or host."
+            "Groups that would lose quorum if one zone or host failed."
         ) { [self] in acting.isOn ? state.withLock { $0.risks } : [] }
     }
 

@@ -52,11 +52,11 @@ struct ControllerMetrics: Sendable {
 
     init(_ registry: MetricsRegistry) {
         isServing = registry.gauge(
-            "kvcontroller_serving", "1 while this controller acts and serves.")
+            "kvcontroller_serving", "1 while this controller is active and serving.")
         isLeader = registry.gauge(
-            "kvcontroller_is_leader", "1 while this controller is the acting one.")
+            "kvcontroller_is_leader", "1 while this is the active controller.")
         hasLeader = registry.gauge(
-            "kvcontroller_has_leader", "1 while this controller knows an acting one.")
+            "kvcontroller_has_leader", "1 while this controller knows of an active controller.")
         revision = registry.gauge(
             "kvcontroller_metadata_revision", "The newest revision of the metadata store.")
         heartbeats = registry.counter(
@@ -65,7 +65,7 @@ struct ControllerMetrics: Sendable {
             "kvcontroller_heartbeats_total", "Heartbeats of nodes.",
             MetricLabel("result", "ignored"))
         leaderChanges = registry.counter(
-            "kvcontroller_leader_changes_total", "Leaders of groups that were newly seen.")
+            "kvcontroller_leader_changes_total", "Group leader changes observed.")
         nominations = registry.counter(
             "kvcontroller_nominations_total", "Replicas nominated to stand for election.")
         tableRequests = registry.counter(
@@ -87,7 +87,7 @@ struct ControllerMetrics: Sendable {
             "kvcontroller_retired_replicas", "Replaced replicas that wait for their deletion.",
             shownBy: acting)
         level = registry.gauge(
-            "kv_cluster_level", "The level in force, as this controller knows it.")
+            "kv_cluster_level", "Cluster format version, as this controller knows it.")
         irreplaceable = registry.gauge(
             "kvcontroller_replicas_irreplaceable",
             "Replicas that no other node could take over now if theirs failed.", shownBy: acting)
@@ -197,14 +197,14 @@ struct ControllerMetrics: Sendable {
     /// Why this controller neither acts nor could take over; nil when it can.
     func unreadiness(obstacle: String?) -> String? {
         guard isServing.value != 1 else { return nil }
-        return obstacle ?? (hasLeader.value == 1 ? nil : "knows no acting controller")
+        return obstacle ?? (hasLeader.value == 1 ? nil : "no active controller is known")
     }
 
     /// One line for `systemctl status`.
     func sentence(_ quorum: QuorumMetrics, obstacle: String?) -> String {
         guard isServing.value == 1 else {
-            if let obstacle { return "cannot act: \(obstacle)" }
-            if hasLeader.value == 1 { return "standing by: another controller acts" }
+            if let obstacle { return "cannot become active: \(obstacle)" }
+            if hasLeader.value == 1 { return "standing by: another controller is active" }
             return "waiting for a majority of the controllers: \(quorum.reachable.value) of "
                 + "\(quorum.members.value) reachable"
         }
@@ -212,7 +212,7 @@ struct ControllerMetrics: Sendable {
             let parts = zip(gauges, names).filter { $0.0.value > 0 }.map { "\($0.0.value) \($0.1)" }
             return parts.isEmpty ? "none" : parts.joined(separator: " ")
         }
-        return "acting: nodes \(listed(nodes, Self.nodeStates)); shards "
+        return "active: nodes \(listed(nodes, Self.nodeStates)); shards "
             + listed(shards, Self.shardHealths)
             + "; metadata revision \(revision.value)"
     }

@@ -23,17 +23,17 @@ struct DataBackupMetrics: Sendable {
     init(_ registry: MetricsRegistry) {
         risk = registry.gauge(
             "kv_data_backup_risk_seconds",
-            "Seconds of writes that may be lost if all nodes are lost, in the group that is furthest behind.",
+            "Current RPO: seconds of writes that may be lost if all nodes are lost, in the group that is furthest behind.",
             shownBy: keeping)
         groupsLate = registry.gauge(
             "kv_data_backup_groups_late",
-            "Groups of which more than two seconds are not in the backup.", shownBy: keeping)
+            "Groups whose data backup is more than two seconds behind.", shownBy: keeping)
         pagesDue = registry.gauge(
             "kv_data_backup_ranges_lacking", "Ranges of keys that the backup lacks a copy of.",
             shownBy: keeping)
         gap = registry.gauge(
             "kv_data_backup_gap_seconds",
-            "Age of a gap: changes of some table were lost, so later moments cannot be restored; 0 without one.",
+            "Age of a gap in the data backup, after which some table has no recovery point; 0 without one.",
             shownBy: keeping)
         catalogue = registry.gauge(
             "kv_data_backup_catalogue_timestamp_seconds",
@@ -43,14 +43,14 @@ struct DataBackupMetrics: Sendable {
             "kv_data_backup_stored_bytes", "Bytes of all objects of the backup.", shownBy: keeping)
         lastVerify = registry.gauge(
             "kv_data_backup_last_verify_timestamp_seconds",
-            "When all objects were read last, in seconds since 1970; 0: not since the start.",
+            "When the data backup was last verified, in seconds since 1970; 0: not since the start.",
             shownBy: keeping)
         findings = registry.gauge(
             "kv_data_backup_verify_findings",
             "Objects that the last verification found damaged or missing.", shownBy: keeping)
         lastDrill = registry.gauge(
             "kv_data_backup_last_drill_timestamp_seconds",
-            "When a table was last restored and found the same, in seconds since 1970; 0: not in the list of operations.",
+            "When a restore drill last succeeded, in seconds since 1970; 0: none in the list of operations.",
             shownBy: keeping)
         failures = registry.counter(
             "kv_data_backup_upkeep_failures_total", "Failed checks of the backup by the controller."

@@ -20,14 +20,15 @@ struct EtcdMetrics: Sendable {
             "kvcontroller_etcd_elected", "1 while this controller holds the election key.")
         isHistoryLost = registry.gauge(
             "kvcontroller_etcd_history_lost",
-            "1 since etcd was found to hold other metadata than before: older, or none.")
+            "1 once etcd was found to hold older metadata than before, or none.")
         requests = registry.counter(
-            "kvcontroller_etcd_requests_total", "Requests to etcd, the session's left out.")
+            "kvcontroller_etcd_requests_total", "Requests to etcd, excluding those for the session."
+        )
         failures = registry.counter(
             "kvcontroller_etcd_failures_total", "Requests that no endpoint answered in time.")
         images = registry.counter(
             "kvcontroller_etcd_images_total",
-            "Times that everything was read: at the start, and after a compaction during an outage."
+            "Full reads of the metadata: at startup, and after a compaction during an outage."
         )
         interruptions = registry.counter(
             "kvcontroller_etcd_watch_interruptions_total", "Watches that broke.")

@@ -53,7 +53,7 @@ struct OperationMetrics: Sendable {
         percents = Self.kinds.map { kind in
             registry.gauge(
                 "kvcontroller_operation_progress_percent",
-                "How far the oldest operation under way has come; 0 without one.",
+                "Progress of the oldest running operation; 0 without one.",
                 MetricLabel("kind", "\(kind)"), shownBy: acting)
         }
         paused = registry.gauge(
@@ -61,7 +61,7 @@ struct OperationMetrics: Sendable {
             shownBy: acting)
         proposals = Self.kinds.map { kind in
             registry.gauge(
-                "kvcontroller_proposals", "Operations that rules propose and nobody applied yet.",
+                "kvcontroller_proposals", "Operations proposed by rules and not yet applied.",
                 MetricLabel("kind", "\(kind)"), shownBy: acting)
         }
         ended = Self.kinds.map { kind in
@@ -73,7 +73,7 @@ struct OperationMetrics: Sendable {
         }
         durations = Self.kinds.map { kind in
             registry.histogram(
-                "kvcontroller_operation_duration_seconds", "Operations that ended as done.",
+                "kvcontroller_operation_duration_seconds", "Operations that succeeded.",
                 MetricLabel("kind", "\(kind)"), scale: .operations)
         }
         copies = registry.gauge(
@@ -89,12 +89,12 @@ struct OperationMetrics: Sendable {
         groupLoads = ranks.map {
             registry.gauge(
                 "kvcontroller_group_requests_per_second",
-                "Requests to the busiest groups, by their place among them.", $0, shownBy: acting)
+                "Requests to the busiest groups, by rank.", $0, shownBy: acting)
         }
         shardLoads = ranks.map {
             registry.gauge(
                 "kvcontroller_shard_requests_per_second",
-                "Requests to the busiest shards, by their place among them.", $0, shownBy: acting)
+                "Requests to the busiest shards, by rank.", $0, shownBy: acting)
         }
     }
 

@@ -23,23 +23,23 @@ struct OwnerMetrics: Sendable {
     init(_ registry: MetricsRegistry, shownBy acting: MetricsSwitch) {
         shards = Self.states.map {
             registry.gauge(
-                "kvcontroller_leaderless_shards", "Shards of tables without a leader.",
+                "kvcontroller_leaderless_shards", "Shards of quorum tables.",
                 MetricLabel("state", $0), shownBy: acting)
         }
         keptWrites = registry.gauge(
-            "kvcontroller_kept_writes", "Writes that substitutes keep for owners.",
+            "kvcontroller_kept_writes", "Hints stored for hinted handoff.",
             shownBy: acting)
         keptWritesAge = registry.gauge(
             "kvcontroller_kept_writes_age_seconds",
-            "For how long some substitute has kept writes; 0: none does.", shownBy: acting)
+            "Longest time that a node has held hints; 0 without hints.", shownBy: acting)
         keptDeletesAge = registry.gauge(
             "kvcontroller_kept_deletes_age_seconds",
-            "Age of the oldest delete that owners have to remember; 0: there is none.",
+            "Age of the oldest tombstone in quorum tables; 0 without one.",
             shownBy: acting)
         let awaited = awaited
         registry.collector(
             "kvcontroller_awaited_shards", .gauge,
-            "Shards that wait for this node to be compared with the others."
+            "Shards waiting for anti-entropy repair with this node."
         ) { acting.isOn ? awaited.samples.withLock { $0 } : [] }
     }
 

@@ -29,7 +29,7 @@ struct QuorumMetrics: Sendable {
             "Term of the metadata group's elections; not the controller term, which is shown as TERM "
                 + "by kvctl controller list.")
         commit = registry.gauge(
-            "kvcontroller_metadata_commit_index", "Entries known to be on a majority.")
+            "kvcontroller_metadata_commit_index", "Committed entries of the metadata log.")
         applied = registry.gauge(
             "kvcontroller_metadata_applied_index", "Entries applied to the copy in memory.")
         members = registry.gauge(
@@ -43,7 +43,7 @@ struct QuorumMetrics: Sendable {
             "kvcontroller_metadata_snapshots_total", "Metadata snapshots written.")
         takeOver = registry.histogram(
             "kvcontroller_take_over_duration_seconds",
-            "From winning the metadata group to acting.")
+            "Time from winning the metadata group's election to becoming active.")
     }
 
     static func name(_ role: Replica.Role) -> String {

@@ -21,7 +21,7 @@ struct SecurityMetrics: Sendable {
         modes = Self.modes.map {
             registry.gauge(
                 "kvcontroller_security_mode",
-                "1 for what the cluster asks of connections: nothing (open), both forms (accept), proof (require).",
+                "1 for the cluster's authentication mode: off (open), optional (accept) or required (require).",
                 MetricLabel("mode", $0.name), shownBy: acting)
         }
         let help = "Requests for certificates."

@@ -170,7 +170,7 @@ extension RestorePlanView {
             mayLack: Nullable(
                 request.hasEveryWrite
                     ? nil
-                    : "writes that only replicas had which were away then, and had not stored them yet"
+                    : "writes held only by replicas that were down at that time and had not backed them up"
             ))
     }
 }
@@ -192,7 +192,7 @@ struct DataVerificationView: Encodable, Sendable {
     /// How its operation ended.
     var outcome: Result<String, DatabaseError> {
         guard let first = findings.first else {
-            return .success("\(objects) objects were read, all sound")
+            return .success("\(objects) objects were read, all intact")
         }
         return .failure(
             DatabaseError(
@@ -265,10 +265,9 @@ extension ClusterViews {
         return FindingView(
             code: "RK063", severity: gap.since == 0 ? "notice" : "warning",
             text: gap.since == 0
-                ? "the backup of the data has no whole copy yet of: \(names)"
-                : "no moment since \(time(gap.since)) can be restored of: \(names); changes did not reach the "
-                    + "backup of the data",
-            advice: "nothing is to be done: copies are taken, until about \(time(gap.until))")
+                ? "the data backup has no full copy yet of: \(names)"
+                : "no recovery point since \(time(gap.since)) for: \(names); changes did not reach the data backup",
+            advice: "no action needed: new copies should finish by \(time(gap.until))")
     }
 
     private func lastTrial(_ kind: OperationRecord.Kind) -> TrialView? {
@@ -305,13 +304,13 @@ extension ClusterViews {
                     severity: worst.1 >= Self.lateCritical ? "critical" : "warning",
                     text: "the last \(worst.1.count / 1_000_000_000) s of writes to "
                         + (count == 1 ? "group \(worst.0.source)" : "\(count) groups")
-                        + " are not in the backup of the data"
+                        + " are not in the data backup"
                         + (problems.first.map { "; \($0)" }
                             ?? (worst.0.isAway
-                                ? "; too few of its owners are there to send them"
+                                ? "; too few of its replicas are up to send them"
                                 : worst.0.node == .none ? "; no node can send them" : "")),
                     advice:
-                        "kvctl data-backup status; see to the destination, and it catches up by itself"
+                        "kvctl data-backup status; the backup catches up once its destination works"
                 ))
         }
         let without = controller.nodes.elements.filter { $0.isLive && $0.backup == nil }
@@ -321,7 +320,7 @@ extension ClusterViews {
                     code: "RK064", severity: "warning",
                     text: without.prefix(8).map(\.record.name).joined(separator: ", ")
                         + (without.count > 8 ? " and more" : "")
-                        + " cannot send to the backup of the data",
+                        + " cannot send to the data backup",
                     advice: "set data-backup.to there as on the other nodes, and restart it"))
         }
         for kind in [OperationRecord.Kind.verifyData, .drill] {
@@ -330,10 +329,9 @@ extension ClusterViews {
                 FindingView(
                     code: "RK066", severity: "warning",
                     text:
-                        "the last \(kind == .drill ? "drill" : "verification") of the backup of the data "
-                        + "failed: \(trial.outcome)",
+                        "the last \(kind == .drill ? "drill" : "verification") of the data backup failed: \(trial.outcome)",
                     advice:
-                        "kvctl ops show \(trial.operation); once it is mended: kvctl data-backup "
+                        "kvctl ops show \(trial.operation); after fixing the cause: kvctl data-backup "
                         + (kind == .drill ? "drill" : "verify")))
         }
         return findings
