@@ -10,11 +10,15 @@ public protocol APIRequest: Codable, Sendable {
     associatedtype Response: Codable & Sendable
 
     static var endpoint: Endpoint { get }
+    /// Other accepted names of arguments, each with the name that it stands for.
+    static var aliases: [String: String] { get }
     /// What the audit log records of the request. By default all arguments except `secret`.
     var auditedArguments: [String: JSONValue] { get }
 }
 
 extension APIRequest {
+    public static var aliases: [String: String] { [:] }
+
     public var arguments: [String: JSONValue] { JSONValue(encoding: self).fields }
 
     public var auditedArguments: [String: JSONValue] { arguments.filter { $0.key != "secret" } }

@@ -31,6 +31,10 @@ extension APIRequest {
                 .invalidRequest,
                 "\(name.isEmpty ? "an argument" : "the argument \(name)") \(problem)")
         }
+        var arguments = arguments.fields.filter { $0.value != .null }
+        for (alias, name) in Self.aliases where arguments[name] == nil {
+            arguments[name] = arguments[alias]
+        }
         do {
             self = try AdminJSON.decode(AdminJSON.encode(arguments))
         } catch let error as DatabaseError {

@@ -7,9 +7,9 @@ import ShardCore
 import WireProtocol
 
 extension ControllerServer {
-    func showStatus(_ call: AdminCall) throws(DatabaseError) {
+    func showStatus(_ call: APICall<API.Status>) throws(DatabaseError) {
         let views = try views()
-        let (doctor, routers) = (examination(for: call, views), routers)
+        let (doctor, routers) = (examination(for: call.context, views), routers)
         let findings = doctor.findings.filter(\.severity.affectsStatus)
         call.succeed(
             StatusView(
@@ -30,61 +30,68 @@ extension ControllerServer {
                 upgrade: Nullable(views.upgradeNews)))
     }
 
-    func examine(_ call: AdminCall) throws(DatabaseError) {
-        call.succeed(examination(for: call, try views()))
+    func examine(_ call: APICall<API.Doctor>) throws(DatabaseError) {
+        let result = examination(for: call.context, try views())
+        let findings = result.findings.map {
+            DoctorView.Finding(
+                code: $0.code, severity: $0.severity.name, text: $0.text, advice: $0.advice,
+                runbook: $0.runbook)
+        }
+        call.succeed(
+            DoctorView(verdict: result.verdict, isWhole: result.isWhole, findings: findings))
     }
 
     /// Open pages of the console ask every few seconds: what would be if nodes failed they have from a forecast, which is
     /// made off the loop.
-    private func examination(for call: AdminCall, _ views: ClusterViews) -> DoctorView {
+    private func examination(for call: AdminCall, _ views: ClusterViews) -> Examination {
         views.examine(with: ownFindings(), looksAhead: !(call.caller is BrowserCall))
     }
 
-    func listNodes(_ call: AdminCall) throws(DatabaseError) {
+    func listNodes(_ call: APICall<API.ListNodes>) throws(DatabaseError) {
         call.succeed(NodesView(nodes: try views().nodes()))
     }
 
-    func listGroups(_ call: AdminCall) throws(DatabaseError) {
+    func listGroups(_ call: APICall<API.ListGroups>) throws(DatabaseError) {
         call.succeed(GroupsView(groups: try views().groups()))
     }
 
-    func listShards(_ call: AdminCall) throws(DatabaseError) {
+    func listShards(_ call: APICall<API.ListShards>) throws(DatabaseError) {
         let views = try views()
         var table: Table?
-        if let name = call.arguments.table { table = try find(name, views.controller) }
+        if let name = call.request.table { table = try find(name, views.controller) }
         call.succeed(ShardsView(shards: views.shards(of: table)))
     }
 
-    func showLoad(_ call: AdminCall) throws(DatabaseError) {
-        call.succeed(try views().top(limit: call.limit(unlessTold: 10, max: 1_000)))
+    func showLoad(_ call: APICall<API.Top>) throws(DatabaseError) {
+        call.succeed(try views().top(limit: max(1, min(call.request.limit ?? 10, 1_000))))
     }
 
     // MARK: Tables
 
-    func listTables(_ call: AdminCall) throws(DatabaseError) {
+    func listTables(_ call: APICall<API.ListTables>) throws(DatabaseError) {
         call.succeed(TablesView(tables: try views().tables()))
     }
 
-    func describeTable(_ call: AdminCall) throws(DatabaseError) {
+    func describeTable(_ call: APICall<API.DescribeTable>) throws(DatabaseError) {
         let views = try views()
-        let table = try find(try name(call), views.controller)
+        let table = try find(call.request.name, views.controller)
         guard var view = views.tables().first(where: { $0.id == table.id.rawValue }) else {
-            return
+            throw DatabaseError(.tableNotFound, "there is no table named \(table.name)")
         }
         view.shards = .list(views.shards(of: table))
         call.succeed(view)
     }
 
-    func createTable(_ call: AdminCall) throws(DatabaseError) {
-        let name = try name(call)
+    func createTable(_ call: APICall<API.CreateTable>) throws(DatabaseError) {
+        let name = call.request.name
         submit(
-            try creation(name, call.arguments),
+            try creation(name, call.request),
             for: .tool(call.caller.id, token: call.token, table: name), of: call.caller)
     }
 
-    func dropTable(_ call: AdminCall) throws(DatabaseError) {
+    func dropTable(_ call: APICall<API.DropTable>) throws(DatabaseError) {
         submit(
-            .drop(name: try name(call)),
+            .drop(name: call.request.name),
             for: .tool(call.caller.id, token: call.token, table: nil), of: call.caller)
     }
 
@@ -112,12 +119,8 @@ extension ControllerServer {
         return table
     }
 
-    private func name(_ call: AdminCall) throws(DatabaseError) -> String {
-        try required(call.arguments.name ?? call.arguments.table, "name")
-    }
-
     private func creation(
-        _ name: String, _ arguments: AdminRequest.Arguments
+        _ name: String, _ arguments: API.CreateTable
     ) throws(DatabaseError) -> TableRequest {
         let partitioning: Partitioning
         switch (arguments.partitioning ?? "RANGE").uppercased() {
@@ -167,7 +170,7 @@ extension ControllerServer {
 
     /// What is asked of a table without a leader; nil for others.
     private func quorum(
-        _ arguments: AdminRequest.Arguments
+        _ arguments: API.CreateTable
     ) throws(DatabaseError) -> QuorumWish? {
         switch arguments.consistency ?? "leader" {
         case "leader": return nil

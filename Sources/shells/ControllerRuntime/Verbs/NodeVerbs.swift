@@ -4,72 +4,54 @@ import ControllerCore
 import KVBase
 import ShardCore
 
-struct SettingView: Encodable {
-    var name: String
-    var value: String
-    var `default`: String
-    var isDefault: Bool
-    var description: String
-    /// The form of its values.
-    var allowed: String
-}
-
-struct SettingsView: Encodable {
-    var settings: [SettingView]
-}
-
 extension ControllerServer {
-    func listSettings(_ call: AdminCall) throws(DatabaseError) {
+    func listSettings(_ call: APICall<API.ListSettings>) throws(DatabaseError) {
         call.succeed(try views().settings())
     }
 
-    func changeSetting(_ call: AdminCall) throws(DatabaseError) {
+    func changeSetting(_ call: APICall<API.SetSetting>) throws(DatabaseError) {
         submit(
             .configure(
-                name: try required(call.arguments.name, "name"),
-                value: try required(call.arguments.value, "value")), call)
+                name: call.request.name,
+                value: call.request.value), call)
     }
 
-    func weighNode(_ call: AdminCall) throws(DatabaseError) {
-        let node = try node(call)
-        guard let weight = UInt8(exactly: try required(call.arguments.weight, "weight")) else {
+    func weighNode(_ call: APICall<API.SetNodeWeight>) throws(DatabaseError) {
+        let node = call.request.node
+        guard let weight = UInt8(exactly: call.request.weight) else {
             throw DatabaseError(
                 .invalidRequest, "a weight is a number from 0 to \(NodeStatus.weightMax)")
         }
         submit(.setWeight(node: node, weight: weight), call)
     }
 
-    func makeSpare(_ call: AdminCall) throws(DatabaseError) {
-        submit(.setSpare(node: try node(call), true), call)
+    func makeSpare(_ call: APICall<API.MakeSpare>) throws(DatabaseError) {
+        submit(.setSpare(node: call.request.node, true), call)
     }
 
-    func endSpare(_ call: AdminCall) throws(DatabaseError) {
-        submit(.setSpare(node: try node(call), false), call)
+    func endSpare(_ call: APICall<API.EndSpare>) throws(DatabaseError) {
+        submit(.setSpare(node: call.request.node, false), call)
     }
 
-    func beginMaintenance(_ call: AdminCall) throws(DatabaseError) {
-        let node = try node(call)
-        let seconds = try required(call.arguments.seconds, "seconds")
+    func beginMaintenance(_ call: APICall<API.BeginMaintenance>) throws(DatabaseError) {
+        let node = call.request.node
+        let seconds = call.request.seconds
         guard seconds > 0, seconds < 1e9 else {
             throw DatabaseError(.invalidRequest, "seconds is above 0 and below 1e9")
         }
         submit(.maintenance(node: node, for: Nanoseconds(UInt64(seconds * 1e9))), call)
     }
 
-    func endMaintenance(_ call: AdminCall) throws(DatabaseError) {
-        submit(.endMaintenance(node: try node(call)), call)
+    func endMaintenance(_ call: APICall<API.EndMaintenance>) throws(DatabaseError) {
+        submit(.endMaintenance(node: call.request.node), call)
     }
 
-    func endProbation(_ call: AdminCall) throws(DatabaseError) {
-        submit(.endProbation(node: try node(call)), call)
+    func endProbation(_ call: APICall<API.EndProbation>) throws(DatabaseError) {
+        submit(.endProbation(node: call.request.node), call)
     }
 
-    func removeNode(_ call: AdminCall) throws(DatabaseError) {
-        submit(.removeNode(try node(call)), call)
-    }
-
-    private func node(_ call: AdminCall) throws(DatabaseError) -> String {
-        try required(call.arguments.node, "node")
+    func removeNode(_ call: APICall<API.RemoveNode>) throws(DatabaseError) {
+        submit(.removeNode(call.request.node), call)
     }
 }
 

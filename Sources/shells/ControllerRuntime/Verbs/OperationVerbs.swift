@@ -6,65 +6,77 @@ import KVBase
 import RPC
 import ShardCore
 
+/// The part of a `PlanDocument` that applying it needs.
+private struct SavedPlan: Decodable {
+    var plan: Int
+    var verb: String
+    var arguments: [String: JSONValue]
+    var basis: PlanBasis
+}
+
 extension ControllerServer {
     /// Starts an operation of a verb that has plans, or shows its plan.
-    func startPlanned(_ call: AdminCall) throws(DatabaseError) {
+    func startPlanned(_ call: APICall<some PlacementRequest>) throws(DatabaseError) {
         let views = try views()
-        let operation = try planned(call.verb, call.arguments, views)
+        let operation = try call.request.operation(in: self)
         guard call.isDry else { return submit(operation, call) }
-        call.succeed(try views.plan(operation))
+        call.succeed(plan: try views.plan(operation))
     }
 
-    func endDrain(_ call: AdminCall) throws(DatabaseError) {
-        submit(.endDrain(node: try required(call.arguments.node, "node")), call)
+    func endDrain(_ call: APICall<API.EndDrain>) throws(DatabaseError) {
+        submit(.endDrain(node: call.request.node), call)
     }
 
-    func releaseStranded(_ call: AdminCall) throws(DatabaseError) {
-        submit(.release(GroupID(try required(call.arguments.group, "group"))), call)
+    func releaseStranded(_ call: APICall<API.ReleaseGroup>) throws(DatabaseError) {
+        submit(.release(GroupID(call.request.group)), call)
     }
 
-    func listOperations(_ call: AdminCall) throws(DatabaseError) {
+    func listOperations(_ call: APICall<API.ListOperations>) throws(DatabaseError) {
         call.succeed(OperationsView(operations: try views().operations()))
     }
 
-    func showOperation(_ call: AdminCall) throws(DatabaseError) {
-        let id = try operation(call)
+    func showOperation(_ call: APICall<API.ShowOperation>) throws(DatabaseError) {
+        let id = OperationID(call.request.operation)
         guard let view = try views().operation(id) else {
             throw DatabaseError(.refused, "there is no operation \(id); see: kvctl ops list")
         }
         call.succeed(StartedView(operation: view))
     }
 
-    func cancelOperation(_ call: AdminCall) throws(DatabaseError) {
-        submit(.cancel(try operation(call)), call)
+    func cancelOperation(_ call: APICall<API.CancelOperation>) throws(DatabaseError) {
+        submit(.cancel(OperationID(call.request.operation)), call)
     }
 
-    func pauseOperation(_ call: AdminCall) throws(DatabaseError) {
-        submit(.pause(try operation(call)), call)
+    func pauseOperation(_ call: APICall<API.PauseOperation>) throws(DatabaseError) {
+        submit(.pause(OperationID(call.request.operation)), call)
     }
 
-    func resumeOperation(_ call: AdminCall) throws(DatabaseError) {
-        submit(.resume(try operation(call)), call)
+    func resumeOperation(_ call: APICall<API.ResumeOperation>) throws(DatabaseError) {
+        submit(.resume(OperationID(call.request.operation)), call)
     }
 
-    func reverseOperation(_ call: AdminCall) throws(DatabaseError) {
-        submit(.reverse(try operation(call)), call)
+    func reverseOperation(_ call: APICall<API.ReverseOperation>) throws(DatabaseError) {
+        submit(.reverse(OperationID(call.request.operation)), call)
     }
 
     /// Starts what a rule proposed, or shows what that would do now.
-    func applyProposal(_ call: AdminCall) throws(DatabaseError) {
-        let id = try operation(call)
+    func applyProposal(_ call: APICall<API.ApplyProposal>) throws(DatabaseError) {
+        let id = OperationID(call.request.operation)
         guard call.isDry else { return submit(.apply(id), call) }
         let views = try views()
         var plan = try views.plan(try views.controller.proposed(id))
         plan.grounds = views.operation(id)?.reason
-        call.succeed(plan)
+        call.succeed(plan: plan)
     }
 
     /// Does what a plan says, unless what it rests on has changed.
-    func applyPlan(_ call: AdminCall) throws(DatabaseError) {
-        let plan = try plan(in: call.body)
-        if let verb = verbs.first(where: { $0.name == plan.verb }),
+    func applyPlan(_ call: APICall<API.ApplyPlan>) throws(DatabaseError) {
+        guard let plan: SavedPlan = try? AdminJSON.decode(AdminJSON.encode(call.request.plan))
+        else {
+            throw DatabaseError(.invalidRequest, "this is no plan; make one with --dry-run -o json")
+        }
+        let verb = verbs.first { $0.name == plan.verb }
+        if let verb,
             let refusal = refusal(of: verb, to: call.caller.speaker)
         {
             throw refusal
@@ -76,24 +88,22 @@ extension ControllerServer {
                 "this controller takes plans of version \(PlanDocument.version), not \(plan.plan)")
         }
         try check(plan.basis.changes(until: views.current(plan.basis)))
-        let operation = try planned(plan.verb, plan.arguments, views)
-        let anew = try views.plan(operation).request.basis
+        guard let type = verb?.requestType as? any PlacementRequest.Type else {
+            throw DatabaseError(.invalidRequest, "there are no plans to \(plan.verb)")
+        }
+        let operation = try type.init(arguments: .object(plan.arguments)).operation(in: self)
+        let current = try views.plan(operation).basis
         // What the plan leaves out counts as changed too: nobody gets past this by deleting lines.
         try check(
-            anew.changes(until: plan.basis).isEmpty
+            current.changes(until: plan.basis).isEmpty
                 ? [] : ["a plan made now rests on other records"])
-        try check(plan.basis.choices(otherThanIn: anew))
+        try check(plan.basis.choices(otherThanIn: current))
         submit(operation, call)
     }
 
-    func plan(in bytes: Bytes) throws(DatabaseError) -> PlanRequest {
-        do {
-            let request: ApplyRequest = try AdminJSON.decode(bytes)
-            return request.arguments.plan
-        } catch {
-            throw DatabaseError(
-                .invalidRequest, "this is no plan; make one with --dry-run -o json")
-        }
+    func plan(in bytes: Bytes) throws -> (verb: String, arguments: AdminRequest.Arguments) {
+        let plan = JSONValue(parsing: bytes)?["arguments"]["plan"] ?? .null
+        return (plan["verb"].text, try AdminJSON.decode(AdminJSON.encode(plan["arguments"])))
     }
 
     private func check(_ changes: [String]) throws(DatabaseError) {
@@ -102,55 +112,6 @@ extension ControllerServer {
             .refused,
             "the plan does not hold any more: \(changes.joined(separator: "; ")); make a new one with "
                 + "--dry-run")
-    }
-
-    /// The request of a verb that `startPlanned` answers.
-    private func planned(
-        _ verb: String, _ arguments: AdminRequest.Arguments, _ views: ClusterViews
-    ) throws(DatabaseError) -> OperationRequest {
-        let group = arguments.group.map { GroupID($0) }
-        let isNamed = arguments.chosen != true
-        switch verb {
-        case "replace":
-            return .replace(
-                node: try required(arguments.node, "node"), group: group, with: arguments.with,
-                isNamed: isNamed)
-        case "replica.add":
-            return .addReplica(
-                try required(group, "group"), on: arguments.node, isNamed: isNamed)
-        case "group.revive":
-            return .revive(try required(group, "group"), from: arguments.node)
-        case "drain": return .drain(node: try required(arguments.node, "node"))
-        case "rebalance": return .rebalance
-        case "transfer":
-            return .transfer(
-                try required(group, "group"), node: try required(arguments.node, "node"))
-        case "move":
-            return .move(try shard(arguments), to: try target(arguments.to ?? "any", isNamed))
-        case "merge": return .merge(try shard(arguments))
-        case "split":
-            let table = try find(try required(arguments.table, "table"), views.controller)
-            var split = SplitRequest(table: table.name, shard: arguments.shard.map { ShardID($0) })
-            if let text = arguments.at {
-                split.at = try KeyText.cut(text, of: table.partitioning)
-            }
-            split.to = arguments.to == "none" ? nil : try target(arguments.to ?? "any", isNamed)
-            return .split(split)
-        default: throw DatabaseError(.invalidRequest, "there are no plans to \(verb)")
-        }
-    }
-
-    private func target(_ text: String, _ isNamed: Bool) throws(DatabaseError) -> MoveTarget {
-        switch text {
-        case "any": return .any
-        case "new": return .new
-        default:
-            guard let number = UInt32(text), number > 0 else {
-                throw DatabaseError(
-                    .invalidRequest, "to is the number of a group or new, not '\(text)'")
-            }
-            return isNamed ? .group(GroupID(number)) : .found(GroupID(number))
-        }
     }
 
     func listDecisions(_ call: AdminCall) throws(DatabaseError) {
@@ -163,12 +124,10 @@ extension ControllerServer {
         ifKnown(found.decisions.isEmpty ? subject : nil, call) { _ in call.succeed(found) }
     }
 
-    private func operation(_ call: AdminCall) throws(DatabaseError) -> OperationID {
-        OperationID(try required(call.arguments.operation, "operation"))
-    }
-
-    private func shard(_ arguments: AdminRequest.Arguments) throws(DatabaseError) -> ShardID {
-        ShardID(try required(arguments.shard, "shard"))
+    /// Responds with the operation once it is stored.
+    func submit<Request>(_ request: OperationRequest, _ call: APICall<Request>)
+    where Request.Response == StartedView {
+        submit(request, call.context)
     }
 
     /// For a change that starts no operation. Responds once the change is stored.

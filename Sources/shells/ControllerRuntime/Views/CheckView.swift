@@ -3,21 +3,11 @@
 import BalanceCore
 import ControllerCore
 
-struct CheckView: Encodable {
-    var id: UInt64
-    /// Imbalances, in thousandths.
-    var beforePermille: UInt32
-    var expectedPermille: UInt32
-    var measuredPermille: UInt32?
-    /// `pending`, `met`, `missed` or `inconclusive`.
-    var verdict: String
-
+extension CheckView {
     init(_ check: DecisionCheck) {
-        id = check.id
-        beforePermille = check.before
-        expectedPermille = check.expected
-        measuredPermille = check.measured
-        verdict = "\(check.verdict)"
+        self.init(
+            id: check.id, beforePermille: check.before, expectedPermille: check.expected,
+            measuredPermille: check.measured, verdict: "\(check.verdict)")
     }
 }
 

@@ -4,49 +4,6 @@ import ControllerCore
 import KVBase
 import ShardCore
 
-struct TopView: Encodable {
-    struct TableLine: Encodable {
-        var name: String
-        /// Requests per second to its busy shards.
-        var reads: UInt64
-        var writes: UInt64
-    }
-
-    struct GroupLine: Encodable {
-        var id: UInt32
-        var leader: Nullable<String>
-        var leaderless: Bool?
-        /// Requests per second; nil when its leader has not reported them.
-        var reads: UInt32?
-        var writes: UInt32?
-        var shards: Int
-        var bytes: UInt64
-        var records: UInt64
-    }
-
-    struct ShardLine: Encodable {
-        var id: UInt32
-        var table: String
-        var start: String
-        var end: Nullable<String>
-        var group: UInt32
-        var reads: UInt32
-        var writes: UInt32
-        var bytes: Nullable<UInt64>
-        var records: Nullable<UInt64>
-        /// The key with the largest share of the requests, when that is a tenth or more.
-        var hottest: String?
-        var hottestPercent: UInt8?
-        /// The key that halves the load.
-        var median: String?
-    }
-
-    /// Busiest first.
-    var tables: [TableLine]
-    var groups: [GroupLine]
-    var shards: [ShardLine]
-}
-
 extension ClusterViews {
     /// The busiest groups and shards, at most `limit` of each.
     func top(limit: Int) -> TopView {

@@ -13,32 +13,27 @@ extension ClusterViews {
         case .replace(let node, let group?, let with, let isNamed):
             let plan = try controller.planReplacement(
                 of: node, in: group, with: with, isNamed: isNamed, now: now)
-            var arguments = AdminRequest.Arguments()
-            arguments.node = node
-            arguments.group = group.rawValue
-            arguments.with = nodeName(plan.node)
-            arguments.chosen = with != nil && isNamed ? nil : true
+            let call = API.Replace(
+                node: node, group: group.rawValue, with: nodeName(plan.node),
+                chosen: with != nil && isNamed ? nil : true)
             return document(
-                "replace", arguments, [plan],
+                call, [plan],
                 "replaces the replica of group \(group) on \(node) by one on "
                     + nodeName(plan.node))
         case .replace(let node, nil, let with, _):
             let plans = try controller.planReplacements(of: node, with: with, now: now)
-            var arguments = AdminRequest.Arguments()
-            arguments.node = node
-            arguments.with = with
+            let call = API.Replace(node: node, with: with)
             return document(
-                "replace", arguments, plans,
+                call, plans,
                 "replaces \(node) in \(count(plans.count, "group"))")
         case .addReplica(let group, let node, let isNamed):
             let plan = try controller.planAddition(to: group, on: node, isNamed: isNamed, now: now)
-            var arguments = AdminRequest.Arguments()
-            arguments.group = group.rawValue
-            arguments.node = nodeName(plan.node)
-            arguments.chosen = node != nil && isNamed ? nil : true
+            let call = API.AddReplica(
+                group: group.rawValue, node: nodeName(plan.node),
+                chosen: node != nil && isNamed ? nil : true)
             let known = controller.groups[group]
             return document(
-                "replica.add", arguments, [plan],
+                call, [plan],
                 "adds a replica on \(nodeName(plan.node)) to group \(group), which has "
                     + "\(known?.record.placements.count ?? 0) of \(known?.wanted ?? 0)")
         case .revive(let group, let node) where controller.groups[group]?.record.isLed == false:
@@ -47,10 +42,9 @@ extension ClusterViews {
             return document(try controller.planRevival(of: group, from: node, now: now))
         case .drain(let node):
             let plans = try controller.planDrain(of: node, now: now)
-            var arguments = AdminRequest.Arguments()
-            arguments.node = node
+            let call = API.Drain(node: node)
             return document(
-                "drain", arguments, plans,
+                call, plans,
                 "moves the replicas of \(count(plans.count, "group")) off \(node) and gives it none"
             )
         case .transfer(let group, let node):
@@ -80,7 +74,7 @@ extension ClusterViews {
     // MARK: Replicas
 
     private func document(
-        _ verb: String, _ arguments: AdminRequest.Arguments, _ plans: [Replacement],
+        _ call: some PlannableRequest, _ plans: [Replacement],
         _ summary: String
     ) -> PlanDocument {
         var basis = PlanBasis(cluster: hex(controller.cluster))
@@ -106,15 +100,17 @@ extension ClusterViews {
                         ? "votes with the others"
                         : "takes the place of the one on \(nodeName(plan.old.node))"))
             for node in plan.isAddition ? [plan.node] : [plan.old.node, plan.node] { concern(node) }
-            nodes.update(plan.node) { $0.after.bytes? += plan.bytes }
+            nodes.update(plan.node) { $0.after.bytes.value? += plan.bytes }
             nodes.update(plan.old.node) { forecast in
-                forecast.after.bytes = forecast.after.bytes.map { $0 - min(plan.bytes, $0) }
+                forecast.after.bytes.value = forecast.after.bytes.value.map {
+                    $0 - min(plan.bytes, $0)
+                }
             }
             if group.leader.node == plan.old.node {
                 isLeader = true
                 let load = controller.loads.operations(of: plan.group)
                 nodes.update(plan.old.node) { forecast in
-                    forecast.after.operations = forecast.after.operations.map {
+                    forecast.after.operations.value = forecast.after.operations.value.map {
                         $0 - min(load, $0)
                     }
                 }
@@ -122,7 +118,7 @@ extension ClusterViews {
                 if let heir = controller.likelyLeader(on: next + [plan.node], after: heirs) {
                     heirs.append(heir)
                     concern(heir)
-                    nodes.update(heir) { $0.after.operations? += load }
+                    nodes.update(heir) { $0.after.operations.value? += load }
                 }
             }
         }
@@ -131,8 +127,7 @@ extension ClusterViews {
         }
         let bytes = plans.reduce(0) { $0 + $1.bytes }
         return PlanDocument(
-            request: PlanRequest(
-                plan: PlanDocument.version, verb: verb, arguments: arguments, basis: basis),
+            request: call, basis: basis,
             madeAt: wallClock, summary: summary,
             warning: domains.risks(after: plans, in: controller.groups).warning, steps: steps,
             pause: isLeader
@@ -159,9 +154,7 @@ extension ClusterViews {
         of id: GroupID, to node: String
     ) throws(DatabaseError) -> PlanDocument {
         let (leader, next) = try controller.planTransfer(of: id, to: node)
-        var arguments = AdminRequest.Arguments()
-        arguments.group = id.rawValue
-        arguments.node = node
+        let call = API.TransferLeader(group: id.rawValue, node: node)
         var basis = PlanBasis(cluster: hex(controller.cluster))
         if let group = controller.groups[id] {
             basis.groups.append(state(group, withLeader: true))
@@ -172,12 +165,13 @@ extension ClusterViews {
             return ForecastView(node: nodeName(node), before: figures, after: figures)
         }
         if leader.node != next.node {
-            nodes[0].after.operations = nodes[0].after.operations.map { $0 - min(load, $0) }
-            nodes[1].after.operations? += load
+            nodes[0].after.operations.value = nodes[0].after.operations.value.map {
+                $0 - min(load, $0)
+            }
+            nodes[1].after.operations.value? += load
         }
         var document = PlanDocument(
-            request: PlanRequest(
-                plan: PlanDocument.version, verb: "transfer", arguments: arguments, basis: basis),
+            request: call, basis: basis,
             madeAt: wallClock,
             summary: "moves the leader of group \(id) from \(nodeName(leader.node)) to \(node)",
             steps: ["\(nodeName(leader.node)) hands the leadership over once \(node) has its log"],
@@ -187,9 +181,7 @@ extension ClusterViews {
     }
 
     private func document(_ plan: Revival) -> PlanDocument {
-        var arguments = AdminRequest.Arguments()
-        arguments.group = plan.group.rawValue
-        arguments.node = nodeName(plan.chosen.node)
+        let call = API.RecoverGroup(group: plan.group.rawValue, node: nodeName(plan.chosen.node))
         var basis = PlanBasis(cluster: hex(controller.cluster))
         if let group = controller.groups[plan.group] {
             basis.groups.append(state(group, withLeader: true))
@@ -214,9 +206,7 @@ extension ClusterViews {
                 ? "nothing that is known of, but what may have come later"
                 : "it is not known how much, but writes are missing on \(lacking)"
         return PlanDocument(
-            request: PlanRequest(
-                plan: PlanDocument.version, verb: "group.revive", arguments: arguments,
-                basis: basis),
+            request: call, basis: basis,
             madeAt: wallClock,
             summary:
                 "forms group \(plan.group) again from its replica on \(nodeName(plan.chosen.node))",
@@ -236,8 +226,7 @@ extension ClusterViews {
     }
 
     private func document(_ plan: OwnerLoss) -> PlanDocument {
-        var arguments = AdminRequest.Arguments()
-        arguments.group = plan.group.rawValue
+        let call = API.RecoverGroup(group: plan.group.rawValue)
         var basis = PlanBasis(cluster: hex(controller.cluster))
         if let group = controller.groups[plan.group] {
             basis.groups.append(state(group, withLeader: false))
@@ -247,9 +236,7 @@ extension ClusterViews {
         }
         let lost = names(plan.lost)
         return PlanDocument(
-            request: PlanRequest(
-                plan: PlanDocument.version, verb: "group.revive", arguments: arguments,
-                basis: basis),
+            request: call, basis: basis,
             madeAt: wallClock,
             summary: "has group \(plan.group) go on with its replicas on \(names(plan.left))",
             grounds: "\(lost) \(plan.lost.count == 1 ? "is" : "are") lost",
@@ -272,7 +259,8 @@ extension ClusterViews {
     /// Bytes of the groups with a replica there, and requests to those that it leads.
     private func figures(of node: NodeID) -> ForecastView.Figures {
         let load = controller.load(ofNode: node)
-        return ForecastView.Figures(operations: load.operations, bytes: load.bytes)
+        return ForecastView.Figures(
+            operations: Nullable(load.operations), bytes: Nullable(load.bytes))
     }
 
     func state(_ shard: Shard) -> PlanBasis.ShardState? {

@@ -42,9 +42,7 @@ extension ClusterViews {
         }
         if plan.isCut { steps.append("and more") }
         return PlanDocument(
-            request: PlanRequest(
-                plan: PlanDocument.version, verb: "rebalance",
-                arguments: AdminRequest.Arguments(), basis: basis),
+            request: API.Rebalance(), basis: basis,
             madeAt: wallClock,
             summary: "evens out the cluster in \(count(plan.steps.count, "step"))"
                 + (plan.isCut ? " or more" : ""),
@@ -91,7 +89,8 @@ extension ClusterViews {
     private func groups(_ plan: RebalancePlan) -> [ForecastView] {
         func figures(_ group: GroupForecast) -> ForecastView.Figures {
             ForecastView.Figures(
-                operations: group.operations, bytes: group.bytes, shards: group.shards)
+                operations: Nullable(group.operations), bytes: Nullable(group.bytes),
+                shards: group.shards)
         }
         // Groups that the plan forms come last.
         return plan.after.groups.enumerated().map { index, after in
@@ -106,7 +105,8 @@ extension ClusterViews {
     private func nodes(_ plan: RebalancePlan) -> [ForecastView] {
         func figures(_ node: NodeBalance) -> ForecastView.Figures {
             ForecastView.Figures(
-                operations: node.operations, bytes: node.bytes, replicas: node.replicas,
+                operations: Nullable(node.operations), bytes: Nullable(node.bytes),
+                replicas: node.replicas,
                 leaders: node.leaders)
         }
         return plan.before.nodes.map { before in

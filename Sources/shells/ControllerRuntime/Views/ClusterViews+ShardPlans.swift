@@ -19,10 +19,7 @@ extension ClusterViews {
             PlanBasis.Place(node: nodeName($0.node), disk: $0.disk)
         }
         return PlanDocument(
-            request: PlanRequest(
-                plan: PlanDocument.version, verb: "\(plan.kind)",
-                arguments: arguments(plan, to: target),
-                basis: basis),
+            request: call(for: plan, to: target), basis: basis,
             madeAt: wallClock, summary: summary(plan),
             grounds: plan.grounds.isEmpty ? nil : plan.grounds,
             warning: warning(plan), steps: steps(plan),
@@ -45,22 +42,16 @@ extension ClusterViews {
     }
 
     /// The request with everything chosen.
-    private func arguments(
-        _ plan: ShardPlan, to target: MoveTarget?
-    ) -> AdminRequest.Arguments {
-        var arguments = AdminRequest.Arguments()
-        arguments.shard = plan.work.shard.rawValue
-        if plan.kind == .split {
-            arguments.table = plan.table.name
-            arguments.at = plan.work.cut.map { KeyText.bound($0, of: plan.table.partitioning) }
-        }
-        if plan.kind != .merge {
-            arguments.to =
-                !plan.moves ? "none" : plan.formsOn.isEmpty ? "\(plan.work.target)" : "new"
-            let isGroup = plan.work.target != .none
-            arguments.chosen = isGroup && target != .group(plan.work.target) ? true : nil
-        }
-        return arguments
+    private func call(for plan: ShardPlan, to target: MoveTarget?) -> any PlannableRequest {
+        let shard = plan.work.shard.rawValue
+        if plan.kind == .merge { return API.Merge(shard: shard) }
+        let to = !plan.moves ? "none" : plan.formsOn.isEmpty ? "\(plan.work.target)" : "new"
+        let chosen = plan.work.target != .none && target != .group(plan.work.target) ? true : nil
+        guard plan.kind == .split else { return API.Move(shard: shard, to: to, chosen: chosen) }
+        return API.Split(
+            table: plan.table.name, shard: shard,
+            at: plan.work.cut.map { KeyText.bound($0, of: plan.table.partitioning) }, to: to,
+            chosen: chosen)
     }
 
     private func summary(_ plan: ShardPlan) -> String {
@@ -110,8 +101,8 @@ extension ClusterViews {
         after plan: ShardPlan, operations: UInt64, bytes: UInt64, shards: Int? = nil
     ) -> ForecastView.Figures {
         ForecastView.Figures(
-            operations: plan.operations == nil ? nil : operations,
-            bytes: plan.bytes == nil ? nil : bytes, shards: shards)
+            operations: Nullable(plan.operations == nil ? nil : operations),
+            bytes: Nullable(plan.bytes == nil ? nil : bytes), shards: shards)
     }
 
     private func forecasts(
@@ -124,7 +115,7 @@ extension ClusterViews {
             return ForecastView(
                 group: id == .none ? nil : id.rawValue,
                 before: ForecastView.Figures(
-                    operations: now?.operations ?? 0, bytes: now?.bytes ?? 0,
+                    operations: Nullable(now?.operations ?? 0), bytes: Nullable(now?.bytes ?? 0),
                     shards: now?.shards ?? 0),
                 after: figures(
                     after: plan, operations: then?.operations ?? 0, bytes: then?.bytes ?? 0,
@@ -140,7 +131,7 @@ extension ClusterViews {
             return ForecastView(
                 node: nodeName(id),
                 before: ForecastView.Figures(
-                    operations: now?.operations ?? 0, bytes: now?.bytes ?? 0),
+                    operations: Nullable(now?.operations ?? 0), bytes: Nullable(now?.bytes ?? 0)),
                 after: figures(
                     after: plan, operations: then?.operations ?? 0, bytes: then?.bytes ?? 0))
         }

@@ -4,6 +4,7 @@ import ControllerCore
 import EventLoop
 import KVBase
 import MetadataBackup
+import QuorumCore
 import ShardCore
 
 struct ClusterViews {
@@ -132,7 +133,7 @@ struct ClusterViews {
                 state: "\(table.state)", shards: .count(total.shards),
                 groups: total.groups.sorted().map(\.rawValue), bytes: total.bytes,
                 records: total.records, acks: "\(table.acks)",
-                quorum: table.quorum.map(QuorumView.init), reads: loads[table.id]?.reads ?? 0,
+                quorum: table.quorum.map { QuorumView($0) }, reads: loads[table.id]?.reads ?? 0,
                 writes: loads[table.id]?.writes ?? 0)
         }
     }
@@ -168,5 +169,24 @@ struct ClusterViews {
         }
         if report?.state == .active, !controller.isUpToDate(placement.replica) { return "lagging" }
         return report.map { "\($0.state)" } ?? "restoring"
+    }
+}
+
+extension ControllerView {
+    /// With a wildcard admin address replaced by the host of `rpc`.
+    var placed: ControllerView {
+        var view = self
+        if let host = try? SocketAddress.parse(rpc).host {
+            view.admin = SocketAddress.text(admin, reachedAt: host)
+        }
+        return view
+    }
+}
+
+extension QuorumView {
+    init(_ terms: QuorumTerms) {
+        self.init(
+            write: terms.writes, read: terms.reads, conflicts: "\(terms.conflicts)",
+            sloppy: terms.isSloppy, weak: terms.isWeak)
     }
 }

@@ -46,7 +46,7 @@ struct FindingView: Encodable {
     }
 }
 
-struct DoctorView: Encodable {
+struct Examination {
     /// `healthy` with notices only.
     var verdict: String
     /// Every group has all its replicas, up to date. Not so while a node is in maintenance that holds some and is off.
@@ -86,7 +86,7 @@ extension ClusterViews {
     /// Everything that wants an operator's eye, the worst first, each with what to do.
     /// `own`: of what the cluster's records do not tell. `looksAhead`: also at what would be if nodes failed, and at
     /// the layout of `_keys`; both may cost a look at all shards.
-    func examine(with own: [FindingView], looksAhead: Bool = true) -> DoctorView {
+    func examine(with own: [FindingView], looksAhead: Bool = true) -> Examination {
         var findings = own
         func add(_ code: String, _ severity: String, _ text: String, _ advice: String) {
             findings.append(
@@ -266,7 +266,7 @@ extension ClusterViews {
         let ranked = findings.filter { $0.code == "RK020" } + findings.filter { $0.code != "RK020" }
         findings = ranked.sorted { $0.severity > $1.severity }
         let verdict = FindingSeverity.verdict(of: findings.map(\.severity))
-        return DoctorView(verdict: verdict, isWhole: isWhole, findings: findings)
+        return Examination(verdict: verdict, isWhole: isWhole, findings: findings)
     }
 
     /// A load that no split relieves, and what helps.

@@ -5,59 +5,6 @@ import KVBase
 import MetadataBackup
 import ShardCore
 
-struct OperationView: Encodable {
-    var id: UInt32
-    var kind: String
-    var step: String
-    var finished: Bool
-    var origin: String
-    var reason: String
-    var outcome: String
-    /// What is waited for, or why the newest command was refused.
-    var note: String
-    var parent: UInt32?
-    var group: UInt32?
-    /// Nodes; operations on shards have `work`.
-    var from: String?
-    var to: String?
-    var work: WorkView?
-    /// It goes no further until it is resumed.
-    var paused: Bool
-    /// It ends, or ended, by taking back what it did.
-    var cancelled: Bool
-    /// Of the records to copy, as far as they are counted; of a backup: of the bytes to store and to read back.
-    var bytesDone: UInt64?
-    var bytesTotal: UInt64?
-    var recordsDone: UInt64?
-    /// The recent rate of the copy under way, and the time until the operation ends; null while unknown.
-    var bytesPerSecond = Nullable<UInt64>(nil)
-    var secondsLeft = Nullable<UInt64>(nil)
-    var millisecondsLeft = Nullable<UInt64>(nil)
-    /// The copy rests because requests on the nodes involved take too long.
-    var throttled: Bool?
-    var percent: Int
-    /// Log entries that the new replica is behind its leader.
-    var lag: UInt64?
-    var startedAt: UInt64
-    var changedAt: UInt64
-    var endedAt: UInt64?
-    var formerCopy: FormerCopyView?
-    /// Of a restored table, or one that a drill tries.
-    var restore: RestoreView?
-    /// The command that takes it back as things are now.
-    var undo: String?
-}
-
-struct RestoreView: Encodable {
-    /// As the backup has it.
-    var table: String
-    /// As it is to be called.
-    var name: String?
-    var moment: String?
-    /// Of the moment, in milliseconds since 1970; 0 for several.
-    var at: UInt64
-}
-
 extension OperationView {
     mutating func show(_ estimate: TimeEstimate) {
         bytesPerSecond.value = estimate.bytesPerSecond
@@ -85,75 +32,6 @@ extension OperationView {
         bytesDone = UInt64((third - 1) * total + done)
         bytesTotal = UInt64(2 * total)
     }
-}
-
-/// What the group that a shard came from still holds of it.
-struct FormerCopyView: Encodable {
-    var group: UInt32
-    /// Wall clock in milliseconds since 1970 at which it is to be deleted.
-    var until: UInt64
-    /// Why it is there although its time has come.
-    var note: String
-}
-
-/// What an operation on a shard works on.
-struct WorkView: Encodable {
-    var table: String
-    var shard: UInt32
-    /// The key of the cut, the beginning of a very long one; `hash:N` of a HASH table.
-    var cut: String?
-    var upper: UInt32?
-    var neighbour: UInt32?
-    /// The shard that goes to another group.
-    var moving: UInt32?
-    var source: UInt32
-    var target: UInt32?
-    /// It is on its way back to `source`.
-    var turned: Bool
-}
-
-struct OperationsView: Encodable {
-    var operations: [OperationView]
-}
-
-/// A node or group that was not taken.
-struct SkippedView: Encodable {
-    var node: String?
-    var group: UInt32?
-    var reason: String
-}
-
-struct ReplacementView: Encodable {
-    var group: UInt32
-    /// Nil when a replica is added.
-    var from: String?
-    var to: String
-    var disk: UInt8
-    var bytes: UInt64
-    var freeBytes: UInt64?
-    var skipped: [SkippedView]
-}
-
-struct StartedView: Encodable {
-    /// Nil when the request left nothing to do.
-    var operation: OperationView?
-}
-
-struct DecisionView: Encodable {
-    var number: UInt64
-    var at: UInt64
-    /// `decision`, `leaders` or `daemon`; below level 3 all are decisions.
-    var kind: String
-    var text: String
-    var nodes: [String]
-    var group: UInt32?
-    var shard: UInt32?
-    var operation: UInt32?
-    var check: CheckView?
-}
-
-struct DecisionsView: Encodable {
-    var decisions: [DecisionView]
 }
 
 extension ClusterViews {
@@ -376,7 +254,7 @@ extension ClusterViews {
             group: decision.group == .none ? nil : decision.group.rawValue,
             shard: decision.shard == .none ? nil : decision.shard.rawValue,
             operation: decision.operation == .none ? nil : decision.operation.rawValue,
-            check: decision.check.map(CheckView.init))
+            check: decision.check.map { CheckView($0) })
     }
 
     /// With how often a refusal was the same since.

@@ -1,0 +1,178 @@
+// Calls that list and configure nodes.
+
+import SecurityCore
+
+extension API {
+    public struct ListNodes: APIRequest {
+        public typealias Response = NodesView
+        public static let endpoint = Endpoint(
+            "nodes", .viewer, .reads, "List nodes and their disks")
+
+        public init() {}
+    }
+
+    public struct SetNodeWeight: APIRequest {
+        public typealias Response = NothingView
+        public static let endpoint = Endpoint(
+            "node.weight", .operator, .changes, "Set a node's share of load and replicas")
+
+        public var node: String
+        /// From 0 to 100.
+        public var weight: Int
+
+        public init(node: String, weight: Int) {
+            self.node = node
+            self.weight = weight
+        }
+    }
+
+    public struct MakeSpare: APIRequest {
+        public typealias Response = NothingView
+        public static let endpoint = Endpoint(
+            "node.spare", .operator, .changes, "Move an empty node to the spare pool")
+
+        public var node: String
+
+        public init(node: String) {
+            self.node = node
+        }
+    }
+
+    public struct EndSpare: APIRequest {
+        public typealias Response = NothingView
+        public static let endpoint = Endpoint(
+            "node.spare.end", .operator, .changes, "Take a node out of the spare pool")
+
+        public var node: String
+
+        public init(node: String) {
+            self.node = node
+        }
+    }
+
+    public struct BeginMaintenance: APIRequest {
+        public typealias Response = NothingView
+        public static let endpoint = Endpoint(
+            "node.maintenance", .operator, .changes,
+            "Move leaders off a node and suspend its repair")
+
+        public var node: String
+        public var seconds: Double
+
+        public init(node: String, seconds: Double) {
+            self.node = node
+            self.seconds = seconds
+        }
+    }
+
+    public struct EndMaintenance: APIRequest {
+        public typealias Response = NothingView
+        public static let endpoint = Endpoint(
+            "node.maintenance.end", .operator, .changes, "End a node's maintenance")
+
+        public var node: String
+
+        public init(node: String) {
+            self.node = node
+        }
+    }
+
+    public struct EndProbation: APIRequest {
+        public typealias Response = NothingView
+        public static let endpoint = Endpoint(
+            "node.probation.end", .operator, .changes, "End a node's probation")
+
+        public var node: String
+
+        public init(node: String) {
+            self.node = node
+        }
+    }
+
+    public struct RemoveNode: APIRequest {
+        public typealias Response = NothingView
+        public static let endpoint = Endpoint(
+            "node.remove", .operator, .changes, "Remove an empty, stopped node from the cluster")
+
+        public var node: String
+
+        public init(node: String) {
+            self.node = node
+        }
+    }
+}
+
+public struct NodesView: Codable, Sendable {
+    public var nodes: [NodeView]
+
+    public init(nodes: [NodeView]) {
+        self.nodes = nodes
+    }
+}
+
+public struct NodeView: Codable, Sendable {
+    public var name: String
+    public var id: UInt32
+    public var state: String
+    public var zone: String
+    public var rpc: String
+    public var admin: String
+    /// Controllers always send these three; a status gathered from the nodes may lack them.
+    public var replicas: Int?
+    public var leaders: Int?
+    public var heartbeatAgeMillis: UInt64?
+    /// Share of load and replicas beside other nodes.
+    public var weight: UInt8
+    /// When its maintenance ends by itself, in milliseconds since 1970.
+    public var maintenanceUntil: UInt64?
+    /// When its probation ends unless it fails again, in milliseconds since 1970.
+    public var probationUntil: UInt64?
+    public var disks: [DiskView]
+
+    public init(
+        name: String, id: UInt32, state: String, zone: String, rpc: String, admin: String,
+        replicas: Int? = nil, leaders: Int? = nil, heartbeatAgeMillis: UInt64? = nil, weight: UInt8,
+        maintenanceUntil: UInt64? = nil, probationUntil: UInt64? = nil, disks: [DiskView]
+    ) {
+        self.name = name
+        self.id = id
+        self.state = state
+        self.zone = zone
+        self.rpc = rpc
+        self.admin = admin
+        self.replicas = replicas
+        self.leaders = leaders
+        self.heartbeatAgeMillis = heartbeatAgeMillis
+        self.weight = weight
+        self.maintenanceUntil = maintenanceUntil
+        self.probationUntil = probationUntil
+        self.disks = disks
+    }
+}
+
+public struct DiskView: Codable, Sendable {
+    public var path: String
+    public var state: String
+    /// Equal for directories of a node that share a file system; 0 when it is not known.
+    public var fileSystem: UInt64
+    public var totalBytes: UInt64
+    public var freeBytes: UInt64
+    public var dataBytes: UInt64
+    /// Latency of the latest log write and engine read, or the age of those still pending.
+    public var logDelayMillis: UInt64
+    public var engineDelayMillis: UInt64
+
+    public init(
+        path: String, state: String, fileSystem: UInt64, totalBytes: UInt64, freeBytes: UInt64,
+        dataBytes: UInt64, logDelayMillis: UInt64, engineDelayMillis: UInt64
+    ) {
+        self.path = path
+        self.state = state
+        self.fileSystem = fileSystem
+        self.totalBytes = totalBytes
+        self.freeBytes = freeBytes
+        self.dataBytes = dataBytes
+        self.logDelayMillis = logDelayMillis
+        self.engineDelayMillis = engineDelayMillis
+    }
+}

@@ -1,0 +1,253 @@
+// Calls that inspect and control long-running operations.
+
+import SecurityCore
+
+extension API {
+    public struct ListOperations: APIRequest {
+        public typealias Response = OperationsView
+        public static let endpoint = Endpoint(
+            "ops.list", .viewer, .reads, "List running and recent operations")
+
+        public init() {}
+    }
+
+    public struct ShowOperation: APIRequest {
+        public typealias Response = StartedView
+        public static let endpoint = Endpoint(
+            "ops.show", .viewer, .reads, "Show the progress or outcome of an operation")
+
+        public var operation: UInt32
+
+        public init(operation: UInt32) {
+            self.operation = operation
+        }
+    }
+
+    public struct CancelOperation: APIRequest {
+        public typealias Response = StartedView
+        public static let endpoint = Endpoint(
+            "ops.cancel", .operator, .changes, "Cancel an operation or discard a proposal")
+
+        public var operation: UInt32
+
+        public init(operation: UInt32) {
+            self.operation = operation
+        }
+    }
+
+    public struct PauseOperation: APIRequest {
+        public typealias Response = StartedView
+        public static let endpoint = Endpoint(
+            "ops.pause", .operator, .changes, "Pause an operation")
+
+        public var operation: UInt32
+
+        public init(operation: UInt32) {
+            self.operation = operation
+        }
+    }
+
+    public struct ResumeOperation: APIRequest {
+        public typealias Response = StartedView
+        public static let endpoint = Endpoint(
+            "ops.resume", .operator, .changes, "Resume a paused operation")
+
+        public var operation: UInt32
+
+        public init(operation: UInt32) {
+            self.operation = operation
+        }
+    }
+
+    public struct ReverseOperation: APIRequest {
+        public typealias Response = StartedView
+        public static let endpoint = Endpoint(
+            "ops.reverse", .operator, .changes, "Undo a running or finished operation")
+
+        public var operation: UInt32
+
+        public init(operation: UInt32) {
+            self.operation = operation
+        }
+    }
+
+    public struct ApplyProposal: PlannableRequest {
+        public typealias Response = StartedView
+        public typealias Plan = PlanDocument
+        public static let endpoint = Endpoint(
+            "ops.apply", .operator, .plans, "Start an operation that a rule proposed")
+
+        public var operation: UInt32
+
+        public init(operation: UInt32) {
+            self.operation = operation
+        }
+    }
+}
+
+public struct OperationsView: Codable, Sendable {
+    public var operations: [OperationView]
+
+    public init(operations: [OperationView]) {
+        self.operations = operations
+    }
+}
+
+public struct StartedView: Codable, Sendable {
+    /// Nil when the request left nothing to do.
+    public var operation: OperationView?
+
+    public init(operation: OperationView? = nil) {
+        self.operation = operation
+    }
+}
+
+public struct OperationView: Codable, Sendable {
+    public var id: UInt32
+    public var kind: String
+    public var step: String
+    public var finished: Bool
+    public var origin: String
+    public var reason: String
+    public var outcome: String
+    /// What is waited for, or why the newest command was refused.
+    public var note: String
+    public var parent: UInt32?
+    public var group: UInt32?
+    /// Nodes; operations on shards have `work`.
+    public var from: String?
+    public var to: String?
+    public var work: WorkView?
+    /// It goes no further until it is resumed.
+    public var paused: Bool
+    /// It is being rolled back, or has been.
+    public var cancelled: Bool
+    /// Bytes to copy; for a backup, bytes to upload and read back.
+    public var bytesDone: UInt64?
+    public var bytesTotal: UInt64?
+    public var recordsDone: UInt64?
+    /// The recent rate of the copy under way, and the time until the operation ends; null while unknown.
+    public var bytesPerSecond: Nullable<UInt64> = Nullable(nil)
+    public var secondsLeft: Nullable<UInt64> = Nullable(nil)
+    public var millisecondsLeft: Nullable<UInt64> = Nullable(nil)
+    /// The copy is slowed down because request latency on its nodes is high.
+    public var throttled: Bool?
+    public var percent: Int
+    /// Log entries that the new replica is behind its leader.
+    public var lag: UInt64?
+    public var startedAt: UInt64
+    public var changedAt: UInt64
+    public var endedAt: UInt64?
+    public var formerCopy: FormerCopyView?
+    /// Set for table restores and restore drills.
+    public var restore: RestoreView?
+    /// The kvctl command that would undo it now.
+    public var undo: String?
+
+    public init(
+        id: UInt32, kind: String, step: String, finished: Bool, origin: String, reason: String,
+        outcome: String, note: String, parent: UInt32? = nil, group: UInt32? = nil,
+        from: String? = nil, to: String? = nil, work: WorkView? = nil, paused: Bool,
+        cancelled: Bool, bytesDone: UInt64? = nil, bytesTotal: UInt64? = nil,
+        recordsDone: UInt64? = nil, bytesPerSecond: Nullable<UInt64> = Nullable(nil),
+        secondsLeft: Nullable<UInt64> = Nullable(nil),
+        millisecondsLeft: Nullable<UInt64> = Nullable(nil), throttled: Bool? = nil, percent: Int,
+        lag: UInt64? = nil, startedAt: UInt64, changedAt: UInt64, endedAt: UInt64? = nil,
+        formerCopy: FormerCopyView? = nil, restore: RestoreView? = nil, undo: String? = nil
+    ) {
+        self.id = id
+        self.kind = kind
+        self.step = step
+        self.finished = finished
+        self.origin = origin
+        self.reason = reason
+        self.outcome = outcome
+        self.note = note
+        self.parent = parent
+        self.group = group
+        self.from = from
+        self.to = to
+        self.work = work
+        self.paused = paused
+        self.cancelled = cancelled
+        self.bytesDone = bytesDone
+        self.bytesTotal = bytesTotal
+        self.recordsDone = recordsDone
+        self.bytesPerSecond = bytesPerSecond
+        self.secondsLeft = secondsLeft
+        self.millisecondsLeft = millisecondsLeft
+        self.throttled = throttled
+        self.percent = percent
+        self.lag = lag
+        self.startedAt = startedAt
+        self.changedAt = changedAt
+        self.endedAt = endedAt
+        self.formerCopy = formerCopy
+        self.restore = restore
+        self.undo = undo
+    }
+}
+
+public struct RestoreView: Codable, Sendable {
+    /// The name in the backup.
+    public var table: String
+    /// The name of the restored table.
+    public var name: String?
+    public var moment: String?
+    /// The recovery point in milliseconds since 1970; 0 if there are several.
+    public var at: UInt64
+
+    public init(table: String, name: String? = nil, moment: String? = nil, at: UInt64) {
+        self.table = table
+        self.name = name
+        self.moment = moment
+        self.at = at
+    }
+}
+
+/// The copy of a moved shard that its source group retains.
+public struct FormerCopyView: Codable, Sendable {
+    public var group: UInt32
+    /// Wall clock in milliseconds since 1970 at which it is to be deleted.
+    public var until: UInt64
+    /// Why it is retained past that time.
+    public var note: String
+
+    public init(group: UInt32, until: UInt64, note: String) {
+        self.group = group
+        self.until = until
+        self.note = note
+    }
+}
+
+/// What an operation on a shard works on.
+public struct WorkView: Codable, Sendable {
+    public var table: String
+    public var shard: UInt32
+    /// The split key, truncated if very long; `hash:N` in a HASH table.
+    public var cut: String?
+    public var upper: UInt32?
+    public var neighbour: UInt32?
+    /// The shard that goes to another group.
+    public var moving: UInt32?
+    public var source: UInt32
+    public var target: UInt32?
+    /// The move is being rolled back.
+    public var turned: Bool
+
+    public init(
+        table: String, shard: UInt32, cut: String? = nil, upper: UInt32? = nil,
+        neighbour: UInt32? = nil, moving: UInt32? = nil, source: UInt32, target: UInt32? = nil,
+        turned: Bool
+    ) {
+        self.table = table
+        self.shard = shard
+        self.cut = cut
+        self.upper = upper
+        self.neighbour = neighbour
+        self.moving = moving
+        self.source = source
+        self.target = target
+        self.turned = turned
+    }
+}

@@ -1,0 +1,228 @@
+// Plans: the result of a dry run, which can be applied while the cluster is unchanged.
+
+import SecurityCore
+
+extension API {
+    public struct ApplyPlan: APIRequest {
+        public typealias Response = StartedView
+        public static let endpoint = Endpoint(
+            "apply", .operator, .changes, "Carry out a saved plan, unless the cluster has changed")
+
+        /// A `PlanDocument`, passed on as it was received.
+        public var plan: JSONValue
+
+        public init(plan: JSONValue) {
+            self.plan = plan
+        }
+
+        /// The planned call instead of the whole document.
+        public var auditedArguments: [String: JSONValue] {
+            var arguments = plan["arguments"].fields.filter { $0.key != "secret" }
+            arguments["verb"] = plan["verb"].string.map(JSONValue.string)
+            return arguments
+        }
+    }
+}
+
+/// The response to a dry run, and the input of `apply`.
+public struct PlanDocument: Codable, Sendable {
+    /// Documents of another version are refused.
+    public static let version = 1
+
+    /// The version of this document.
+    public var plan: Int
+    /// The call that carries out the plan, with every choice made.
+    public var verb: String
+    public var arguments: [String: JSONValue]
+    public var basis: PlanBasis
+    /// Wall clock in milliseconds since 1970.
+    public var madeAt: UInt64
+    public var summary: String
+    public var grounds: String?
+    /// What stops working for clients.
+    public var warning: String?
+    /// What happens, in order.
+    public var steps: [String]
+    /// What clients notice.
+    public var pause: String
+    /// Estimated data to copy; null if unknown.
+    public var bytes: Nullable<UInt64>
+    public var records: UInt64?
+    /// Estimated duration at the rate of recent copies; null if there were none.
+    public var seconds: Nullable<UInt64>
+    public var replacements: [ReplacementView]?
+    public var groups: [ForecastView]
+    public var nodes: [ForecastView]
+    public var skipped: [SkippedView]
+
+    public init(
+        plan: Int, verb: String, arguments: [String: JSONValue], basis: PlanBasis, madeAt: UInt64,
+        summary: String, grounds: String? = nil, warning: String? = nil, steps: [String],
+        pause: String, bytes: Nullable<UInt64>, records: UInt64? = nil, seconds: Nullable<UInt64>,
+        replacements: [ReplacementView]? = nil, groups: [ForecastView], nodes: [ForecastView],
+        skipped: [SkippedView]
+    ) {
+        self.plan = plan
+        self.verb = verb
+        self.arguments = arguments
+        self.basis = basis
+        self.madeAt = madeAt
+        self.summary = summary
+        self.grounds = grounds
+        self.warning = warning
+        self.steps = steps
+        self.pause = pause
+        self.bytes = bytes
+        self.records = records
+        self.seconds = seconds
+        self.replacements = replacements
+        self.groups = groups
+        self.nodes = nodes
+        self.skipped = skipped
+    }
+}
+
+/// The cluster state that a plan is based on.
+public struct PlanBasis: Codable, Hashable, Sendable {
+    public struct ShardState: Codable, Hashable, Sendable {
+        public var id: UInt32
+        public var table: String
+        public var start: String
+        public var end: String?
+        public var group: UInt32
+        public var epoch: UInt32
+        public var state: String
+
+        public init(
+            id: UInt32, table: String, start: String, end: String? = nil, group: UInt32,
+            epoch: UInt32, state: String
+        ) {
+            self.id = id
+            self.table = table
+            self.start = start
+            self.end = end
+            self.group = group
+            self.epoch = epoch
+            self.state = state
+        }
+    }
+
+    public struct GroupState: Codable, Hashable, Sendable {
+        public var id: UInt32
+        /// Names of nodes, in order.
+        public var nodes: [String]
+        /// Only where the plan is about leadership.
+        public var leader: String?
+
+        public init(id: UInt32, nodes: [String], leader: String? = nil) {
+            self.id = id
+            self.nodes = nodes
+            self.leader = leader
+        }
+    }
+
+    /// A place for a replica.
+    public struct Place: Codable, Hashable, Sendable {
+        /// The group that gets a replica there; nil for the group to be formed.
+        public var group: UInt32?
+        public var node: String
+        public var disk: UInt8
+
+        public init(group: UInt32? = nil, node: String, disk: UInt8) {
+            self.group = group
+            self.node = node
+            self.disk = disk
+        }
+    }
+
+    public var cluster: String
+    public var shards: [ShardState] = []
+    public var groups: [GroupState] = []
+    /// Chosen for new replicas.
+    public var places: [Place] = []
+
+    public init(
+        cluster: String, shards: [ShardState] = [], groups: [GroupState] = [], places: [Place] = []
+    ) {
+        self.cluster = cluster
+        self.shards = shards
+        self.groups = groups
+        self.places = places
+    }
+}
+
+/// What a group or node has before and after.
+public struct ForecastView: Codable, Sendable {
+    public struct Figures: Codable, Sendable {
+        /// Requests per second; of nodes: those of the groups they lead. Written as null when it is
+        /// not known, as are the bytes.
+        public var operations: Nullable<UInt64>
+        public var bytes: Nullable<UInt64>
+        /// Of groups.
+        public var shards: Int?
+        /// Of nodes, where the plan is about their number.
+        public var replicas: Int?
+        public var leaders: Int?
+
+        public init(
+            operations: Nullable<UInt64>, bytes: Nullable<UInt64>, shards: Int? = nil,
+            replicas: Int? = nil, leaders: Int? = nil
+        ) {
+            self.operations = operations
+            self.bytes = bytes
+            self.shards = shards
+            self.replicas = replicas
+            self.leaders = leaders
+        }
+    }
+
+    /// Nil for the group to be formed, and of nodes.
+    public var group: UInt32?
+    public var node: String?
+    public var before: Figures
+    public var after: Figures
+
+    public init(group: UInt32? = nil, node: String? = nil, before: Figures, after: Figures) {
+        self.group = group
+        self.node = node
+        self.before = before
+        self.after = after
+    }
+}
+
+public struct ReplacementView: Codable, Sendable {
+    public var group: UInt32
+    /// Nil when a replica is added.
+    public var from: String?
+    public var to: String
+    public var disk: UInt8
+    public var bytes: UInt64
+    public var freeBytes: UInt64?
+    public var skipped: [SkippedView]
+
+    public init(
+        group: UInt32, from: String? = nil, to: String, disk: UInt8, bytes: UInt64,
+        freeBytes: UInt64? = nil, skipped: [SkippedView]
+    ) {
+        self.group = group
+        self.from = from
+        self.to = to
+        self.disk = disk
+        self.bytes = bytes
+        self.freeBytes = freeBytes
+        self.skipped = skipped
+    }
+}
+
+/// A rejected candidate.
+public struct SkippedView: Codable, Sendable {
+    public var node: String?
+    public var group: UInt32?
+    public var reason: String
+
+    public init(node: String? = nil, group: UInt32? = nil, reason: String) {
+        self.node = node
+        self.group = group
+        self.reason = reason
+    }
+}

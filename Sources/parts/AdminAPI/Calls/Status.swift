@@ -1,0 +1,309 @@
+// Calls that report the health and load of the cluster.
+
+import SecurityCore
+
+extension API {
+    public struct Status: APIRequest {
+        public typealias Response = StatusView
+        public static let endpoint = Endpoint(
+            "status", .viewer, .reads, "Show cluster health, controllers, routers, nodes and groups"
+        )
+
+        public init() {}
+    }
+
+    public struct Doctor: APIRequest {
+        public typealias Response = DoctorView
+        public static let endpoint = Endpoint(
+            "doctor", .viewer, .reads, "List problems and their remedies")
+
+        public init() {}
+    }
+
+    public struct ListGroups: APIRequest {
+        public typealias Response = GroupsView
+        public static let endpoint = Endpoint("groups", .viewer, .reads, "List replication groups")
+
+        public init() {}
+    }
+
+    public struct Top: APIRequest {
+        public typealias Response = TopView
+        public static let endpoint = Endpoint(
+            "top", .viewer, .reads, "List the busiest tables, groups and shards")
+
+        /// Entries per list: 10 by default, at most 1,000.
+        public var limit: Int?
+
+        public init(limit: Int? = nil) {
+            self.limit = limit
+        }
+    }
+}
+
+public struct StatusView: Codable, Sendable {
+    public var cluster: String
+    public var controllers: [ControllerView]
+    public var revision: UInt64
+    public var mapRevision: UInt64
+    public var nodes: [NodeView]
+    public var groups: [GroupView]
+    public var tables: Int
+    public var routers: [RouterView]
+    public var verdict: String
+    /// As in `DoctorView`.
+    public var isWhole: Bool?
+    public var findings: [String]
+    /// Findings that leave the verdict as it is.
+    public var notices: [String]
+    /// The progress of an upgrade; null if none is running.
+    public var upgrade: Nullable<String>
+
+    public init(
+        cluster: String, controllers: [ControllerView], revision: UInt64, mapRevision: UInt64,
+        nodes: [NodeView], groups: [GroupView], tables: Int, routers: [RouterView], verdict: String,
+        isWhole: Bool? = nil, findings: [String], notices: [String], upgrade: Nullable<String>
+    ) {
+        self.cluster = cluster
+        self.controllers = controllers
+        self.revision = revision
+        self.mapRevision = mapRevision
+        self.nodes = nodes
+        self.groups = groups
+        self.tables = tables
+        self.routers = routers
+        self.verdict = verdict
+        self.isWhole = isWhole
+        self.findings = findings
+        self.notices = notices
+        self.upgrade = upgrade
+    }
+}
+
+public struct ControllerView: Codable, Sendable {
+    public var name: String
+    public var rpc: String
+    public var admin: String
+    public var acting: Bool
+    /// The term in which it is active; 0 for a standby.
+    public var term: UInt64
+    /// Its role in the metadata group.
+    public var role: String
+    public var reachable: Bool
+    /// Entries behind the leader, as the active controller sees it.
+    public var lag: UInt64
+    /// Its membership state, such as joining or leaving.
+    public var state: String
+    /// Why it cannot serve requests, if the responding controller knows.
+    public var problem: String?
+
+    public init(
+        name: String, rpc: String, admin: String, acting: Bool, term: UInt64, role: String,
+        reachable: Bool, lag: UInt64, state: String, problem: String? = nil
+    ) {
+        self.name = name
+        self.rpc = rpc
+        self.admin = admin
+        self.acting = acting
+        self.term = term
+        self.role = role
+        self.reachable = reachable
+        self.lag = lag
+        self.state = state
+        self.problem = problem
+    }
+}
+
+public struct RouterView: Codable, Sendable {
+    public var name: String
+    public var resp: String
+    public var admin: String
+
+    public init(name: String, resp: String, admin: String) {
+        self.name = name
+        self.resp = resp
+        self.admin = admin
+    }
+}
+
+public struct GroupsView: Codable, Sendable {
+    public var groups: [GroupView]
+
+    public init(groups: [GroupView]) {
+        self.groups = groups
+    }
+}
+
+public struct GroupView: Codable, Sendable {
+    public var id: UInt32
+    public var engine: String
+    public var state: String
+    public var term: UInt64
+    /// Written as null when there is none.
+    public var leader: Nullable<String>
+    /// The group holds quorum tables and elects no leader.
+    public var leaderless: Bool?
+    /// For quorum tables: enough replicas are live for reads and writes.
+    public var served: Bool?
+    /// Requests per second; nil when its leader has not reported them.
+    public var reads: UInt32?
+    public var writes: UInt32?
+    /// The replication factor.
+    public var replicasWanted: Int
+    public var replicas: [ReplicaView]
+
+    public init(
+        id: UInt32, engine: String, state: String, term: UInt64, leader: Nullable<String>,
+        leaderless: Bool? = nil, served: Bool? = nil, reads: UInt32? = nil, writes: UInt32? = nil,
+        replicasWanted: Int, replicas: [ReplicaView]
+    ) {
+        self.id = id
+        self.engine = engine
+        self.state = state
+        self.term = term
+        self.leader = leader
+        self.leaderless = leaderless
+        self.served = served
+        self.reads = reads
+        self.writes = writes
+        self.replicasWanted = replicasWanted
+        self.replicas = replicas
+    }
+}
+
+public struct ReplicaView: Codable, Sendable {
+    public var node: String
+    public var replica: UInt32
+    public var role: String
+    public var state: String
+    public var lag: UInt64
+
+    public init(node: String, replica: UInt32, role: String, state: String, lag: UInt64) {
+        self.node = node
+        self.replica = replica
+        self.role = role
+        self.state = state
+        self.lag = lag
+    }
+}
+
+public struct DoctorView: Codable, Sendable {
+    public struct Finding: Codable, Sendable {
+        /// Stable across releases, such as `RK010`.
+        public var code: String
+        /// `notice`, `warning` or `critical`.
+        public var severity: String
+        public var text: String
+        public var advice: String
+        /// The path of the runbook for this code.
+        public var runbook: String
+
+        public init(code: String, severity: String, text: String, advice: String, runbook: String) {
+            self.code = code
+            self.severity = severity
+            self.text = text
+            self.advice = advice
+            self.runbook = runbook
+        }
+    }
+
+    /// `healthy`, `degraded` or `unavailable`. Notices do not affect it.
+    public var verdict: String
+    /// Whether all replicas are up to date. False while a node is stopped for maintenance. Absent in 0.1.
+    public var isWhole: Bool?
+    public var findings: [Finding]
+
+    public init(verdict: String, isWhole: Bool? = nil, findings: [Finding]) {
+        self.verdict = verdict
+        self.isWhole = isWhole
+        self.findings = findings
+    }
+}
+
+public struct TopView: Codable, Sendable {
+    public struct TableLine: Codable, Sendable {
+        public var name: String
+        /// Requests per second to its busy shards.
+        public var reads: UInt64
+        public var writes: UInt64
+
+        public init(name: String, reads: UInt64, writes: UInt64) {
+            self.name = name
+            self.reads = reads
+            self.writes = writes
+        }
+    }
+
+    public struct GroupLine: Codable, Sendable {
+        public var id: UInt32
+        public var leader: Nullable<String>
+        public var leaderless: Bool?
+        /// Requests per second; nil when its leader has not reported them.
+        public var reads: UInt32?
+        public var writes: UInt32?
+        public var shards: Int
+        public var bytes: UInt64
+        public var records: UInt64
+
+        public init(
+            id: UInt32, leader: Nullable<String>, leaderless: Bool? = nil, reads: UInt32? = nil,
+            writes: UInt32? = nil, shards: Int, bytes: UInt64, records: UInt64
+        ) {
+            self.id = id
+            self.leader = leader
+            self.leaderless = leaderless
+            self.reads = reads
+            self.writes = writes
+            self.shards = shards
+            self.bytes = bytes
+            self.records = records
+        }
+    }
+
+    public struct ShardLine: Codable, Sendable {
+        public var id: UInt32
+        public var table: String
+        public var start: String
+        public var end: Nullable<String>
+        public var group: UInt32
+        public var reads: UInt32
+        public var writes: UInt32
+        public var bytes: Nullable<UInt64>
+        public var records: Nullable<UInt64>
+        /// The key with the largest share of the requests, when that is a tenth or more.
+        public var hottest: String?
+        public var hottestPercent: UInt8?
+        /// The key that halves the load.
+        public var median: String?
+
+        public init(
+            id: UInt32, table: String, start: String, end: Nullable<String>, group: UInt32,
+            reads: UInt32, writes: UInt32, bytes: Nullable<UInt64>, records: Nullable<UInt64>,
+            hottest: String? = nil, hottestPercent: UInt8? = nil, median: String? = nil
+        ) {
+            self.id = id
+            self.table = table
+            self.start = start
+            self.end = end
+            self.group = group
+            self.reads = reads
+            self.writes = writes
+            self.bytes = bytes
+            self.records = records
+            self.hottest = hottest
+            self.hottestPercent = hottestPercent
+            self.median = median
+        }
+    }
+
+    /// Busiest first.
+    public var tables: [TableLine]
+    public var groups: [GroupLine]
+    public var shards: [ShardLine]
+
+    public init(tables: [TableLine], groups: [GroupLine], shards: [ShardLine]) {
+        self.tables = tables
+        self.groups = groups
+        self.shards = shards
+    }
+}

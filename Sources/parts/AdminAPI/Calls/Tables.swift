@@ -1,0 +1,259 @@
+// Calls about tables and their shards.
+
+import SecurityCore
+
+extension API {
+    public struct ListTables: APIRequest {
+        public typealias Response = TablesView
+        public static let endpoint = Endpoint("tables", .viewer, .reads, "List tables")
+
+        public init() {}
+    }
+
+    public struct ListShards: APIRequest {
+        public typealias Response = ShardsView
+        public static let endpoint = Endpoint(
+            "shards", .viewer, .reads, "List the shards of one table or of all tables")
+
+        public var table: String?
+
+        public init(table: String? = nil) {
+            self.table = table
+        }
+    }
+
+    public struct DescribeTable: APIRequest {
+        public typealias Response = TableView
+        public static let endpoint = Endpoint(
+            "table.describe", .viewer, .reads, "Show a table and its shards")
+
+        public static let aliases = ["table": "name"]
+
+        public var name: String
+
+        public init(name: String) {
+            self.name = name
+        }
+    }
+
+    public struct CreateTable: APIRequest {
+        public typealias Response = CreatedView
+        public static let endpoint = Endpoint("table.create", .operator, .changes, "Create a table")
+
+        public static let aliases = ["table": "name"]
+
+        public var name: String
+        /// `RANGE` (default) or `HASH`.
+        public var partitioning: String?
+        public var virtualRanges: Int?
+        /// `LSM` (default) or `BTREE`.
+        public var engine: String?
+        public var replicas: Int?
+        /// Keys at which a RANGE table is pre-split.
+        public var splits: [String]?
+        public var ifMissing: Bool?
+        /// `leader`, `majority` (default) or `all`.
+        public var acks: String?
+        /// `leader` (default) or `quorum`. The remaining arguments apply to quorum tables.
+        public var consistency: String?
+        public var write: Int?
+        public var read: Int?
+        /// `last` (default) or `keep`.
+        public var conflicts: String?
+        public var sloppy: Bool?
+        public var weak: Bool?
+
+        public init(
+            name: String, partitioning: String? = nil, virtualRanges: Int? = nil,
+            engine: String? = nil, replicas: Int? = nil, splits: [String]? = nil,
+            ifMissing: Bool? = nil, acks: String? = nil, consistency: String? = nil,
+            write: Int? = nil, read: Int? = nil, conflicts: String? = nil, sloppy: Bool? = nil,
+            weak: Bool? = nil
+        ) {
+            self.name = name
+            self.partitioning = partitioning
+            self.virtualRanges = virtualRanges
+            self.engine = engine
+            self.replicas = replicas
+            self.splits = splits
+            self.ifMissing = ifMissing
+            self.acks = acks
+            self.consistency = consistency
+            self.write = write
+            self.read = read
+            self.conflicts = conflicts
+            self.sloppy = sloppy
+            self.weak = weak
+        }
+    }
+
+    public struct DropTable: APIRequest {
+        public typealias Response = NothingView
+        public static let endpoint = Endpoint(
+            "table.drop", .admin, .changes, "Drop a table and all its records")
+
+        public static let aliases = ["table": "name"]
+
+        public var name: String
+
+        public init(name: String) {
+            self.name = name
+        }
+    }
+}
+
+public struct TablesView: Codable, Sendable {
+    public var tables: [TableView]
+
+    public init(tables: [TableView]) {
+        self.tables = tables
+    }
+}
+
+public struct CreatedView: Codable, Sendable {
+    public var table: TableView
+
+    public init(table: TableView) {
+        self.table = table
+    }
+}
+
+public struct TableView: Codable, Sendable {
+    public var name: String
+    public var id: UInt32
+    public var partitioning: String
+    public var virtualRanges: UInt16?
+    public var engine: String
+    public var replicas: UInt8
+    public var state: String
+    public var shards: TableShards
+    public var groups: [UInt32]
+    public var bytes: UInt64
+    public var records: UInt64
+    /// The replicas that must acknowledge a write: `leader`, `majority` or `all`.
+    public var acks: String
+    /// Set for quorum tables.
+    public var quorum: QuorumView?
+    /// Requests per second to its busy shards.
+    public var reads: UInt64
+    public var writes: UInt64
+
+    public init(
+        name: String, id: UInt32, partitioning: String, virtualRanges: UInt16? = nil,
+        engine: String, replicas: UInt8, state: String, shards: TableShards, groups: [UInt32],
+        bytes: UInt64, records: UInt64, acks: String, quorum: QuorumView? = nil, reads: UInt64,
+        writes: UInt64
+    ) {
+        self.name = name
+        self.id = id
+        self.partitioning = partitioning
+        self.virtualRanges = virtualRanges
+        self.engine = engine
+        self.replicas = replicas
+        self.state = state
+        self.shards = shards
+        self.groups = groups
+        self.bytes = bytes
+        self.records = records
+        self.acks = acks
+        self.quorum = quorum
+        self.reads = reads
+        self.writes = writes
+    }
+}
+
+/// The options of a quorum table.
+public struct QuorumView: Codable, Sendable {
+    /// The write quorum and the read quorum.
+    public var write: Int
+    public var read: Int
+    /// `last` or `keep`.
+    public var conflicts: String
+    public var sloppy: Bool
+    /// Reads may miss acknowledged writes.
+    public var weak: Bool
+
+    public init(write: Int, read: Int, conflicts: String, sloppy: Bool, weak: Bool) {
+        self.write = write
+        self.read = read
+        self.conflicts = conflicts
+        self.sloppy = sloppy
+        self.weak = weak
+    }
+}
+
+/// A count in a list of tables; the shards themselves when one table is described.
+public enum TableShards: Codable, Sendable {
+    case count(Int)
+    case list([ShardView])
+
+    public init(from decoder: any Decoder) throws {
+        let container = try decoder.singleValueContainer()
+        if let count = try? container.decode(Int.self) {
+            self = .count(count)
+        } else {
+            self = .list(try container.decode([ShardView].self))
+        }
+    }
+
+    public var count: Int {
+        switch self {
+        case .count(let count): count
+        case .list(let list): list.count
+        }
+    }
+
+    /// Empty in a list of tables.
+    public var elements: [ShardView] { if case .list(let list) = self { list } else { [] } }
+
+    public func encode(to encoder: any Encoder) throws {
+        var container = encoder.singleValueContainer()
+        switch self {
+        case .count(let count): try container.encode(count)
+        case .list(let list): try container.encode(list)
+        }
+    }
+}
+
+public struct ShardsView: Codable, Sendable {
+    public var shards: [ShardView]
+
+    public init(shards: [ShardView]) {
+        self.shards = shards
+    }
+}
+
+public struct ShardView: Codable, Sendable {
+    public var id: UInt32
+    public var table: String
+    public var start: String
+    /// Written as null when the shard has no end.
+    public var end: Nullable<String>
+    public var group: UInt32
+    public var state: String
+    public var epoch: UInt32
+    /// As last counted, or estimated after a split or merge; null before the first count.
+    public var bytes: Nullable<UInt64>
+    public var records: Nullable<UInt64>
+    /// Requests per second; nil when its group's leader has not reported any load.
+    public var reads: UInt32?
+    public var writes: UInt32?
+
+    public init(
+        id: UInt32, table: String, start: String, end: Nullable<String>, group: UInt32,
+        state: String, epoch: UInt32, bytes: Nullable<UInt64>, records: Nullable<UInt64>,
+        reads: UInt32? = nil, writes: UInt32? = nil
+    ) {
+        self.id = id
+        self.table = table
+        self.start = start
+        self.end = end
+        self.group = group
+        self.state = state
+        self.epoch = epoch
+        self.bytes = bytes
+        self.records = records
+        self.reads = reads
+        self.writes = writes
+    }
+}

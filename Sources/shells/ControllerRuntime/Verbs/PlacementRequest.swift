@@ -1,0 +1,82 @@
+// Translates placement calls into requests to the controller's core.
+
+import AdminAPI
+import ControllerCore
+import KVBase
+import ShardCore
+
+/// A call that starts an operation, and whose plan can be saved and applied later.
+protocol PlacementRequest: PlannableRequest where Response == StartedView, Plan == PlanDocument {
+    func operation(in server: ControllerServer) throws(DatabaseError) -> OperationRequest
+}
+
+extension API.Replace: PlacementRequest {
+    func operation(in server: ControllerServer) -> OperationRequest {
+        .replace(node: node, group: group.map { GroupID($0) }, with: with, isNamed: chosen != true)
+    }
+}
+
+extension API.AddReplica: PlacementRequest {
+    func operation(in server: ControllerServer) -> OperationRequest {
+        .addReplica(GroupID(group), on: node, isNamed: chosen != true)
+    }
+}
+
+extension API.RecoverGroup: PlacementRequest {
+    func operation(in server: ControllerServer) -> OperationRequest {
+        .revive(GroupID(group), from: node)
+    }
+}
+
+extension API.Drain: PlacementRequest {
+    func operation(in server: ControllerServer) -> OperationRequest {
+        .drain(node: node)
+    }
+}
+
+extension API.Rebalance: PlacementRequest {
+    func operation(in server: ControllerServer) -> OperationRequest {
+        .rebalance
+    }
+}
+
+extension API.TransferLeader: PlacementRequest {
+    func operation(in server: ControllerServer) -> OperationRequest {
+        .transfer(GroupID(group), node: node)
+    }
+}
+
+extension API.Move: PlacementRequest {
+    func operation(in server: ControllerServer) throws(DatabaseError) -> OperationRequest {
+        .move(ShardID(shard), to: try moveTarget(to, chosen: chosen))
+    }
+}
+
+extension API.Merge: PlacementRequest {
+    func operation(in server: ControllerServer) -> OperationRequest {
+        .merge(ShardID(shard))
+    }
+}
+
+extension API.Split: PlacementRequest {
+    func operation(in server: ControllerServer) throws(DatabaseError) -> OperationRequest {
+        let table = try server.find(table, server.views().controller)
+        var split = SplitRequest(table: table.name, shard: shard.map { ShardID($0) })
+        if let at { split.at = try KeyText.cut(at, of: table.partitioning) }
+        split.to = to == "none" ? nil : try moveTarget(to, chosen: chosen)
+        return .split(split)
+    }
+}
+
+private func moveTarget(_ text: String?, chosen: Bool?) throws(DatabaseError) -> MoveTarget {
+    switch text ?? "any" {
+    case "any": return .any
+    case "new": return .new
+    case let text:
+        guard let number = UInt32(text), number > 0 else {
+            throw DatabaseError(
+                .invalidRequest, "to is the number of a group or new, not '\(text)'")
+        }
+        return chosen == true ? .found(GroupID(number)) : .group(GroupID(number))
+    }
+}
