@@ -35,6 +35,9 @@ extension Controller {
             nodes.update(node) { $0.isHeld = false }
             outbox.answer(request, .success(operation))
         case .configured(let settings, let request): configurationStored(settings, request)
+        case .api(let tokens, let request):
+            api.tokens.didStore(tokens)
+            outbox.answer(request, .success(.none))
         case .quotas(let stored, let request):
             quotas.didStore(stored)
             outbox.answer(request, .success(.none))

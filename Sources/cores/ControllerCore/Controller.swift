@@ -49,6 +49,7 @@ public struct Controller: Sendable {
     public internal(set) var security: Security
     var desk = SecurityDesk()
     public internal(set) var quotas: Quotas
+    public internal(set) var api: APIState
     var pendingAdmissions: PendingAdmissions
     var log: DecisionLog
     var chronicle: Chronicle
@@ -107,6 +108,7 @@ public struct Controller: Sendable {
         operations = Operations(durable.operations, next: durable.nextOperation, now: now)
         leftovers = Leftovers(durable.retired, durable.former)
         security = durable.security
+        api = APIState(durable)
         quotas = Quotas(durable.quotas)
         pendingAdmissions = PendingAdmissions(durable.admissions)
         log = DecisionLog(durable.decisions, durable.auditHead)

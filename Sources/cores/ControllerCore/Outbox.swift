@@ -19,6 +19,7 @@ struct Outbox: Sendable {
         /// A node is not held any more; who asked, and what is answered.
         case released(NodeID, RequestID, OperationID)
         case configured(RuntimeSettings, RequestID)
+        case api([APIToken], RequestID)
         case quotas([Quota], RequestID)
         case nodeChanged(NodeChange, RequestID?)
         case dissolved(GroupID, [RetiredReplica], leader: NodeID)
@@ -37,7 +38,7 @@ struct Outbox: Sendable {
         var request: RequestID? {
             switch self {
             case .released(_, let request, _), .configured(_, let request): request
-            case .letGo(_, let request), .quotas(_, let request): request
+            case .letGo(_, let request), .quotas(_, let request), .api(_, let request): request
             case .nodeChanged(_, let request), .levelRise(_, let request): request
             case .takenOver, .admission, .groupsFormed, .groupChanged, .dissolved, .numbered,
                 .substitutes:

@@ -54,6 +54,9 @@ extension Controller {
             case .apply(let id): try apply(id, request, now: now, into: &effects)
             case .configure(let name, let value):
                 try configure(name, value, request, now: now, into: &effects)
+            case .api(let change):
+                let transaction = try api.accept(change, level: level, wallClock: wallClock(now))
+                store(transaction, then: .api(api.tokens.accepted, request), into: &effects)
             case .quota(let change): try changeQuota(change, request, now: now, into: &effects)
             case .setWeight(let node, let weight):
                 try setWeight(of: node, to: weight, request, now: now, into: &effects)

@@ -46,6 +46,7 @@ public enum OperationRequest: Hashable, Sendable {
     case apply(OperationID)
     /// A setting that can be changed at run time; `default` goes back to its default.
     case configure(name: String, value: String)
+    case api(APIChange)
     case quota(QuotaChange)
     /// How many replicas a node takes in comparison with others; 0 for none.
     case setWeight(node: String, weight: UInt8)
@@ -91,6 +92,7 @@ extension OperationRequest {
         case .reverse(let id): "reversal of operation \(id)"
         case .apply(let id): "application of operation \(id)"
         case .configure(let name, let value): "\(name) = \(value)"
+        case .api(let change): change.words
         case .quota(let change): "change of the quota of \(change.subject.description.prefix(140))"
         case .setWeight(let node, let weight): "weight \(weight) of \(node)"
         case .setSpare(let node, let isSpare): "\(node) as \(isSpare ? "a spare" : "no spare")"

@@ -31,6 +31,8 @@
 // security             a `SecurityState`; none where nobody ever asked for security
 // token/NUMBER         a `JoinGrant`; NUMBER is 8 bytes, big-endian
 // identity/KIND/NAME   a `CertificateHolder`
+// api-token/NAME       an `APIToken`
+// idempotency/KEY      an `IdempotencyRecord`
 // quota/KIND/NAME      a `Quota`
 
 import KVBase
@@ -69,6 +71,8 @@ enum StoreKey {
     static let security = Bytes("security".utf8)
     static let tokenPrefix = Bytes("token/".utf8)
     static let identityPrefix = Bytes("identity/".utf8)
+    static let apiTokenPrefix = Bytes("api-token/".utf8)
+    static let idempotencyPrefix = Bytes("idempotency/".utf8)
     static let quotaPrefix = Bytes("quota/".utf8)
     static let probationPrefix = Bytes("probation/".utf8)
 
@@ -92,6 +96,8 @@ enum StoreKey {
     static func decision(_ number: UInt64) -> Bytes { key(decisionPrefix, number) }
     static func audit(_ number: UInt64) -> Bytes { key(auditPrefix, number) }
     static func token(_ number: UInt64) -> Bytes { key(tokenPrefix, number) }
+    static func apiToken(_ name: String) -> Bytes { apiTokenPrefix + Bytes(name.utf8) }
+    static func idempotency(_ key: String) -> Bytes { idempotencyPrefix + Bytes(key.utf8) }
     static func quota(_ subject: QuotaSubject) -> Bytes {
         quotaPrefix + Bytes("\(subject.kind.name)/\(subject.name)".utf8)
     }
@@ -280,6 +286,8 @@ struct DurableState {
     var auditHead = AuditHead()
     var rise = LevelRise()
     var security = Security()
+    var apiTokens: [APIToken] = []
+    var idempotencyRecords: [IdempotencyRecord] = []
     var quotas: [Quota] = []
 
     /// Throws `.newer` when a later version wrote them, and `.storageFailed` that names the record when one cannot
@@ -390,6 +398,16 @@ struct DurableState {
             former.append(
                 try ByteReader.decode(value) { (reader) throws(DatabaseError) in
                     try FormerShard(from: &reader)
+                })
+        } else if key.starts(with: StoreKey.apiTokenPrefix) {
+            apiTokens.append(
+                try ByteReader.decode(value) { (reader) throws(DatabaseError) in
+                    try APIToken(from: &reader)
+                })
+        } else if key.starts(with: StoreKey.idempotencyPrefix) {
+            idempotencyRecords.append(
+                try ByteReader.decode(value) { (reader) throws(DatabaseError) in
+                    try IdempotencyRecord(from: &reader)
                 })
         } else if key.starts(with: StoreKey.quotaPrefix) {
             quotas.append(

@@ -24,6 +24,13 @@ extension MetadataRecovery {
 
     /// Takes what most nodes say where that is newer than the older state. Nodes know no passwords: those are the older ones.
     mutating func findSecurity() {
+        if !base.apiTokens.isEmpty {
+            note(
+                "changed",
+                "API tokens are not restored, because they may have been revoked since; create them again "
+                    + "(kvctl api-token create): "
+                    + base.apiTokens.map(\.name).joined(separator: ", "))
+        }
         let older = base.security.state
         var found = older
         if let told = toldSecurity(), told.number > older.number {

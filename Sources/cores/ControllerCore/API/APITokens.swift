@@ -1,0 +1,96 @@
+// Bearer tokens for the HTTP API.
+
+import KVBase
+import SecurityCore
+
+public struct APIToken: Hashable, Sendable {
+    public let name: String
+    public let role: OperatorRole
+    /// SHA-256 of the token. The token itself is never stored.
+    public let secretHash: Bytes
+    /// In milliseconds since 1970.
+    public let createdAt: UInt64
+    public let expiresAt: UInt64?
+
+    public init(
+        name: String, role: OperatorRole, secretHash: Bytes, createdAt: UInt64, expiresAt: UInt64?
+    ) {
+        self.name = name
+        self.role = role
+        self.secretHash = secretHash
+        self.createdAt = createdAt
+        self.expiresAt = expiresAt
+    }
+
+    public func isExpired(at wallClock: UInt64) -> Bool { wallClock >= expiresAt ?? .max }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(name)
+        writer.write(role.rawValue)
+        writer.write(secretHash)
+        writer.write(createdAt)
+        writer.write(expiresAt ?? UInt64.max)
+    }
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        name = try reader.readString()
+        role = try reader.readEnum()
+        secretHash = try reader.readBytes()
+        createdAt = try reader.readUInt64()
+        let end = try reader.readUInt64()
+        expiresAt = end == .max ? nil : end
+    }
+}
+
+public struct APITokens: Sendable {
+    public static let countMax = 1_000
+
+    /// The durable tokens, sorted by name. Only these authenticate requests.
+    public private(set) var stored: [APIToken]
+    /// Includes changes that are not durable yet.
+    private(set) var accepted: [APIToken]
+
+    init(_ tokens: [APIToken]) {
+        stored = tokens.sorted { $0.name < $1.name }
+        accepted = stored
+    }
+
+    /// Need not run in constant time: a prefix of a hash reveals nothing about the token.
+    public func token(withHash hash: Bytes, at wallClock: UInt64) -> APIToken? {
+        stored.first { $0.secretHash == hash && !$0.isExpired(at: wallClock) }
+    }
+
+    mutating func create(_ token: APIToken) throws(DatabaseError) {
+        guard Identity.isValidName(token.name) else {
+            throw DatabaseError(
+                .invalidRequest,
+                "an API token name has 1 to \(Limits.daemonNameBytesMax) letters, digits or -_.@~")
+        }
+        if let other = accepted.first(where: {
+            $0.name == token.name || $0.secretHash == token.secretHash
+        }) {
+            throw DatabaseError(
+                .refused,
+                "API token \(other.name) already has this name or secret; choose another, or revoke it first"
+            )
+        }
+        guard accepted.count < Self.countMax else {
+            throw DatabaseError(
+                .refused,
+                "a cluster has at most \(Self.countMax) API tokens; revoke unused or expired ones")
+        }
+        accepted.insert(token, at: accepted.count { $0.name < token.name })
+    }
+
+    /// A token counts as unknown only once its revocation is durable.
+    mutating func revoke(_ name: String) throws(DatabaseError) {
+        guard (accepted + stored).contains(where: { $0.name == name }) else {
+            throw DatabaseError(
+                .refused, "there is no API token \(name.prefix(128)); see: kvctl api-token list")
+        }
+        accepted.removeAll { $0.name == name }
+    }
+
+    /// `tokens`: an earlier value of `accepted`.
+    mutating func didStore(_ tokens: [APIToken]) { stored = tokens }
+}
