@@ -67,7 +67,7 @@ final class RestingRequests: Sendable {
             state.ending = ending
             return state.replies.filter { $0.server.pointer == ending.pointer }
         }
-        for reply in replies { reply.send(.text("the server ends\n", status: 503)) }
+        for reply in replies { reply.send(.text("the server is shutting down\n", status: 503)) }
         MHD_stop_daemon(server)
         // The next one may have its place in memory.
         state.withLock { $0.ending = nil }

@@ -9,11 +9,11 @@ import Synchronization
 
 /// A request as a handler sees it.
 public struct AdminRequest: Sendable {
-    /// `GET`, `HEAD` or `POST`.
+    /// `GET`, `HEAD` or `POST`; any method for a handler of a subtree.
     public let method: String
     /// Without the query, `%` escapes resolved.
     public let path: String
-    /// Whose connection it came by; nil when the system does not say.
+    /// The peer address, if known.
     public let client: SocketAddress?
     /// By TLS.
     public let isSecure: Bool
@@ -41,6 +41,8 @@ public struct AdminRequest: Sendable {
         let wanted = name.lowercased()
         return fields.first { $0.name.lowercased() == wanted }?.value
     }
+
+    public var hasQuery: Bool { !query.isEmpty }
 
     /// The first value of a query parameter; empty for one without a value, nil when absent.
     public func parameter(_ name: String) -> String? { query.first { $0.name == name }?.value }
@@ -75,7 +77,7 @@ public struct AdminResponse: Sendable {
     }
 }
 
-/// What an admin server shows by TLS. PEM.
+/// The TLS key and certificates of an admin server, as PEM.
 public struct AdminCertificate: Equatable, Sendable {
     public var key: Bytes
     /// Its own certificate first.
@@ -89,10 +91,10 @@ public struct AdminCertificate: Equatable, Sendable {
 
 /// Serves pages (GET and HEAD) and actions (POST) by exact path. Handlers run on
 /// the server's thread, one at a time, and are quick: they read counters and snapshots, nothing that
-/// waits. Who has to wait for others answers later.
+/// waits. A `PatientHandler` responds later; one whose path ends in `/` gets every request below that path.
 public final class AdminServer: @unchecked Sendable {
     public typealias Handler = @Sendable (AdminRequest) -> AdminResponse
-    /// Has to see to it that an answer comes.
+    /// Must eventually send a response.
     public typealias PatientHandler = @Sendable (AdminRequest, AdminReply) -> Void
 
     /// The library stops accepting here. The margin is for evicted connections that it has yet to close.
@@ -102,10 +104,10 @@ public final class AdminServer: @unchecked Sendable {
     /// Of an action.
     private static let bodyBytesMax = 1 << 20
 
-    /// How it speaks.
+    /// Plain HTTP or TLS.
     public enum Form: Sendable {
         case plain
-        /// TLS, from `show` on. Whoever connects before waits.
+        /// TLS, from `show` on. Earlier connections wait.
         case secure
     }
 
@@ -121,8 +123,8 @@ public final class AdminServer: @unchecked Sendable {
         /// The listening socket; nil after `stop`. Each server has a copy, since one that cannot start closes it or not.
         var socket: Int32?
         var current: OpaquePointer?
-        /// The one before it, which has another certificate. It takes nobody any more, and ends with the next exchange:
-        /// who was connected then has long been closed.
+        /// The server with the previous certificate. It accepts no connections, and stops at the next rotation, when
+        /// its connections have long been closed.
         var former: (server: OpaquePointer, socket: Int32)?
         var certificate: AdminCertificate?
     }
@@ -279,7 +281,7 @@ public final class AdminServer: @unchecked Sendable {
             bytes += part
             let total = Self.totalBytes.add(part.count, ordering: .relaxed).newValue
             if bytes.count > bodyBytesMax {
-                refusal = .text("more than \(bodyBytesMax) bytes\n", status: 413)
+                refusal = .text("the request body exceeds \(bodyBytesMax) bytes\n", status: 413)
             } else if bytes.count > Self.smallBytesMax, total > Self.totalBytesMax {
                 refusal = .text("too many large requests are in progress\n", status: 503)
             }
@@ -305,7 +307,7 @@ public final class AdminServer: @unchecked Sendable {
         let upload = state!.pointee.map { Unmanaged<Upload>.fromOpaque($0).takeUnretainedValue() }
         let count = uploadSize!.pointee
         if count > 0 {
-            // One that nobody asked for is taken in and dropped; the answer follows.
+            // An unexpected body is read and discarded.
             if let data { upload?.append(UnsafeRawBufferPointer(start: data, count: count)) }
             uploadSize!.pointee = 0
             return .YES
@@ -313,19 +315,20 @@ public final class AdminServer: @unchecked Sendable {
         if let response = upload?.reply?.response { return send(response, on: connection) }
         let path = String(cString: path!)
         let (page, action) = (router.pages[path], router.actions[path])
-        let patientAction = router.patientActions[path]
+        let subtree = router.patientActions.first { $0.key.hasSuffix("/") && path.hasPrefix($0.key) }
+        let patientAction = router.patientActions[path] ?? subtree?.value
         let hasAction = action != nil || patientAction != nil
         guard page != nil || hasAction else {
             return send(.text("not found\n", status: 404), on: connection)
         }
         let isReading = method == "GET" || method == "HEAD"
-        guard isReading ? page != nil : method == "POST" && hasAction else {
+        guard subtree != nil || (isReading ? page != nil : method == "POST" && hasAction) else {
             let allowed = (page == nil ? [] : ["GET", "HEAD"]) + (hasAction ? ["POST"] : [])
             let list = allowed.joined(separator: ", ")
             return send(
                 .text("only \(list)\n", status: 405), on: connection, allow: list)
         }
-        if !isReading, upload == nil {
+        if !isReading || page == nil, upload == nil {
             // The first of two calls: the body comes between them.
             state!.pointee = Unmanaged.passRetained(Upload()).toOpaque()
             return .YES
@@ -336,7 +339,7 @@ public final class AdminServer: @unchecked Sendable {
             return send(handler(request), on: connection)
         }
         guard let patientAction, let reply = router.resting.add(connection!) else {
-            return send(.text("the server ends\n", status: 503), on: connection)
+            return send(.text("the server is shutting down\n", status: 503), on: connection)
         }
         upload?.reply = reply
         patientAction(request, reply)

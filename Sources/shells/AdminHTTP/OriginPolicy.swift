@@ -16,7 +16,7 @@ public struct OriginPolicy: Sendable {
         guard !checksHost || Self.isAddress(host) || hosts.contains(host.lowercased()) else {
             return (
                 421,
-                "this daemon is not called \(host): use its address, or name it in security.hosts"
+                "unknown host name \(host): use the IP address of this daemon, or add the name to security.hosts"
             )
         }
         let origin = request.field("Origin").map { String($0.drop { $0 != "/" }.dropFirst(2)) }
