@@ -162,7 +162,9 @@ package.targets += libraries(
         "HTTPClient": ["KVBase", "CCurl"],
         "EtcdMetadata": ["KVBase", "Threads", "MetadataCore", "MetadataStore", "HTTPClient"],
         "ObjectStore": ["KVBase", "Checksum", "Cryptography", "HTTPClient"],
-        "MetadataBackup": ["KVBase", "Checksum", "Compression", "ObjectStore"],
+        "MetadataBackup": [
+            "KVBase", "Checksum", "Compression", "ObjectStore", "ControllerCore", "AdminAPI",
+        ],
         "DataBackup": [
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "NodeCore",
             "Checksum", "Compression", "Cryptography", "ObjectStore",

@@ -1,49 +1,22 @@
 // What operators are shown of a backup, by a controller or by a tool that reads it itself.
 
+import AdminAPI
+import ControllerCore
 import KVBase
 import ObjectStore
 
-/// A snapshot and what follows it.
-public struct BackupSnapshotView: Codable, Sendable {
-    public var name: String
-    public var revision: UInt64
-    /// Milliseconds since 1970, here and below.
-    public var at: UInt64
-    /// Logs between it and the next snapshot.
-    public var logs: Int
-    /// The newest revision that these logs reach.
-    public var through: UInt64
-    public var throughAt: UInt64
-}
-
-public struct BackupSpanView: Codable, Sendable {
-    public var from: UInt64
-    public var to: UInt64
-
+extension BackupSpanView {
     init(_ span: ClosedRange<Revision>) {
-        from = span.lowerBound.rawValue
-        to = span.upperBound.rawValue
+        self.init(from: span.lowerBound.rawValue, to: span.upperBound.rawValue)
     }
 }
 
-public struct BackupListView: Codable, Sendable {
-    public var destination: String
-    public var objects: Int
-    public var snapshots: [BackupSnapshotView]
-    /// Revisions that can be restored.
-    public var spans: [BackupSpanView]
-    /// Names that are no objects of a backup.
-    public var strangers: [String]
-
+extension BackupListView {
     public init(_ catalog: BackupCatalog, destination: String) {
-        self.destination = destination
-        objects = catalog.objects.count
-        strangers = catalog.strangers
-        spans = catalog.spans.map(BackupSpanView.init)
         let logs = catalog.logs
         let starts = catalog.snapshots
         var place = 0
-        snapshots = starts.enumerated().map { index, snapshot in
+        let snapshots = starts.enumerated().map { index, snapshot in
             let next = index + 1 < starts.count ? starts[index + 1].to : nil
             while place < logs.count, logs[place].to <= snapshot.to { place += 1 }
             var view = BackupSnapshotView(
@@ -59,31 +32,35 @@ public struct BackupListView: Codable, Sendable {
             }
             return view
         }
+        self.init(
+            destination: destination, objects: catalog.objects.count, snapshots: snapshots,
+            spans: catalog.spans.map(BackupSpanView.init), strangers: catalog.strangers)
     }
 }
 
-public struct BackupFindingView: Codable, Sendable {
-    public var name: String
-    public var problem: String
+extension BackupContentsView {
+    public init(_ state: BackupState, destination: String) throws(DatabaseError) {
+        let summary = try MetadataSummary(state.records)
+        self.init(
+            destination: destination, revision: state.revision.rawValue, at: state.at,
+            damaged: state.findings.map(\.text), doubt: state.doubt,
+            summary: Summary(
+                cluster: summary.cluster, controllerTerm: summary.controllerTerm,
+                records: summary.records, nodes: summary.nodes, groups: summary.groups,
+                shards: summary.shards, openOperations: summary.openOperations,
+                tables: summary.tables.map {
+                    TableLine(name: $0.name, id: $0.id, state: $0.state, shards: $0.shards)
+                }))
+    }
 }
 
-public struct BackupVerificationView: Codable, Sendable {
-    public var destination: String
-    public var objects: Int
-    public var bytes: UInt64
-    public var spans: [BackupSpanView]
-    /// Revisions between these that were lost before they were stored.
-    public var gaps: [BackupSpanView]
-    /// Empty when all is well.
-    public var findings: [BackupFindingView]
-
+extension BackupVerificationView {
     public init(_ result: BackupVerification, destination: String) {
-        self.destination = destination
-        objects = result.objects
-        bytes = result.bytes
-        spans = result.spans.map(BackupSpanView.init)
-        gaps = result.gaps.map(BackupSpanView.init)
-        findings = result.findings.map { BackupFindingView(name: $0.name, problem: $0.problem) }
+        self.init(
+            destination: destination, objects: result.objects, bytes: result.bytes,
+            spans: result.spans.map(BackupSpanView.init),
+            gaps: result.gaps.map(BackupSpanView.init),
+            findings: result.findings.map { BackupFindingView(name: $0.name, problem: $0.problem) })
     }
 }
 

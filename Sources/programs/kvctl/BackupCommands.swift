@@ -1,5 +1,6 @@
 // `backup status|now|list|show|verify`: the backup of the metadata.
 
+import AdminAPI
 import MetadataBackup
 import OperatorClient
 
@@ -51,96 +52,84 @@ extension Command {
     ]
 
     private static func backupStatus(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let status = try Cluster(invocation).call("backup.status")
+        let status = try Cluster(invocation).call(API.BackupStatus())
         print(status, invocation, BackupReport.status)
-        let isBehind = (status["lagSeconds"].int ?? 0) >= 10
-        return isBehind || status["problem"].string?.isEmpty == false ? .unhealthy : .ok
+        let isBehind = status.lagSeconds >= 10
+        return isBehind || !status.problem.isEmpty ? .unhealthy : .ok
     }
 
     private static func listBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let list =
-            if let source = try BackupSource(invocation) { try source.list() } else {
-                try job("backup.list", [:], invocation)
-            }
-        print(list, invocation, BackupReport.list)
+        if let source = try BackupSource(invocation) {
+            print(local: try source.list(), invocation, BackupReport.list)
+        } else {
+            let list = try BackupJob.onMetadata(API.ListBackup(), Cluster(invocation))
+            print(list, invocation, BackupReport.list)
+        }
         return .ok
     }
 
     private static func showBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let moment = try invocation.moment()
-        let contents =
-            if let source = try BackupSource(invocation) {
-                try source.show(moment) { progress($0, $1) }
-            } else { try job("backup.show", ["at": .string(moment.text)], invocation) }
-        endProgress()
-        print(contents, invocation, BackupReport.contents)
+        if let source = try BackupSource(invocation) {
+            let contents = try source.show(moment, BackupJob.showProgress)
+            RestoreProgress.end()
+            print(local: contents, invocation, BackupReport.contents)
+        } else {
+            let contents = try BackupJob.onMetadata(
+                API.ShowBackup(at: moment.text), Cluster(invocation))
+            print(contents, invocation, BackupReport.contents)
+        }
         return .ok
     }
 
     private static func verifyBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let result: JSONValue
-        if let source = try BackupSource(invocation) {
-            guard !invocation.has("no-wait") else {
-                throw invocation.usage("--no-wait cannot be used with --from")
-            }
-            result = try source.verify { progress($0, $1) }
-            endProgress()
-        } else {
-            let cluster = try Cluster(invocation)
-            let operation = try cluster.call("backup.verify")["operation"]
-            guard let id = operation["id"].int, !invocation.has("no-wait") else {
-                return finish(operation, invocation, succeeds: true)
-            }
-            let end = try OperationWatch(cluster, id).run()
-            do throws(Failure) {
-                result = try cluster.call("backup.verified", ["operation": operation["id"]])
-            } catch {
-                throw end["step"].string == "done"
-                    ? error : Failure(.failure, "operation \(id): \(end["outcome"].text)")
-            }
+        func exitCode(_ result: BackupVerificationView) -> ExitCode {
+            result.spans.isEmpty ? .failure : result.findings.isEmpty ? .ok : .unhealthy
         }
-        print(result, invocation, BackupReport.verification)
-        if result["spans"].elements.isEmpty { return .failure }
-        return result["findings"].elements.isEmpty ? .ok : .unhealthy
+        guard let source = try BackupSource(invocation) else {
+            return try verify(
+                API.VerifyBackup(), result: API.ShowBackupVerification.init(operation:), invocation,
+                BackupReport.verification, exitCode: exitCode)
+        }
+        guard !invocation.has("no-wait") else {
+            throw invocation.usage("--no-wait cannot be used with --from")
+        }
+        let result = try source.verify(BackupJob.showProgress)
+        RestoreProgress.end()
+        print(local: result, invocation, BackupReport.verification)
+        return exitCode(result)
     }
 
     // MARK: Helpers
 
-    private static func job(
-        _ verb: String, _ arguments: JSONValue, _ invocation: Invocation
-    ) throws(Failure) -> JSONValue {
-        let job = try job(verb, arguments, Cluster(invocation), asking: "backup.job")
-        guard job["state"].string == "done" else {
-            throw Failure(.failure, job["message"].string ?? "the backup job failed")
+    /// Has the controller verify a backup, and prints what it found.
+    static func verify<Start: APIRequest, Fetch: APIRequest>(
+        _ request: Start, result fetch: (UInt32) -> Fetch, _ invocation: Invocation,
+        _ render: (Fetch.Response, Palette) -> [String], exitCode: (Fetch.Response) -> ExitCode
+    ) throws(Failure) -> ExitCode where Start.Response == StartedView {
+        let cluster = try Cluster(invocation)
+        let started = try cluster.call(request)
+        guard let id = started.body.operation?.id, !invocation.has("no-wait") else {
+            return finish(started.json["operation"], invocation, succeeds: true)
         }
-        return job["result"]
-    }
-
-    /// Starts a job at the acting controller and waits for its end, whatever that is. `asking`: the verb that tells how
-    /// far it is.
-    static func job(
-        _ verb: String, _ arguments: JSONValue, _ cluster: Cluster, asking: String
-    ) throws(Failure) -> JSONValue {
-        var job = try cluster.call(verb, arguments)
-        let signals = SignalWatch()
-        while job["state"].string == "running" {
-            guard !signals.waitForStop(milliseconds: 100) else {
-                throw Failure(.interrupted, "stopped waiting; the job continues on the controller")
-            }
-            job = try cluster.call(asking, ["job": job["job"]])
-            progress(job["done"].int ?? 0, job["total"].int ?? 0)
+        let last = try OperationWatch(cluster, Int(id)).run()
+        let end = try failing { () throws(ClientError) in try APIReply<OperationView>(last) }
+        let result: APIReply<Fetch.Response>
+        do throws(Failure) {
+            result = try cluster.call(fetch(id))
+        } catch {
+            throw end.step == "done" ? error : Failure(.failure, "operation \(id): \(end.outcome)")
         }
-        endProgress()
-        return job
+        print(result, invocation, render)
+        return exitCode(result.body)
     }
 
-    private static func progress(_ done: Int, _ total: Int) {
-        guard Terminal.errorIsTTY, total > 0 else { return }
-        Terminal.redrawMessage("\(done) of \(total) objects")
-    }
-
-    private static func endProgress() {
-        if Terminal.errorIsTTY { Terminal.redrawMessage("") }
+    /// Prints a document that kvctl has produced itself.
+    static func print<Document: Encodable>(
+        local document: Document, _ invocation: Invocation,
+        _ render: (Document, Palette) -> [String]
+    ) {
+        print(JSONValue(encoding: document), invocation) { _, palette in render(document, palette) }
     }
 
     static func print(
@@ -156,107 +145,100 @@ extension Command {
 }
 
 enum BackupReport {
-    static func status(_ status: JSONValue, _ palette: Palette) -> [String] {
-        let lag = status["lagSeconds"].int ?? 0
-        let problem = status["problem"].string ?? ""
+    static func status(_ status: BackupStatusView, _ palette: Palette) -> [String] {
+        let lag = status.lagSeconds
+        let problem = status.problem
         var lines = [
-            "destination  \(status["destination"].text)",
-            "holds        revision \(status["revision"].text), "
+            "destination  \(status.destination)",
+            "holds        revision \(status.revision), "
                 + (lag > 0
                     ? palette.warning("\(lag) s behind")
                     : problem.isEmpty
                         ? palette.good("everything") : palette.warning("perhaps not everything")),
-            "snapshot     revision \(status["snapshot"].text) of "
-                + Clock.text(status["snapshotAt"].int),
-            "written      \(count(status, "objects", "object")), "
-                + "\(Quantity.bytes(status["bytes"].int)), \(count(status, "failures", "failure"))",
+            "snapshot     revision \(status.snapshot) of "
+                + Clock.text(status.snapshotAt),
+            "written      \(Quantity.of(Int(clamping: status.objects), "object")), "
+                + "\(Quantity.bytes(status.bytes)), \(Quantity.of(Int(clamping: status.failures), "failure"))",
         ]
         if !problem.isEmpty { lines.append("problem      " + palette.bad(problem)) }
         return lines
     }
 
-    static func list(_ list: JSONValue, _ palette: Palette) -> [String] {
+    static func list(_ list: BackupListView, _ palette: Palette) -> [String] {
         var table = TextTable([
             .number("REVISION"), .text("SNAPSHOT OF"), .number("LOGS"), .number("THROUGH"),
             .text("OF"),
         ])
-        for snapshot in list["snapshots"].elements {
+        for snapshot in list.snapshots {
             table.add([
-                snapshot["revision"].text, Clock.text(snapshot["at"].int), snapshot["logs"].text,
-                snapshot["through"].text, Clock.text(snapshot["throughAt"].int),
+                "\(snapshot.revision)", Clock.text(snapshot.at), "\(snapshot.logs)",
+                "\(snapshot.through)", Clock.text(snapshot.throughAt),
             ])
         }
-        var lines = table.lines(palette) + [spans(list)]
-        for name in list["strangers"].elements {
-            lines.append(palette.warning("\(name.text) is not a backup object"))
+        var lines = table.lines(palette) + [spans(list.spans)]
+        for name in list.strangers {
+            lines.append(palette.warning("\(name) is not a backup object"))
         }
         return lines
     }
 
-    static func contents(_ contents: JSONValue, _ palette: Palette) -> [String] {
-        let summary = contents["summary"]
-        let nodes = summary["nodes"].elements.map(\.text).joined(separator: ", ")
+    static func contents(_ contents: BackupContentsView, _ palette: Palette) -> [String] {
+        let summary = contents.summary
+        let nodes = summary.nodes.joined(separator: ", ")
         var lines = [
-            "revision \(contents["revision"].text) of \(Clock.text(contents["at"].int)) in "
-                + contents["destination"].text,
-            "cluster \(summary["cluster"].text), controller term \(summary["controllerTerm"].text), "
-                + "\(count(summary, "records", "record")), \(count(summary, "groups", "group")), "
-                + "\(count(summary, "openOperations", "operation")) under way",
+            "revision \(contents.revision) of \(Clock.text(contents.at)) in "
+                + contents.destination,
+            "cluster \(summary.cluster), controller term \(summary.controllerTerm), "
+                + "\(Quantity.of(summary.records, "record")), \(Quantity.of(summary.groups, "group")), "
+                + "\(Quantity.of(summary.openOperations, "operation")) under way",
             "nodes: \(nodes)",
         ]
-        for damaged in contents["damaged"].elements {
+        for damaged in contents.damaged {
             lines.append(
-                palette.warning("\(damaged.text); this revision was rebuilt from other objects"))
+                palette.warning("\(damaged); this revision was rebuilt from other objects"))
         }
-        if let doubt = contents["doubt"].string { lines.append(palette.warning(doubt)) }
+        if let doubt = contents.doubt { lines.append(palette.warning(doubt)) }
         var table = TextTable([
             .text("TABLE"), .number("ID"), .text("STATE"), .number("SHARDS"),
         ])
-        for entry in summary["tables"].elements {
+        for entry in summary.tables {
             table.add([
-                entry["name"].text, entry["id"].text, entry["state"].text, entry["shards"].text,
+                entry.name, "\(entry.id)", entry.state, "\(entry.shards)",
             ])
         }
         lines += table.lines(palette)
         return lines
     }
 
-    static func verification(_ result: JSONValue, _ palette: Palette) -> [String] {
-        let findings = result["findings"].elements
+    static func verification(_ result: BackupVerificationView, _ palette: Palette) -> [String] {
+        let findings = result.findings
         var lines = findings.map {
-            palette.bad("\($0["name"].text) \($0["problem"].text)")
+            palette.bad("\($0.name) \($0.problem)")
         }
-        let isEmpty = result["spans"].elements.isEmpty
+        let isEmpty = result.spans.isEmpty
         lines.append(
-            "\(count(result, "objects", "object")), \(Quantity.bytes(result["bytes"].int)) read"
+            "\(Quantity.of(result.objects, "object")), \(Quantity.bytes(result.bytes)) read"
                 + (!findings.isEmpty
                     ? ": " + palette.bad(Quantity.of(findings.count, "finding"))
                     : isEmpty ? "" : ": " + palette.good("all intact")))
-        let gaps = result["gaps"].elements
+        let gaps = result.gaps
         if !gaps.isEmpty {
             lines.append(
                 palette.warning("revisions that were never stored: \(ranges(gaps))"))
         }
-        lines.append(isEmpty ? palette.bad(spans(result)) : spans(result))
+        lines.append(isEmpty ? palette.bad(spans(result.spans)) : spans(result.spans))
         return lines
     }
 
-    /// `3 objects`.
-    private static func count(_ document: JSONValue, _ key: String, _ noun: String) -> String {
-        Quantity.of(document[key].int ?? 0, noun)
-    }
-
     /// `1 to 5, 8`.
-    private static func ranges(_ spans: [JSONValue]) -> String {
+    private static func ranges(_ spans: [BackupSpanView]) -> String {
         spans.map {
-            let (from, to) = ($0["from"].text, $0["to"].text)
-            return from == to ? from : "\(from) to \(to)"
+            $0.from == $0.to ? "\($0.from)" : "\($0.from) to \($0.to)"
         }.joined(separator: ", ")
     }
 
-    private static func spans(_ document: JSONValue) -> String {
-        let spans = document["spans"].elements
-        return spans.isEmpty
+    private static func spans(_ spans: [BackupSpanView]) -> String {
+        spans.isEmpty
             ? "nothing can be restored" : "revisions that can be restored: " + ranges(spans)
     }
 }

@@ -1,6 +1,6 @@
 // A backup that kvctl reads by itself, without a controller; and times as operators write them.
 
-import ControllerCore
+import AdminAPI
 import FoundationEssentials
 import KVBase
 import MetadataBackup
@@ -52,30 +52,24 @@ struct BackupSource {
         }
     }
 
-    func list() throws(Failure) -> JSONValue {
+    func list() throws(Failure) -> BackupListView {
         try failing { () throws(DatabaseError) in
-            JSONValue(encoding: BackupListView(try archive.catalog(), destination: place))
+            BackupListView(try archive.catalog(), destination: place)
         }
     }
 
     func show(
         _ moment: BackupMoment, _ progress: (Int, Int) -> Void
-    ) throws(Failure) -> JSONValue {
+    ) throws(Failure) -> BackupContentsView {
         try failing { () throws(DatabaseError) in
             let state = try archive.state(at: moment, now: Clock.now, progress: progress)
-            return JSONValue(
-                encoding: MetadataSummary.InBackup(
-                    destination: place, revision: state.revision.rawValue, at: state.at,
-                    damaged: state.findings.map(\.text), doubt: state.doubt,
-                    summary: try MetadataSummary(state.records)))
+            return try BackupContentsView(state, destination: place)
         }
     }
 
-    func verify(_ progress: (Int, Int) -> Void) throws(Failure) -> JSONValue {
+    func verify(_ progress: (Int, Int) -> Void) throws(Failure) -> BackupVerificationView {
         try failing { () throws(DatabaseError) in
-            JSONValue(
-                encoding: BackupVerificationView(
-                    try archive.verify(progress: progress), destination: place))
+            BackupVerificationView(try archive.verify(progress: progress), destination: place)
         }
     }
 }
@@ -123,4 +117,6 @@ enum Clock {
         guard let milliseconds, milliseconds > 0 else { return "never" }
         return Date(timeIntervalSince1970: Double(milliseconds / 1_000)).formatted(.iso8601)
     }
+
+    static func text(_ milliseconds: UInt64) -> String { text(Int(clamping: milliseconds)) }
 }

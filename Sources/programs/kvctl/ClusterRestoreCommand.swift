@@ -1,5 +1,6 @@
 // `restore --data`: all tables, users and settings of a lost cluster into an empty one that runs.
 
+import AdminAPI
 import ControllerCore
 import KVBase
 import MetadataBackup
@@ -21,15 +22,12 @@ extension Command {
     static func restoreCluster(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         let carried = try carriedOver(invocation)
-        var arguments: [String: JSONValue] = ["dryRun": .bool(invocation.has("dry-run"))]
-        if let id = invocation.string("cluster") ?? carried?.cluster {
-            arguments["cluster"] = .string(id)
-        }
-        if invocation.has("at") { arguments["at"] = .string(try invocation.dataMoment()) }
-        let job = try dataJob("cluster.restore.plan", .object(arguments), cluster)
-        let plan = job["result"]
-        let problems = plan["problems"].elements
-        let mayGoOn = problems.isEmpty || invocation.has("incomplete")
+        let request = API.PlanClusterRestore(
+            cluster: invocation.string("cluster") ?? carried?.cluster,
+            at: invocation.has("at") ? try invocation.dataMoment() : nil,
+            dryRun: invocation.has("dry-run"))
+        let (job, plan) = try BackupJob.onData(request, cluster)
+        let mayGoOn = plan.problems.isEmpty || invocation.has("incomplete")
         if invocation.has("dry-run") || !mayGoOn {
             print(plan, invocation, ClusterRestoreReport.plan)
             guard !mayGoOn else { return .ok }
@@ -39,34 +37,46 @@ extension Command {
             return .refused
         }
         if let carried { try take(carried, cluster) }
-        var operations: [JSONValue] = []
+        var operations: [UInt32] = []
         // An earlier attempt that was interrupted has restored some.
-        var present: [JSONValue] = []
-        for table in plan["tables"].elements {
+        var present: [String] = []
+        for table in plan.tables {
             do throws(ClientError) {
                 let started = try cluster.controllers.call(
-                    "table.restore", ["job": job["job"], "table": table["table"]],
+                    API.RestoreTable(job: job, table: table.table),
                     deadline: cluster.deadline)
-                operations.append(started["operation"])
+                if let operation = started.body.operation { operations.append(operation.id) }
             } catch {
                 guard error.kind == .answered(.tableExists) else { throw Failure(error) }
-                present.append(table["table"])
+                present.append(table.table)
             }
         }
-        // They go on side by side: who waits for the first one waits for the others as well.
-        var ended: [JSONValue] = []
-        for operation in operations {
-            guard let id = operation["id"].int else { continue }
-            ended.append(try OperationWatch(cluster, id).run())
+        // The restores run concurrently, so waiting for them in turn takes no longer.
+        var ended: [APIReply<OperationView>] = []
+        for id in operations {
+            let last = try OperationWatch(cluster, Int(id)).run()
+            ended.append(
+                try failing { () throws(ClientError) in try APIReply<OperationView>(last) })
         }
-        let failed = ended.filter { $0["step"].string != "done" }
-        let document: JSONValue = [
-            "cluster": plan["cluster"], "newest": plan["newest"], "tables": plan["tables"],
-            "problems": plan["problems"], "present": .array(present), "operations": .array(ended),
-            "users": .integer(Int64(carried?.users.count ?? 0)),
-            "settings": .integer(Int64(carried?.settings.count ?? 0)),
+        let failed = ended.map(\.body).filter { $0.step != "done" }
+        let (users, settings) = (carried?.users.count ?? 0, carried?.settings.count ?? 0)
+        let outcome: [String: JSONValue] = [
+            "present": .array(present.map(JSONValue.string)),
+            "operations": .array(ended.map(\.json)),
+            "users": .integer(Int64(users)), "settings": .integer(Int64(settings)),
         ]
-        print(document, invocation, ClusterRestoreReport.lines)
+        print(JSONValue.object(plan.json.fields.merging(outcome) { $1 }), invocation) {
+            _, palette in
+            var lines = ClusterRestoreReport.plan(plan.body, palette)
+            lines += present.map {
+                palette.warning("table \($0) already exists and was not changed")
+            }
+            lines += failed.map { palette.bad("operation \($0.id): \($0.outcome)") }
+            lines.append(
+                "\(Quantity.of(ended.count - failed.count, "table")), \(Quantity.of(users, "user")) and "
+                    + "\(Quantity.of(settings, "setting")) were restored")
+            return lines
+        }
         return !failed.isEmpty ? .failure : present.isEmpty ? .ok : .refused
     }
 
@@ -81,18 +91,16 @@ extension Command {
 
     private static func take(_ carried: CarriedOver, _ cluster: Cluster) throws(Failure) {
         for setting in carried.settings {
-            _ = try cluster.call(
-                "config.set", ["name": .string(setting.name), "value": .string(setting.value)])
+            try cluster.call(API.SetSetting(name: setting.name, value: setting.value))
         }
         for quota in carried.quotas {
-            var arguments: [String: JSONValue] = [
-                "kind": .string(quota.subject.kind.name), "name": .string(quota.subject.name),
-            ]
-            for resource in QuotaResource.allCases {
-                let limit = quota.limits[resource]
-                arguments[resource.rawValue] = .string(limit == 0 ? "none" : "\(limit)")
+            func limit(_ resource: QuotaResource) -> String {
+                quota.limits[resource] == 0 ? "none" : "\(quota.limits[resource])"
             }
-            _ = try cluster.call("quota.set", .object(arguments))
+            try cluster.call(
+                API.SetQuota(
+                    kind: quota.subject.kind.name, name: quota.subject.name,
+                    requests: limit(.requests), bytes: limit(.bytes)))
         }
         guard !carried.users.isEmpty else { return }
         let present = try cluster.call("user.list")["users"].elements.map(\.["name"].text)
@@ -125,40 +133,27 @@ extension Command {
 }
 
 enum ClusterRestoreReport {
-    static func plan(_ plan: JSONValue, _ palette: Palette) -> [String] {
+    static func plan(_ plan: ClusterRestoreView, _ palette: Palette) -> [String] {
         var table = TextTable([
             .text("TABLE"), .text("AS OF"), .text("KIND"), .number("SHARDS"), .number("READS"),
         ])
-        for entry in plan["tables"].elements {
+        for entry in plan.tables {
             table.add([
-                entry["table"].text, Clock.text(entry["at"].int),
-                "\(entry["partitioning"].text) \(entry["engine"].text)", entry["shards"].text,
-                Quantity.bytes(entry["bytes"].int),
+                entry.table, Clock.text(entry.at),
+                "\(entry.partitioning) \(entry.engine)", "\(entry.shards)",
+                Quantity.bytes(entry.bytes),
             ])
         }
-        let lacks = plan["tables"].elements.compactMap { entry in
-            entry["mayLack"].string.map {
-                palette.warning("table \(entry["table"].text) may lack \($0)")
+        let lacks = plan.tables.compactMap { entry in
+            entry.mayLack.value.map {
+                palette.warning("table \(entry.table) may lack \($0)")
             }
         }
         return [
-            "cluster \(plan["cluster"].text), last backed up at "
-                + Clock.text(plan["newest"].int)
+            "cluster \(plan.cluster), last backed up at "
+                + Clock.text(plan.newest)
         ] + table.lines(palette) + lacks
-            + plan["problems"].elements.map { palette.bad($0["problem"].text) }
+            + plan.problems.map { palette.bad($0.problem) }
     }
 
-    static func lines(_ document: JSONValue, _ palette: Palette) -> [String] {
-        let operations = document["operations"].elements
-        let failed = operations.filter { $0["step"].string != "done" }
-        let present = document["present"].elements.map {
-            palette.warning("table \($0.text) already exists and was not changed")
-        }
-        return plan(document, palette) + present
-            + failed.map { palette.bad("operation \($0["id"].text): \($0["outcome"].text)") } + [
-                "\(Quantity.of(operations.count - failed.count, "table")), "
-                    + "\(Quantity.of(document["users"].int ?? 0, "user")) and "
-                    + "\(Quantity.of(document["settings"].int ?? 0, "setting")) were restored"
-            ]
-    }
 }

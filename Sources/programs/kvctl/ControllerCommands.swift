@@ -1,5 +1,6 @@
 // `controller list|add|remove`: who keeps the metadata.
 
+import AdminAPI
 import KVBase
 import OperatorClient
 
@@ -41,38 +42,42 @@ extension Command {
     private static func listControllers(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         let timeout = try invocation.requestTimeout()
-        let answers = cluster.controllers.askEach("controller.list", seconds: min(timeout, 2))
-        let acting = answers.filter { $0["acting"].bool == true }
-            .max { ($0.actingTerm ?? 0) < ($1.actingTerm ?? 0) }
-        // Without an acting one, the view of whoever has heard most.
-        let best =
-            acting
-            ?? answers.max { ($0["applied"].int ?? -1) < ($1["applied"].int ?? -1) } ?? .null
+        let responses = cluster.controllers.askEach(API.ListControllers(), seconds: min(timeout, 2))
+        let replies = responses.compactMap(\.reply)
+        let acting = replies.filter(\.body.acting).max {
+            ($0.activeTerm ?? 0) < ($1.activeTerm ?? 0)
+        }
+        // Without an active controller, use the most up-to-date one.
+        let best = acting ?? replies.max { $0.applied < $1.applied }
+        let controllers = best?.elements(\.controllers, "controllers") ?? []
         if invocation.wantsJSON {
             let document: JSONValue = [
-                "controllers": .array(best["controllers"].elements), "answers": .array(answers),
+                "controllers": .array(controllers.map(\.json)),
+                "answers": .array(responses.map(\.json)),
             ]
             Terminal.data(document.encoded(pretty: true))
         } else {
             let palette = Palette(invocation)
-            for line in StatusReport.controllers(best["controllers"].elements, palette) {
+            for line in StatusReport.controllers(controllers.map(\.json), palette) {
                 Terminal.data(line)
             }
-            for answer in answers {
-                if let error = answer["error"].string {
-                    let address = answer["rpc"].text
-                    let known = best["controllers"].elements.first { $0["rpc"].string == address }
-                    Terminal.data("\(known?["name"].text ?? address) does not answer: \(error)")
-                } else if acting == nil || answer["obstacle"].string != nil {
+            for response in responses {
+                guard let answer = response.reply else {
+                    let known = controllers.first { $0.rpc == response.address }
                     Terminal.data(
-                        "\(answer["name"].text): \(answer["role"].text) in term "
-                            + "\(answer["term"].text), leader \(answer["leader"].string ?? "unknown")"
-                            + (answer["obstacle"].string.map { ": \($0)" } ?? "")
+                        "\(known?.name ?? response.address) does not answer: \(response.error)")
+                    continue
+                }
+                if acting == nil || answer.obstacle != nil {
+                    Terminal.data(
+                        "\(answer.name): \(answer.role) in term "
+                            + "\(answer.term), leader \(answer.leader.value ?? "unknown")"
+                            + (answer.obstacle.map { ": \($0)" } ?? "")
                     )
                 }
             }
             if acting == nil {
-                let isInEtcd = answers.contains { $0["form"].string == "etcd" }
+                let isInEtcd = replies.contains { $0.form == "etcd" }
                 Terminal.say(
                     "no active controller: "
                         + (isInEtcd
@@ -84,12 +89,10 @@ extension Command {
 
     private static func addController(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
-        let arguments: JSONValue = [
-            "name": .string(name), "address": .string(invocation.positionals[1]),
-        ]
-        let code = try change("controller.add", of: name, arguments, invocation) { controllers in
-            controllers.first { $0["name"].string == name }?["state"].string == "member"
-        } wayOut: {
+        let request = API.AddController(name: name, address: invocation.positionals[1])
+        let code = try change(request, of: name, invocation) { controllers in
+            controllers.first { $0.name == name }?.state == "member"
+        } advice: {
             "it will join once it runs at that address with an empty data directory; to undo: "
                 + Shell.kvctl("controller remove", name)
         }
@@ -102,43 +105,43 @@ extension Command {
     private static func removeController(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
         return try change(
-            "controller.remove", of: name, ["name": .string(name)], invocation
+            API.RemoveController(name: name), of: name, invocation
         ) { controllers in
-            !controllers.contains { $0["name"].string == name }
-        } wayOut: {
+            !controllers.contains { $0.name == name }
+        } advice: {
             "the removal continues; see: kvctl controller list"
         }
     }
 
-    /// Has the change stored and waits until `isDone` of what the acting controller lists.
-    private static func change(
-        _ verb: String, of name: String, _ arguments: JSONValue, _ invocation: Invocation,
-        until isDone: ([JSONValue]) -> Bool, wayOut: () -> String
-    ) throws(Failure) -> ExitCode {
+    /// Submits a membership change, and waits until `isDone` holds for the active controller's list.
+    private static func change<Request: APIRequest>(
+        _ request: Request, of name: String, _ invocation: Invocation,
+        until isDone: ([ControllerView]) -> Bool, advice: () -> String
+    ) throws(Failure) -> ExitCode where Request.Response == ControllersView {
         let cluster = try Cluster(invocation)
-        var controllers = try cluster.call(verb, arguments)["controllers"].elements
+        var controllers = try cluster.call(request).elements(\.controllers, "controllers")
         let signals = SignalWatch()
         let patience = Deadline(seconds: 30)
-        while !isDone(controllers), !invocation.has("no-wait") {
+        while !isDone(controllers.map(\.body)), !invocation.has("no-wait") {
             let isInterrupted = signals.waitForStop(milliseconds: 100)
             if isInterrupted || patience.hasPassed {
-                let problem = controllers.first { $0["name"].string == name }?["problem"].string
+                let problem = controllers.first { $0.name == name }?.problem
                 throw Failure(
                     isInterrupted ? .interrupted : .timeout,
                     "the membership change was accepted but is not complete"
                         + (isInterrupted ? " yet" : " after 30 s")
-                        + (problem.map { ": \($0)" } ?? "") + "\n" + wayOut())
+                        + (problem.map { ": \($0)" } ?? "") + "\n" + advice())
             }
             // The acting one may be the one that leaves.
-            if let answer = try? cluster.call("status") {
-                controllers = answer["controllers"].elements
+            if let answer = try? cluster.call(API.Status()) {
+                controllers = answer.elements(\.controllers, "controllers")
             }
         }
         if invocation.wantsJSON {
-            let document: JSONValue = ["controllers": .array(controllers)]
+            let document: JSONValue = ["controllers": .array(controllers.map(\.json))]
             Terminal.data(document.encoded(pretty: true))
         } else {
-            for line in StatusReport.controllers(controllers, Palette(invocation)) {
+            for line in StatusReport.controllers(controllers.map(\.json), Palette(invocation)) {
                 Terminal.data(line)
             }
         }

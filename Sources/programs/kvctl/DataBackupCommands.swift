@@ -1,5 +1,6 @@
 // `data-backup status|now|list|verify|drill|keep|kit` and `restore-table`: the backup of the data.
 
+import AdminAPI
 import DataBackup
 import FoundationEssentials
 import KVBase
@@ -46,9 +47,9 @@ extension Command {
                 "data-backup drill --dir /tmp/rk", "data-backup drill stocks --dir /tmp/rk",
             ],
             run: { invocation throws(Failure) in
-                var arguments: [String: JSONValue] = [:]
-                if let table = invocation.positionals.first { arguments["table"] = .string(table) }
-                return try start("data-backup.drill", arguments, invocation)
+                try start(
+                    "data-backup.drill",
+                    API.StartDrill(table: invocation.positionals.first).arguments, invocation)
             }),
         Command(
             path: ["data-backup", "keep"],
@@ -106,56 +107,42 @@ extension Command {
         "a time with its zone (2026-03-01T12:00:00Z), how long ago (10m, 1h30m, 7d), or the sequencer of a record"
     )
 
-    // MARK: Looking at it
+    // MARK: Status
 
     private static func dataBackupStatus(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let status = try Cluster(invocation).call("data-backup.status")
+        let status = try Cluster(invocation).call(API.DataBackupStatus())
         print(status, invocation, DataBackupReport.status)
-        let isBehind = (status["lagMillis"].int ?? 0) >= 10_000
+        let isBehind = status.lagMillis >= 10_000
         let fails =
-            status["problem"].string?.isEmpty == false
-            || status["nodes"].elements.contains { $0["problem"].string?.isEmpty == false }
+            !status.problem.isEmpty
+            || status.nodes.contains { !$0.problem.isEmpty }
         return isBehind || fails ? .unhealthy : .ok
     }
 
     private static func listDataBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let list = try dataJob("data-backup.list", [:], Cluster(invocation))["result"]
+        let list = try BackupJob.onData(API.ListDataBackup(), Cluster(invocation)).result
         print(list, invocation, DataBackupReport.list)
         return .ok
     }
 
     private static func verifyDataBackup(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let cluster = try Cluster(invocation)
-        let operation = try cluster.call("data-backup.verify")["operation"]
-        guard let id = operation["id"].int, !invocation.has("no-wait") else {
-            return finish(operation, invocation, succeeds: true)
-        }
-        let end = try OperationWatch(cluster, id).run()
-        let result: JSONValue
-        do throws(Failure) {
-            result = try cluster.call("data-backup.verified", ["operation": operation["id"]])
-        } catch {
-            throw end["step"].string == "done"
-                ? error : Failure(.failure, "operation \(id): \(end["outcome"].text)")
-        }
-        print(result, invocation, DataBackupReport.verification)
-        return result["findings"].elements.isEmpty ? .ok : .unhealthy
+        try verify(
+            API.VerifyDataBackup(), result: API.ShowDataVerification.init(operation:), invocation,
+            DataBackupReport.verification
+        ) { $0.findings.isEmpty ? .ok : .unhealthy }
     }
 
     private static func showKit(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let status = try Cluster(invocation).call("data-backup.status")
-        print(status, invocation, DataBackupReport.kit)
-        return .ok
+        try show(API.DataBackupStatus(), invocation, DataBackupReport.kit)
     }
 
-    // MARK: Moments
+    // MARK: Recovery points
 
     private static func keepMoment(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        var arguments: [String: JSONValue] = [
-            "at": .string(try invocation.dataMoment()), "enabled": .bool(!invocation.has("end")),
-        ]
-        if let note = invocation.string("note") { arguments["value"] = .string(note) }
-        _ = try dataJob("data-backup.keep", .object(arguments), Cluster(invocation))
+        let request = API.KeepRecoveryPoint(
+            at: try invocation.dataMoment(), enabled: !invocation.has("end"),
+            value: invocation.string("note"))
+        _ = try BackupJob.onData(request, Cluster(invocation))
         let done =
             invocation.has("end")
             ? "recovery point released; the retention period (data-backup.keep) applies again"
@@ -171,36 +158,21 @@ extension Command {
         if invocation.has("dry-run"), invocation.has("wait") {
             throw invocation.usage("--wait cannot be used with --dry-run")
         }
-        var arguments: [String: JSONValue] = [
-            "table": .string(invocation.positionals[0]), "name": .string(name),
-            "at": .string(try invocation.dataMoment()), "dryRun": .bool(invocation.has("dry-run")),
-        ]
-        for bound in ["from", "to"] {
-            if let key = invocation.string(bound) { arguments[bound] = .string(key) }
-        }
-        let plan = try dataJob("table.restore.plan", .object(arguments), Cluster(invocation))
+        let request = API.PlanTableRestore(
+            table: invocation.positionals[0], name: name, at: try invocation.dataMoment(),
+            from: invocation.string("from"), to: invocation.string("to"),
+            dryRun: invocation.has("dry-run"))
+        let (job, plan) = try BackupJob.onData(request, Cluster(invocation))
         guard !invocation.has("dry-run") else {
-            print(plan["result"], invocation, DataBackupReport.plan)
+            print(plan, invocation, DataBackupReport.plan)
             return .ok
         }
-        if let lack = plan["result"]["mayLack"].string {
+        if let lack = plan.mayLack.value {
             Terminal.say("kvctl: '\(name)' may lack \(lack)")
         }
-        return try start("table.restore", ["job": plan["job"]], invocation)
+        return try start("table.restore", API.RestoreTable(job: job).arguments, invocation)
     }
 
-    /// A job that was done: its result, and its number.
-    static func dataJob(
-        _ verb: String, _ arguments: JSONValue, _ cluster: Cluster
-    ) throws(Failure) -> JSONValue {
-        let job = try job(verb, arguments, cluster, asking: "data-backup.job")
-        if job["state"].string == "done" { return job }
-        let message = job["message"].string ?? "the backup job failed"
-        guard let code = ErrorCode.allCases.first(where: { "\($0)" == job["code"].string }) else {
-            throw Failure(.failure, message)
-        }
-        throw Failure(ClientError(.answered(code), message))
-    }
 }
 
 extension Invocation {
@@ -228,55 +200,53 @@ extension Invocation {
 }
 
 enum DataBackupReport {
-    static func status(_ status: JSONValue, _ palette: Palette) -> [String] {
-        let lag = status["lagMillis"].int ?? 0
-        // Of no group anything was ever told.
+    static func status(_ status: DataBackupStatusView, _ palette: Palette) -> [String] {
+        let lag = status.lagMillis
+        // No group has reported yet.
         let lacksAll =
-            status["groups"].elements.isEmpty && status["problem"].string?.isEmpty == false
+            status.groups.isEmpty && !status.problem.isEmpty
         let risk =
             lacksAll
             ? "all"
             : lag < 1_000
                 ? "less than a second"
                 : "the last \(Quantity.duration(seconds: Double(lag) / 1_000))"
-        let oldest = status["oldest"].int ?? 0
+        let oldest = status.oldest
         let reach = oldest > 0 ? "to \(Clock.text(oldest))" : "not known yet"
         var lines = [
-            "destination  \(status["destination"].text)"
-                + (status["isEncrypted"].bool == true ? ", encrypted" : ", not encrypted"),
+            "destination  \(status.destination)"
+                + (status.isEncrypted ? ", encrypted" : ", not encrypted"),
             "at risk      " + (lacksAll || lag > 2_000 ? palette.warning(risk) : palette.good(risk))
                 + " of writes, if all nodes were lost now",
             "goes back    \(reach); "
-                + "\(Quantity.duration(seconds: Double(status["keepSeconds"].int ?? 0))) are kept",
-            "holds        \(Quantity.of(status["objects"].int ?? 0, "object")), "
-                + "\(Quantity.bytes(status["bytes"].int)); catalogue of "
-                + Clock.text(status["catalogueAt"].int),
-            "verified     " + trial(status["lastVerify"], palette),
-            "drill        " + trial(status["lastDrill"], palette),
+                + "\(Quantity.duration(seconds: Double(status.keepSeconds))) are kept",
+            "holds        \(Quantity.of(status.objects, "object")), "
+                + "\(Quantity.bytes(status.bytes)); catalogue of "
+                + Clock.text(status.catalogueAt),
+            "verified     " + trial(status.lastVerify.value, palette),
+            "drill        " + trial(status.lastDrill.value, palette),
         ]
-        if let problem = status["retentionProblem"].string, !problem.isEmpty {
-            lines.append("retention    " + palette.warning(problem))
+        if !status.retentionProblem.isEmpty {
+            lines.append("retention    " + palette.warning(status.retentionProblem))
         }
-        let gap = status["gap"]
-        if !gap["tables"].elements.isEmpty {
-            let since = gap["since"].int ?? 0
+        if let gap = status.gap.value {
+            let since = gap.since
             lines.append(
                 "gap          "
                     + palette.warning(
                         (since == 0
                             ? "first full copy pending: "
                             : "no recovery point since \(Clock.text(since)) for: ")
-                            + gap["tables"].elements.map(\.text).joined(separator: ", "))
-                    + "; new copies should finish by \(Clock.text(gap["until"].int))")
+                            + gap.tables.joined(separator: ", "))
+                    + "; new copies should finish by \(Clock.text(gap.until))")
         }
-        if let problem = status["problem"].string, !problem.isEmpty {
-            lines.append("problem      " + palette.bad(problem))
+        if !status.problem.isEmpty {
+            lines.append("problem      " + palette.bad(status.problem))
         }
-        for node in status["nodes"].elements {
-            guard let problem = node["problem"].string, !problem.isEmpty else { continue }
-            lines.append("problem      " + palette.bad("\(node["node"].text): \(problem)"))
+        for node in status.nodes where !node.problem.isEmpty {
+            lines.append("problem      " + palette.bad("\(node.node): \(node.problem)"))
         }
-        let without = status["nodesWithout"].elements.map(\.text)
+        let without = status.nodesWithout
         if !without.isEmpty {
             lines.append(
                 palette.warning(
@@ -285,92 +255,92 @@ enum DataBackupReport {
         var table = TextTable([
             .number("GROUP"), .text("SENT BY"), .number("AT RISK"), .number("RANGES LACKING"),
         ])
-        for group in status["groups"].elements {
-            let lag = Double(group["lagMillis"].int ?? 0) / 1_000
+        for group in status.groups {
+            let lag = Double(group.lagMillis) / 1_000
             table.add([
-                group["group"].text, group["node"].string ?? "nobody",
-                lag < 1 ? "< 1 s" : Quantity.duration(seconds: lag), group["pagesDue"].text,
+                "\(group.group)", group.node.value ?? "none",
+                lag < 1 ? "< 1 s" : Quantity.duration(seconds: lag), "\(group.pagesDue)",
             ])
         }
         return lines + [""] + table.lines(palette)
     }
 
-    private static func trial(_ trial: JSONValue, _ palette: Palette) -> String {
-        guard trial["operation"].int != nil else { return "not yet" }
-        let outcome = trial["outcome"].text
-        return Clock.text(trial["endedAt"].int) + ": "
-            + (trial["succeeded"].bool == true ? palette.good(outcome) : palette.bad(outcome))
+    private static func trial(_ trial: TrialView?, _ palette: Palette) -> String {
+        guard let trial else { return "not yet" }
+        let outcome = trial.outcome
+        return Clock.text(trial.endedAt) + ": "
+            + (trial.succeeded ? palette.good(outcome) : palette.bad(outcome))
     }
 
-    static func list(_ list: JSONValue, _ palette: Palette) -> [String] {
+    static func list(_ list: DataBackupListView, _ palette: Palette) -> [String] {
         var table = TextTable([
             .text("TABLE"), .number("ID"), .text("KIND"), .text("DROPPED"), .text("FROM"),
             .text("TO"),
         ])
-        for entry in list["tables"].elements {
-            let until = entry["until"].int ?? 0
-            let oldest = entry["oldest"].int ?? 0
+        for entry in list.tables {
+            let until = entry.until
+            let oldest = entry.oldest
             table.add([
-                entry["name"].text, entry["id"].text,
-                "\(entry["partitioning"].text) \(entry["engine"].text)",
+                entry.name, "\(entry.id)",
+                "\(entry.partitioning) \(entry.engine)",
                 until == 0 ? "-" : Clock.text(until),
                 oldest == 0 ? palette.bad("nothing") : Clock.text(oldest),
-                oldest == 0 ? "-" : Clock.text(entry["newest"].int),
+                oldest == 0 ? "-" : Clock.text(entry.newest),
             ])
         }
         var lines = table.lines(palette)
-        for kept in list["kept"].elements {
+        for kept in list.kept {
             lines.append(
-                "kept: \(Clock.text(kept["at"].int)) \(kept["moment"].text) \(kept["note"].text)")
+                "kept: \(Clock.text(kept.at)) \(kept.moment) \(kept.note)")
         }
-        for name in list["unusable"].elements {
-            lines.append(palette.warning("\(name.text) is damaged or missing"))
+        for name in list.unusable {
+            lines.append(palette.warning("\(name) is damaged or missing"))
         }
         return lines
     }
 
-    static func verification(_ result: JSONValue, _ palette: Palette) -> [String] {
-        let findings = result["findings"].elements
-        return findings.map { palette.bad("\($0["name"].text) \($0["problem"].text)") } + [
-            "\(Quantity.of(result["objects"].int ?? 0, "object")), "
-                + "\(Quantity.bytes(result["bytes"].int)) read: "
+    static func verification(_ result: DataVerificationView, _ palette: Palette) -> [String] {
+        let findings = result.findings
+        return findings.map { palette.bad("\($0.name) \($0.problem)") } + [
+            "\(Quantity.of(result.objects, "object")), "
+                + "\(Quantity.bytes(result.bytes)) read: "
                 + (findings.isEmpty
                     ? palette.good("all intact")
                     : palette.bad(Quantity.of(findings.count, "finding")))
         ]
     }
 
-    static func plan(_ plan: JSONValue, _ palette: Palette) -> [String] {
-        let time = plan["seconds"].int.map {
+    static func plan(_ plan: RestorePlanView, _ palette: Palette) -> [String] {
+        let time = plan.seconds.value.map {
             "about \(Quantity.duration(seconds: Double($0))), at the rate of the last copy"
         }
         return [
             palette.strong("plan")
-                + ": table \(plan["table"].text) of \(Clock.text(plan["at"].int)) as "
-                + plan["name"].text,
-            "  moment   \(plan["moment"].text)",
-            "  makes    \(plan["partitioning"].text) \(plan["engine"].text), "
-                + "\(Quantity.of(plan["shards"].int ?? 0, "shard")), "
-                + "\(plan["replicas"].text) replicas"
-                + (plan["isLeaderless"].bool == true ? ", quorum table" : ""),
-            "  reads    \(Quantity.bytes(plan["bytes"].int))",
+                + ": table \(plan.table) of \(Clock.text(plan.at)) as "
+                + plan.name,
+            "  point    \(plan.moment)",
+            "  makes    \(plan.partitioning) \(plan.engine), "
+                + "\(Quantity.of(plan.shards, "shard")), "
+                + "\(plan.replicas) replicas"
+                + (plan.isLeaderless ? ", quorum table" : ""),
+            "  reads    \(Quantity.bytes(plan.bytes))",
             "  takes    " + (time ?? "unknown: no copy has been timed yet"),
-        ] + (plan["mayLack"].string.map { ["  may lack " + palette.warning($0)] } ?? [])
+        ] + (plan.mayLack.value.map { ["  may lack " + palette.warning($0)] } ?? [])
     }
 
-    static func kit(_ status: JSONValue, _ palette: Palette) -> [String] {
+    static func kit(_ status: DataBackupStatusView, _ palette: Palette) -> [String] {
         var lines = [
             "To restore this cluster after losing all its machines, keep these off-site:",
-            "  destination      \(status["destination"].text)",
+            "  destination      \(status.destination)",
         ]
         // A bucket is shown by its endpoint.
-        if ["http://", "https://"].contains(where: status["destination"].text.hasPrefix) {
+        if ["http://", "https://"].contains(where: status.destination.hasPrefix) {
             lines += [
                 "  S3 URL           the value of data-backup.to",
                 "  S3 credentials   those of the daemons, or any with read access",
             ]
         }
-        if status["isEncrypted"].bool == true {
+        if status.isEncrypted {
             lines.append(
                 "  encryption key   the data-backup.key file: "
                     + palette.bad("the backup is unreadable without it"))

@@ -1,30 +1,55 @@
-// Questions that every controller answers for itself, also while none of them acts.
+// Requests that every controller serves from its own state, even while none is active.
 
+import AdminAPI
 import OperatorClient
 
+/// A response in which a controller describes itself.
+protocol ControllerSelfReport: Decodable {
+    var name: String { get }
+    var acting: Bool { get }
+}
+
+extension ControllersView: ControllerSelfReport {}
+extension HomeView: ControllerSelfReport {}
+
+/// The response of one controller, or the reason that there is none.
+struct ControllerResponse<Body: Decodable> {
+    let address: String
+    var reply: APIReply<Body>?
+    var error = ""
+
+    var json: JSONValue { reply?.json ?? ["rpc": .string(address), "error": .string(error)] }
+}
+
 extension ControllerClient {
-    /// An answer for each address, or its `rpc` and `error`. If none of these acts, the others that they know of are
-    /// asked too.
-    func askEach(_ verb: String, seconds: Double) -> [JSONValue] {
-        func ask(_ verb: String, at address: String) -> JSONValue {
-            do throws(ClientError) {
-                let deadline = Deadline(seconds: seconds)
-                return try ControllerConnection(
-                    address: address, identity: identity, deadline: deadline
-                )
-                .call(verb, deadline: deadline)
-            } catch {
-                return ["rpc": .string(address), "error": .string(error.message)]
-            }
+    /// Queries each address. If none of these controllers is active, also queries their peers.
+    func askEach<Request: APIRequest>(
+        _ request: Request, seconds: Double
+    ) -> [ControllerResponse<Request.Response>] where Request.Response: ControllerSelfReport {
+        let responses = addresses.map { ask(request, at: $0, seconds: seconds) }
+        let reports = responses.compactMap { $0.reply?.body }
+        guard !reports.contains(where: { $0.acting }),
+            let live = responses.first(where: { $0.reply != nil }),
+            let members = ask(API.ListControllers(), at: live.address, seconds: seconds).reply
+        else { return responses }
+        let names = reports.map { $0.name }
+        let others = members.controllers.filter {
+            !names.contains($0.name) && !addresses.contains($0.rpc)
         }
-        let answers = addresses.map { ask(verb, at: $0) }
-        guard !answers.contains(where: { $0["acting"].bool == true }),
-            let live = answers.firstIndex(where: { $0["error"].string == nil })
-        else { return answers }
-        let names = answers.map { $0["name"].string }
-        let others = ask("controller.list", at: addresses[live])["controllers"].elements
-            .filter { !names.contains($0["name"].string) }
-            .compactMap { $0["rpc"].string }
-        return answers + others.filter { !addresses.contains($0) }.map { ask(verb, at: $0) }
+        return responses + others.map { ask(request, at: $0.rpc, seconds: seconds) }
+    }
+
+    private func ask<Request: APIRequest>(
+        _ request: Request, at address: String, seconds: Double
+    ) -> ControllerResponse<Request.Response> {
+        do throws(ClientError) {
+            let deadline = Deadline(seconds: seconds)
+            let connection = try ControllerConnection(
+                address: address, identity: identity, deadline: deadline)
+            return ControllerResponse(
+                address: address, reply: try connection.call(request, deadline: deadline))
+        } catch {
+            return ControllerResponse(address: address, error: error.message)
+        }
     }
 }

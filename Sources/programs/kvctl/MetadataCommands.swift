@@ -1,5 +1,6 @@
 // `metadata show|migrate`: where a cluster's metadata is kept, and moving it while the cluster runs.
 
+import AdminAPI
 import Glibc
 import OperatorClient
 
@@ -40,37 +41,38 @@ extension Command {
     private static func showHomes(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         let answers = cluster.controllers.askEach(
-            "metadata.home", seconds: min(2, try invocation.requestTimeout()))
+            API.ShowMetadataBackend(), seconds: min(2, try invocation.requestTimeout()))
         if invocation.wantsJSON {
-            let document: JSONValue = ["controllers": .array(answers)]
+            let document: JSONValue = ["controllers": .array(answers.map(\.json))]
             Terminal.data(document.encoded(pretty: true))
         } else {
             let palette = Palette(invocation)
             var table = TextTable([
-                .text("CONTROLLER"), .text("KEEPS IT IN"), .text("SETTINGS SAY"), .text("ACTING"),
+                .text("CONTROLLER"), .text("BACKEND"), .text("CONFIGURED"), .text("ACTIVE"),
                 .number("REVISION"),
             ])
-            for answer in answers where answer["error"].string == nil {
+            for answer in answers.compactMap(\.reply) {
                 table.add([
-                    answer["name"].text, answer["form"].text, answer["configured"].text,
-                    answer["acting"].text, answer["revision"].text,
+                    answer.name, answer.form, answer.configured,
+                    answer.acting ? "yes" : "no", "\(answer.revision)",
                 ])
             }
             for line in table.lines(palette) { Terminal.data(line) }
-            for answer in answers {
-                if let error = answer["error"].string {
-                    Terminal.data("\(answer["rpc"].text): \(error)")
+            for response in answers {
+                guard let answer = response.reply else {
+                    Terminal.data("\(response.address): \(response.error)")
+                    continue
                 }
-                if let obstacle = answer["obstacle"].string {
+                if let obstacle = answer.obstacle {
                     Terminal.data(
-                        "\(palette.warning(answer["name"].text)): not active: \(obstacle)")
+                        "\(palette.warning(answer.name)): not active: \(obstacle)")
                 }
-                if let staleness = answer["staleness"].string {
-                    Terminal.data("\(palette.warning(answer["name"].text)): \(staleness)")
+                if let staleness = answer.staleness {
+                    Terminal.data("\(palette.warning(answer.name)): \(staleness)")
                 }
             }
         }
-        return answers.contains { $0["acting"].bool == true } ? .ok : .unhealthy
+        return answers.contains { $0.reply?.acting == true } ? .ok : .unhealthy
     }
 
     private static func migrate(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -86,25 +88,23 @@ extension Command {
         }
         let cluster = try Cluster(invocation)
         var addresses = cluster.controllers.addresses
-        for controller in try cluster.call("status")["controllers"].elements {
-            if let rpc = controller["rpc"].string, !addresses.contains(rpc) {
-                addresses.append(rpc)
-            }
+        for controller in try cluster.call(API.Status()).controllers
+        where !addresses.contains(controller.rpc) {
+            addresses.append(controller.rpc)
         }
-        var arguments: [String: JSONValue] = [
-            "to": .string(to), "dryRun": .bool(invocation.has("dry-run")),
-        ]
+        var request = API.MigrateMetadata(to: to)
         if to == "etcd" {
-            arguments["endpoints"] = .array(endpoints.map { .string($0) })
-            arguments["prefix"] = .string(invocation.string("etcd-prefix") ?? "rangekeeper/")
+            request.endpoints = endpoints
+            request.prefix = invocation.string("etcd-prefix") ?? "rangekeeper/"
         }
         // Every controller has its time to try the new store.
         let deadline = Deadline(seconds: max(30, try invocation.requestTimeout()))
         let plan = try failing { () throws(ClientError) in
-            try cluster.controllers.call(
-                "metadata.migrate", .object(arguments), deadline: deadline)
+            try invocation.has("dry-run")
+                ? cluster.controllers.plan(request, deadline: deadline)
+                : cluster.controllers.call(request, deadline: deadline)
         }
-        let absent = plan["absent"].elements.map(\.text)
+        let absent = plan.absent
         if !absent.isEmpty {
             Terminal.say(
                 "these controllers are down and will switch when they start: "
@@ -112,25 +112,25 @@ extension Command {
         }
         if invocation.has("dry-run") {
             if invocation.wantsJSON {
-                Terminal.data(plan.encoded(pretty: true))
+                Terminal.data(plan.json.encoded(pretty: true))
             } else {
                 Terminal.data(
-                    "would move \(plan["records"].text) records at revision \(plan["revision"].text) from "
-                        + "\(plan["from"].text) to \(to); these controllers can use it and would follow: "
-                        + plan["controllers"].elements.map(\.text).joined(separator: ", "))
+                    "would move \(plan.records) records at revision \(plan.revision) from "
+                        + "\(plan.from) to \(to); these controllers can use it and would follow: "
+                        + plan.controllers.joined(separator: ", "))
             }
             return .ok
         }
         let everybody = ControllerClient(
             addresses: addresses, identity: cluster.controllers.identity)
-        let home = try wait(for: plan, to, everybody)
+        let home = try wait(for: plan.id, to, everybody)
         if invocation.wantsJSON {
-            Terminal.data(home.encoded(pretty: true))
+            Terminal.data(home.json.encoded(pretty: true))
         } else {
             Terminal.data(
-                "moved to \(to) at revision \(home["move"]["revision"].text); \(home["name"].text) is active"
+                "moved to \(to) at revision \(home.move?.revision ?? 0); \(home.name) is active"
             )
-            if let staleness = home["staleness"].string {
+            if let staleness = home.staleness {
                 Terminal.data("on every controller: " + staleness)
             }
         }
@@ -142,33 +142,33 @@ extension Command {
 
     /// Waits until a controller acts on the new store, or on the old one; what the former says of itself.
     private static func wait(
-        for plan: JSONValue, _ to: String, _ controllers: ControllerClient
-    ) throws(Failure) -> JSONValue {
-        let id = plan["id"].text
+        for id: String, _ to: String, _ controllers: ControllerClient
+    ) throws(Failure) -> APIReply<HomeView> {
         var told = ""
         var patience = Deadline(seconds: patienceSeconds)
         while !patience.hasPassed {
             usleep(200_000)
-            for home in controllers.askEach("metadata.home", seconds: 2)
-            where home["error"].string == nil {
-                let migration = home["migration"]
-                if home["acting"].bool == true {
-                    if home["form"].text == to, home["move"]["id"].string == id { return home }
-                    let isSame = migration["id"].string == id
-                    let failure = migration["failure"].string
-                    guard home["form"].text == to || isSame && failure == nil else {
+            for home in controllers.askEach(API.ShowMetadataBackend(), seconds: 2).compactMap(
+                \.reply)
+            {
+                let migration = home.migration
+                if home.acting {
+                    if home.form == to, home.move?.id == id { return home }
+                    let isSame = migration?.id == id
+                    let failure = migration?.failure
+                    guard home.form == to || isSame && failure == nil else {
                         throw Failure(
                             .refused,
                             "nothing was moved: "
                                 + (isSame
                                     ? failure ?? ""
-                                    : "\(home["name"].text) is now the active controller; retry the migration")
+                                    : "\(home.name) is now the active controller; retry the migration")
                         )
                     }
-                } else if migration["id"].string == id, migration["failure"].string == nil {
+                } else if let migration, migration.id == id, migration.failure == nil {
                     let line =
-                        "\(migration["phase"].text): \(migration["copied"].text) of "
-                        + "\(migration["records"].text) records"
+                        "\(migration.phase): \(migration.copied) of "
+                        + "\(migration.records) records"
                     guard line != told else { continue }
                     told = line
                     Terminal.say(line)

@@ -1,6 +1,7 @@
 // `restore` and `recover`: the data directory of a controller for a cluster that has lost all of its
 // controllers. Nothing is changed on the nodes.
 
+import AdminAPI
 import BuildInfo
 import ControllerCore
 import Cryptography
@@ -181,7 +182,11 @@ extension Command {
             "moves": .integer(Int64(recovered.moves)), "written": .bool(writes),
             "into": .string(target.directory),
         ]
-        print(document, invocation, RestoreReport.lines)
+        print(document, invocation) { _, palette in
+            RestoreReport.lines(
+                recovered, census, origin: origin, into: target.directory, isWritten: writes,
+                palette)
+        }
         if mayWrite { return .ok }
         let reason =
             if census.lacksProof, census.holdings.isEmpty {
@@ -419,37 +424,39 @@ struct RestoreTarget {
 }
 
 enum RestoreReport {
-    static func lines(_ document: JSONValue, _ palette: Palette) -> [String] {
-        let nodes = document["nodes"].elements
-        let silent = nodes.filter { $0["error"].string != nil }
+    static func lines(
+        _ recovered: RecoveredMetadata, _ census: NodeCensus, origin: String,
+        into directory: String, isWritten: Bool, _ palette: Palette
+    ) -> [String] {
+        let (reached, silent) = (census.holdings.count, census.failures)
         var lines = [
-            "from \(document["origin"].text)",
-            Quantity.of(nodes.count - silent.count, "node")
-                + (nodes.count - silent.count == 1 ? " answers" : " answer")
+            "from \(origin)",
+            Quantity.of(reached, "node") + (reached == 1 ? " answers" : " answer")
                 + (silent.isEmpty
                     ? "" : ", \(silent.count) \(silent.count == 1 ? "does" : "do") not:"),
         ]
-        lines += silent.map { "  \($0["address"].text): \($0["error"].text)" }
-        for finding in document["findings"].elements {
-            let kind = finding["kind"].text
+        lines += silent.map { "  \($0.address): \($0.reason)" }
+        for finding in recovered.findings {
+            let kind = finding.kind
             let word =
                 switch kind {
                 case "refused": palette.bad(kind)
                 case "incomplete", "damaged", "unsure": palette.warning(kind)
                 default: kind
                 }
-            lines.append("\(word): \(finding["text"].text)")
+            lines.append("\(word): \(finding.text)")
         }
+        let counts = [
+            Quantity.of(recovered.groups, "group"), Quantity.of(recovered.tables, "table"),
+            Quantity.of(recovered.shards, "shard"), Quantity.of(recovered.moves, "move"),
+        ].joined(separator: ", ")
         lines.append(
-            "cluster \(document["cluster"].text): "
-                + ["group", "table", "shard", "move"].map {
-                    Quantity.of(document[$0 + "s"].int ?? 0, $0)
-                }.joined(separator: ", ")
-                + " under way; controller term " + document["controllerTerm"].text)
+            "cluster \(hex(recovered.cluster)): \(counts) under way; controller term \(recovered.controllerTerm.rawValue)"
+        )
         lines.append(
-            document["written"].bool == true
-                ? palette.good("written to \(document["into"].text): start the controller there")
-                : "nothing was written to \(document["into"].text)")
+            isWritten
+                ? palette.good("written to \(directory): start the controller there")
+                : "nothing was written to \(directory)")
         return lines
     }
 }

@@ -1,5 +1,6 @@
-// `upgrade status|finish|hold`: how a cluster comes from one level to the next.
+// `upgrade status|finish|hold`: finalizing the format version after a rolling upgrade.
 
+import AdminAPI
 import Glibc
 import KVBase
 import OperatorClient
@@ -43,11 +44,13 @@ extension Command {
             run: holdUpgrade),
     ]
 
-    private static func upgradeStatus(_ cluster: Cluster) throws(Failure) -> JSONValue {
+    private static func upgradeStatus(_ cluster: Cluster) throws(Failure) -> APIReply<UpgradeView> {
         do throws(Failure) {
-            return try cluster.call("upgrade.status")
+            return try cluster.call(API.UpgradeStatus())
         } catch {
-            guard error.message.contains("no verb upgrade.status") else { throw error }
+            guard LegacyText.isUnknownVerb(error.message, API.UpgradeStatus.endpoint.verb) else {
+                throw error
+            }
             throw Failure(
                 .refused,
                 "the active controller runs version 0.1: upgrade the controllers "
@@ -55,40 +58,40 @@ extension Command {
         }
     }
 
-    /// An upgrade may bring several levels, which come into force one after the other.
+    /// An upgrade may bring several format versions, which are finalized in turn.
     private static func finishUpgrade(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         let names = (invocation.string("without") ?? "").split(separator: ",")
         var status = try upgradeStatus(cluster)
         var isFirst = true
-        while let next = status["next"].int, isFirst || knowsAll(status, next, without: names) {
+        while let next = status.next.value, isFirst || knowsAll(status.body, next, without: names) {
             if isFirst, !invocation.has("yes") {
                 try confirm(
                     "once format version \(next) is finalized, no daemon can roll back to the previous release",
                     word: "finish")
             }
             isFirst = false
-            try finish(cluster, ["without": .array(names.map { .string(String($0)) })])
-            status = try wait(cluster, "is not finalized yet") { $0["level"].int ?? 0 >= next }
+            try finish(cluster, API.FinishUpgrade(without: names.map(String.init)))
+            status = try wait(cluster, "is not finalized yet") { $0.level >= next }
         }
-        print(status, invocation) { status, _ in [status["summary"].text] }
+        print(status, invocation) { status, _ in [status.summary] }
         return .ok
     }
 
-    private static func knowsAll(_ status: JSONValue, _ level: Int, without names: [Substring])
+    private static func knowsAll(_ status: UpgradeView, _ level: UInt8, without names: [Substring])
         -> Bool
     {
-        status["daemons"].elements.allSatisfy {
-            $0["highest"].int ?? 0 >= level || names.contains($0["name"].text[...])
+        status.daemons.allSatisfy {
+            $0.highest.value ?? 0 >= level || names.contains($0.name[...])
         }
     }
 
     /// Asks again while the controller takes a step of its own.
-    private static func finish(_ cluster: Cluster, _ arguments: JSONValue) throws(Failure) {
+    private static func finish(_ cluster: Cluster, _ request: API.FinishUpgrade) throws(Failure) {
         let patience = Deadline(seconds: 5)
         while true {
             do throws(Failure) {
-                _ = try cluster.call("upgrade.finish", arguments)
+                try cluster.call(request)
                 return
             } catch {
                 guard error.code == .unhealthy, !patience.hasPassed else { throw error }
@@ -99,21 +102,17 @@ extension Command {
 
     private static func holdUpgrade(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
-        let before = try upgradeStatus(cluster)["level"].int
-        _ = try cluster.call(
-            "config.set",
-            [
-                "name": .string("upgrade.hold"),
-                "value": .string(invocation.has("end") ? "default" : "on"),
-            ])
+        let before = try upgradeStatus(cluster).level
+        try cluster.call(
+            API.SetSetting(name: "upgrade.hold", value: invocation.has("end") ? "default" : "on"))
         let status = try wait(cluster, "is still being finalized") {
-            guard invocation.has("end") else { return $0["phase"].string != "closing" }
-            // With nobody in the way the controller is about to see that it may go on.
-            return $0["phase"].string != "mixed"
-                || $0["daemons"].elements.contains { $0["obstacle"].string != nil }
+            guard invocation.has("end") else { return $0.phase != "closing" }
+            // If no daemon blocks the upgrade, the controller is about to leave this phase.
+            return $0.phase != "mixed"
+                || $0.daemons.contains { $0.obstacle.value != nil }
         }
-        print(status, invocation) { status, _ in [status["summary"].text] }
-        guard invocation.has("end") || status["level"].int == before else {
+        print(status, invocation) { status, _ in [status.summary] }
+        guard invocation.has("end") || status.level == before else {
             throw Failure(.refused, "the format version was finalized before the hold took effect")
         }
         return .ok
@@ -121,53 +120,53 @@ extension Command {
 
     /// Asks until `isDone`. Disks take a moment to be marked.
     private static func wait(
-        _ cluster: Cluster, _ problem: String, until isDone: (JSONValue) -> Bool
-    ) throws(Failure) -> JSONValue {
+        _ cluster: Cluster, _ problem: String, until isDone: (UpgradeView) -> Bool
+    ) throws(Failure) -> APIReply<UpgradeView> {
         let patience = Deadline(seconds: 30)
         let signals = SignalWatch()
         while true {
             let status = try upgradeStatus(cluster)
-            if isDone(status) { return status }
+            if isDone(status.body) { return status }
             let isInterrupted = signals.waitForStop(milliseconds: 100)
             guard isInterrupted || patience.hasPassed else { continue }
             throw Failure(
                 isInterrupted ? .interrupted : .timeout,
-                "format version \(status["next"].text) \(problem); the request stays in effect, see: kvctl upgrade status"
+                "format version \(status.next.value ?? status.level) \(problem); the request stays in effect, see: kvctl upgrade status"
             )
         }
     }
 }
 
 enum UpgradeReport {
-    static func lines(_ status: JSONValue, _ palette: Palette) -> [String] {
-        let daemons = status["daemons"].elements
-        let next = next(daemons, status["next"].int ?? 0)
+    static func lines(_ status: UpgradeView, _ palette: Palette) -> [String] {
+        let daemons = status.daemons
+        let next = next(daemons, status.next.value ?? 0)
         var table = TextTable([
-            .text("DAEMON"), .text("VERSION"), .text("LEVELS"), .text("STATE"),
+            .text("DAEMON"), .text("VERSION"), .text("FORMATS"), .text("STATE"),
         ])
         for daemon in daemons {
-            let levels = [daemon["lowest"], daemon["highest"]].compactMap(\.int)
-            let obstacle = daemon["obstacle"].string ?? (daemon["up"].bool == false ? "down" : nil)
+            let levels = [daemon.lowest, daemon.highest].compactMap(\.value)
+            let obstacle = daemon.obstacle.value ?? (daemon.up ? nil : "down")
             let state = obstacle.map { palette.warning($0) } ?? "ready"
             table.add([
-                daemon["name"].text, daemon["version"].string ?? "unknown",
+                daemon.name, daemon.version.value ?? "unknown",
                 Set(levels).sorted().map { "\($0)" }.joined(separator: " to "),
-                state + (daemon["name"].string == next?["name"].string ? ", next" : ""),
+                state + (daemon.name == next?.name ? ", next" : ""),
             ])
         }
-        var lines = [status["summary"].text] + table.lines(palette)
+        var lines = [status.summary] + table.lines(palette)
         if let next {
             let unit =
-                switch next["kind"].text {
+                switch next.kind {
                 case "controller": "kvcontrollerd"
-                case "node": "kvnode@\(next["name"].text)"
+                case "node": "kvnode@\(next.name)"
                 default: "kvrouter"
                 }
             lines.append(
-                "next, on the machine of \(next["name"].text), when its package is installed: "
+                "next, on the machine of \(next.name), when its package is installed: "
                     + "systemctl restart \(Shell.quote(unit))")
         }
-        switch status["phase"].text {
+        switch status.phase {
         case "waiting":
             lines.append("to finalize now: kvctl upgrade finish; to postpone: kvctl upgrade hold")
         case "closing": lines.append("to postpone: kvctl upgrade hold")
@@ -179,9 +178,10 @@ enum UpgradeReport {
 
     /// The daemon to upgrade next: they are listed in that order, but the acting controller is the last of its
     /// kind.
-    private static func next(_ daemons: [JSONValue], _ level: Int) -> JSONValue? {
-        let old = daemons.filter { $0["highest"].int ?? level < level }
-        let kind = old.first?["kind"].string
-        return old.first { $0["kind"].string == kind && $0["acting"].bool != true } ?? old.first
+    private static func next(_ daemons: [UpgradeView.Daemon], _ level: UInt8) -> UpgradeView.Daemon?
+    {
+        let old = daemons.filter { $0.highest.value ?? level < level }
+        let kind = old.first?.kind
+        return old.first { $0.kind == kind && !$0.acting } ?? old.first
     }
 }

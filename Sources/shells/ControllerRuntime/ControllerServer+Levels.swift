@@ -1,6 +1,7 @@
 // Levels: what the programs of all daemons can do, the mark on this controller's copy of the metadata, and the
 // verbs `upgrade.*`.
 
+import AdminAPI
 import BuildInfo
 import ControllerCore
 import EventLoop
@@ -89,8 +90,8 @@ extension ControllerServer {
         for view in controllerViews() where view.name != settings.core.name {
             guard levels.asked.insert(view.name).inserted else { continue }
             ask(
-                view.rpc, "metadata.home", AdminRequest.Arguments(), timeout: Self.markTimeout
-            ) { [weak self] (result: Result<PeerHome, DatabaseError>) in
+                view.rpc, API.ShowMetadataBackend(), timeout: Self.markTimeout
+            ) { [weak self] result in
                 self?.levels.asked.remove(view.name)
                 guard case .success(let home) = result else { return }
                 self?.levels.marked[view.name] = home.marked
@@ -131,45 +132,13 @@ extension ControllerServer {
 
     // MARK: Verbs
 
-    func showUpgrade(_ call: AdminCall) throws(DatabaseError) {
+    func showUpgrade(_ call: APICall<API.UpgradeStatus>) throws(DatabaseError) {
         call.succeed(try views().upgrade(acting: settings.core.name))
     }
 
-    func finishUpgrade(_ call: AdminCall) throws(DatabaseError) {
-        submit(.finishUpgrade(without: call.arguments.without ?? []), call)
+    func finishUpgrade(_ call: APICall<API.FinishUpgrade>) throws(DatabaseError) {
+        submit(.finishUpgrade(without: call.request.without ?? []), call)
     }
-}
-
-/// The answer of `upgrade.status`.
-struct UpgradeView: Encodable {
-    struct Daemon: Encodable {
-        var name: String
-        /// `controller`, `node` or `router`.
-        var kind: String
-        /// Null while it was not heard.
-        var version: Nullable<String>
-        /// Of levels that it can work at; null likewise.
-        var lowest: Nullable<UInt8>
-        var highest: Nullable<UInt8>
-        var up: Bool
-        /// Of controllers.
-        var acting: Bool
-        /// Why it keeps the next level from coming into force; null when it does not.
-        var obstacle: Nullable<String>
-    }
-
-    /// In one sentence.
-    var summary: String
-    /// In force.
-    var level: UInt8
-    /// Null when this controller knows no higher one.
-    var next: Nullable<UInt8>
-    /// `mixed`, `waiting`, `held`, `closing` or `done`.
-    var phase: String
-    /// From then on the next level comes into force by itself, in milliseconds since 1970; null while it does
-    /// not wait for a time.
-    var risesAt: Nullable<UInt64>
-    var daemons: [Daemon]
 }
 
 extension ClusterViews {

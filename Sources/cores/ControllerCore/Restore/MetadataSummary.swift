@@ -3,37 +3,12 @@
 import KVBase
 import ShardCore
 
-public struct MetadataSummary: Hashable, Sendable, Encodable {
-    public struct TableLine: Hashable, Sendable, Encodable {
+public struct MetadataSummary: Hashable, Sendable {
+    public struct TableLine: Hashable, Sendable {
         public var name: String
         public var id: UInt32
         public var state: String
         public var shards: Int
-    }
-
-    /// With where and when it comes from.
-    public struct InBackup: Hashable, Sendable, Encodable {
-        public var destination: String
-        public var revision: UInt64
-        /// Milliseconds since 1970.
-        public var at: UInt64
-        /// What could not be used on the way to it.
-        public var damaged: [String]
-        /// Why it may not be the state of the time that was asked for; nil when it surely is.
-        public var doubt: String?
-        public var summary: MetadataSummary
-
-        public init(
-            destination: String, revision: UInt64, at: UInt64, damaged: [String], doubt: String?,
-            summary: MetadataSummary
-        ) {
-            self.destination = destination
-            self.revision = revision
-            self.at = at
-            self.damaged = damaged
-            self.doubt = doubt
-            self.summary = summary
-        }
     }
 
     /// 16 hexadecimal digits.

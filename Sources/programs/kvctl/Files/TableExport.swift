@@ -1,5 +1,6 @@
 // `kvctl export`: the records of a table, page by page, to a file.
 
+import AdminAPI
 import FoundationEssentials
 import KVBase
 import OperatorClient
@@ -43,7 +44,7 @@ struct TableExport {
             "format", "key", "value", "deadline", "key-as", "value-as", "from", "to",
         ].map { invocation.string($0) ?? "" }
         noted = ExportNote(
-            cluster: (try? connection.cluster.call("status"))?["cluster"].text ?? "",
+            cluster: (try? connection.cluster.call(API.Status()))?.cluster ?? "",
             table: connection.number, form: form, records: 0, bytes: 0, cursor: Data())
         if invocation.has("continue") {
             guard let earlier = note?.read(), earlier.cluster == noted.cluster,
@@ -134,9 +135,9 @@ struct TableExport {
     /// About as many as will be exported; nil when that is not known.
     private func recordsInTable() -> Int? {
         guard !invocation.has("from"), !invocation.has("to") else { return nil }
-        let tables = (try? connection.cluster.call("tables"))?["tables"].elements ?? []
+        let tables = (try? connection.cluster.call(API.ListTables()))?.tables ?? []
         let name = invocation.positionals[0]
-        return tables.first { $0["name"].string == name }?["records"].int
+        return tables.first { $0.name == name }.map { Int(clamping: $0.records) }
     }
 
     // MARK: Pages

@@ -1,5 +1,6 @@
 // `kvctl import`: the records of a file, many at a time, to a table.
 
+import AdminAPI
 import KVBase
 import OperatorClient
 import RESP
@@ -111,7 +112,7 @@ struct TableImport {
         source = RecordSource(try InputFile(path), options)
         connection = try TableConnection(invocation.positionals[0], Cluster(invocation))
         // Without a controller a note is good as long as there is none.
-        cluster = (try? connection.cluster.call("status"))?["cluster"].text ?? ""
+        cluster = (try? connection.cluster.call(API.Status()))?.cluster ?? ""
         let besideFile = path == "-" || source.file.size == nil ? nil : path + ".import"
         note = (invocation.string("note") ?? besideFile).map { NoteFile(path: $0) }
     }

@@ -1,6 +1,7 @@
 // Work on the backup that operators ask for and that takes its time: a tool starts a job and asks for
 // it until it has ended.
 
+import AdminAPI
 import EventLoop
 import KVBase
 import Synchronization
@@ -15,7 +16,7 @@ final class JobProgress: Sendable {
         state.withLock { ($0.done, $0.total) = (done, total) }
     }
 
-    /// Throws when nobody wants its result any more.
+    /// Throws if the job was cancelled.
     func goOn(done: Int, total: Int) throws(DatabaseError) {
         set(done: done, total: total)
         guard !state.withLock({ $0.isStopped }) else {
@@ -26,33 +27,13 @@ final class JobProgress: Sendable {
     func stop() { state.withLock { $0.isStopped = true } }
 }
 
-/// A view of any kind, as a part of another.
-struct AnyView: Encodable {
-    let value: any Encodable & Sendable
-    func encode(to encoder: any Encoder) throws { try value.encode(to: encoder) }
-}
-
-struct BackupJobView: Encodable {
-    var job: UInt64
-    var verb: String
-    /// `running`, `done` or `failed`.
-    var state: String
-    var done: Int
-    var total: Int
-    /// Of a job that failed.
-    var code: String?
-    var message: String?
-    /// Of a job that is done.
-    var result: AnyView?
-}
-
 /// The newest jobs. On the loop's thread.
 final class BackupJobs {
     private struct Job {
         var id: UInt64
         var verb: String
         var progress = JobProgress()
-        var outcome: Result<any Encodable & Sendable, DatabaseError>?
+        var outcome: Result<JSONValue, DatabaseError>?
     }
 
     private static let keptMax = 32
@@ -79,26 +60,37 @@ final class BackupJobs {
         return (issued, job.progress)
     }
 
-    func end(_ id: UInt64, _ outcome: Result<any Encodable & Sendable, DatabaseError>) {
+    func end(_ id: UInt64, _ outcome: Result<JSONValue, DatabaseError>) {
         guard let place = jobs.firstIndex(where: { $0.id == id }) else { return }
         jobs[place].outcome = outcome
     }
 
-    func view(_ id: UInt64) -> BackupJobView? {
-        guard let job = jobs.first(where: { $0.id == id }) else { return nil }
+    func view(_ id: UInt64) throws(DatabaseError) -> BackupJobView<JSONValue> {
+        guard let job = jobs.first(where: { $0.id == id }) else {
+            throw DatabaseError(
+                .refused,
+                "backup job \(id) not found; the active controller may have changed, so retry the command"
+            )
+        }
         let progress = job.progress.value
-        var view = BackupJobView(
+        var view = BackupJobView<JSONValue>(
             job: id, verb: job.verb, state: "running", done: progress.done, total: progress.total)
         switch job.outcome {
         case nil: break
         case .success(let result):
             view.state = "done"
-            view.result = AnyView(value: result)
+            view.result = result
         case .failure(let error):
             view.state = "failed"
             view.code = "\(error.code)"
             view.message = error.message
         }
         return view
+    }
+}
+
+extension APICall {
+    func succeed<Output>(startedJob id: UInt64) where Request.Response == BackupJobView<Output> {
+        succeed(BackupJobView(job: id, verb: context.verb, state: "running", done: 0, total: 0))
     }
 }

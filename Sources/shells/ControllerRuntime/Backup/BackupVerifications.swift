@@ -56,14 +56,13 @@ final class BackupVerifications<View: Encodable & Sendable> {
         operation.map { ($0, job.value.done, job.value.total) }
     }
 
-    func show(_ call: AdminCall) throws(DatabaseError) {
-        let id = try required(call.arguments.operation, "operation")
+    func result(of id: UInt32) throws(DatabaseError) -> View {
         guard operation?.rawValue == id, let result else {
             throw DatabaseError(
                 .refused,
                 "this controller has no result for operation \(id): the active controller "
                     + "changed, or a later verification was started; see kvctl ops show \(id)")
         }
-        call.succeed(result)
+        return result
     }
 }

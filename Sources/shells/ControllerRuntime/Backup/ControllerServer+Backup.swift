@@ -1,5 +1,6 @@
 // The backup of the metadata as the acting controller feeds it, and as operators see it.
 
+import AdminAPI
 import Configuration
 import ControllerCore
 import EventLoop
@@ -8,25 +9,6 @@ import MetadataBackup
 import MetadataCore
 import MetadataStore
 import ObjectStore
-
-struct BackupStatusView: Encodable {
-    var destination: String
-    var revision: UInt64
-    /// Milliseconds since 1970, here and below; 0 for never.
-    var revisionAt: UInt64
-    var snapshot: UInt64
-    var snapshotAt: UInt64
-    var lastSuccess: UInt64
-    var lagSeconds: UInt64
-    /// Written by this process since it acts.
-    var objects: UInt64
-    var bytes: UInt64
-    var failures: UInt64
-    /// Why the newest attempt failed; empty when it did not.
-    var problem: String
-    var snapshotEverySeconds: UInt64
-    var keepSeconds: UInt64
-}
 
 /// Everything about the backup that lives on the loop's thread.
 final class BackupKeeper {
@@ -245,44 +227,37 @@ extension ControllerServer {
         return backup
     }
 
-    func showBackup(_ call: AdminCall) throws(DatabaseError) {
+    func showBackup(_ call: APICall<API.BackupStatus>) throws(DatabaseError) {
         call.succeed(backupStatus(try keeper()))
     }
 
-    func startBackupNow(_ call: AdminCall) throws(DatabaseError) {
+    func startBackupNow(_ call: APICall<API.BackUpMetadata>) throws(DatabaseError) {
         _ = try keeper()
         submit(.backup, call)
     }
 
-    func startVerification(_ call: AdminCall) throws(DatabaseError) {
+    func startVerification(_ call: APICall<API.VerifyBackup>) throws(DatabaseError) {
         _ = try keeper()
         submit(.verifyBackup, call)
     }
 
-    func showVerification(_ call: AdminCall) throws(DatabaseError) {
-        try keeper().verifications.show(call)
+    func showVerification(_ call: APICall<API.ShowBackupVerification>) throws(DatabaseError) {
+        call.succeed(try keeper().verifications.result(of: call.request.operation))
     }
 
-    func showBackupJob(_ call: AdminCall) throws(DatabaseError) {
-        let id = try required(call.arguments.job, "job")
-        guard let view = try keeper().jobs.view(id) else {
-            throw DatabaseError(
-                .refused,
-                "backup job \(id) not found; the active controller may have changed, so retry the command"
-            )
-        }
-        call.succeed(view)
+    func showBackupJob(_ call: APICall<API.ShowBackupJob>) throws(DatabaseError) {
+        call.succeed(try keeper().jobs.view(call.request.job))
     }
 
-    func listBackup(_ call: AdminCall) throws(DatabaseError) {
+    func listBackup(_ call: APICall<API.ListBackup>) throws(DatabaseError) {
         try start(call) { (archive, _) throws(DatabaseError) in
             BackupListView(
                 try archive.catalog(), destination: archive.destination.description)
         }
     }
 
-    func showBackedUpState(_ call: AdminCall) throws(DatabaseError) {
-        let text = call.arguments.at ?? BackupMoment.newest.text
+    func showBackedUpState(_ call: APICall<API.ShowBackup>) throws(DatabaseError) {
+        let text = call.request.at ?? BackupMoment.newest.text
         guard let moment = BackupMoment(text) else {
             throw DatabaseError(
                 .invalidRequest, "at is newest, revision:N or time:MILLISECONDS, not '\(text)'")
@@ -291,25 +266,22 @@ extension ControllerServer {
             let state = try archive.state(
                 at: moment, now: EventLoop.wallClockNanoseconds() / 1_000_000
             ) { progress.set(done: $0, total: $1) }
-            return MetadataSummary.InBackup(
-                destination: archive.destination.description, revision: state.revision.rawValue,
-                at: state.at, damaged: state.findings.map(\.text), doubt: state.doubt,
-                summary: try MetadataSummary(state.records))
+            return try BackupContentsView(state, destination: archive.destination.description)
         }
     }
 
-    private func start<View: Encodable & Sendable>(
-        _ call: AdminCall,
+    private func start<Request, View>(
+        _ call: APICall<Request>,
         _ work: @escaping @Sendable (BackupArchive, JobProgress) throws(DatabaseError) -> View
-    ) throws(DatabaseError) {
+    ) throws(DatabaseError) where Request.Response == BackupJobView<View> {
         let backup = try keeper()
         let archive = BackupArchive(backup.service.destination)
-        let (id, progress) = try backup.jobs.add(call.verb)
-        backup.threads.run("backup-job") { () throws(DatabaseError) -> View in
-            try work(archive, progress)
+        let (id, progress) = try backup.jobs.add(call.context.verb)
+        backup.threads.run("backup-job") { () throws(DatabaseError) -> JSONValue in
+            JSONValue(encoding: try work(archive, progress))
         } _: { result in
-            backup.jobs.end(id, result.map { $0 as any Encodable & Sendable })
+            backup.jobs.end(id, result)
         }
-        call.succeed(backup.jobs.view(id))
+        call.succeed(startedJob: id)
     }
 }

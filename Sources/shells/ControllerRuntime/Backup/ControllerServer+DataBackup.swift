@@ -1,5 +1,6 @@
 // The backup of the data as operators ask for it, and as the acting controller looks after it.
 
+import AdminAPI
 import BackupCore
 import ControllerCore
 import DataBackup
@@ -119,41 +120,34 @@ extension ControllerServer {
         return dataBackup
     }
 
-    func showDataBackup(_ call: AdminCall) throws(DatabaseError) {
+    func showDataBackup(_ call: APICall<API.DataBackupStatus>) throws(DatabaseError) {
         call.succeed(try views().dataBackup(try dataKeeper()))
     }
 
-    func startDataBackup(_ call: AdminCall) throws(DatabaseError) {
+    func startDataBackup(_ call: APICall<API.BackUpData>) throws(DatabaseError) {
         _ = try dataKeeper()
         submit(.backUpData, call)
     }
 
-    func startDataVerification(_ call: AdminCall) throws(DatabaseError) {
+    func startDataVerification(_ call: APICall<API.VerifyDataBackup>) throws(DatabaseError) {
         _ = try dataKeeper()
         submit(.verifyData, call)
     }
 
-    func showDataVerification(_ call: AdminCall) throws(DatabaseError) {
-        try dataKeeper().verifications.show(call)
+    func showDataVerification(_ call: APICall<API.ShowDataVerification>) throws(DatabaseError) {
+        call.succeed(try dataKeeper().verifications.result(of: call.request.operation))
     }
 
-    func startDrill(_ call: AdminCall) throws(DatabaseError) {
+    func startDrill(_ call: APICall<API.StartDrill>) throws(DatabaseError) {
         _ = try dataKeeper()
-        submit(.drill(table: call.arguments.table), call)
+        submit(.drill(table: call.request.table), call)
     }
 
-    func showDataJob(_ call: AdminCall) throws(DatabaseError) {
-        let id = try required(call.arguments.job, "job")
-        guard let view = try dataKeeper().jobs.view(id) else {
-            throw DatabaseError(
-                .refused,
-                "backup job \(id) not found; the active controller may have changed, so retry the command"
-            )
-        }
-        call.succeed(view)
+    func showDataJob(_ call: APICall<API.ShowDataBackupJob>) throws(DatabaseError) {
+        call.succeed(try dataKeeper().jobs.view(call.request.job))
     }
 
-    func listDataBackup(_ call: AdminCall) throws(DatabaseError) {
+    func listDataBackup(_ call: APICall<API.ListDataBackup>) throws(DatabaseError) {
         let destination = try dataKeeper().place.store.description
         try start(call) { (archive, progress) throws(DatabaseError) in
             DataBackupListView(
@@ -162,16 +156,16 @@ extension ControllerServer {
     }
 
     /// A moment that can be restored whatever its age, or no longer.
-    func keepMoment(_ call: AdminCall) throws(DatabaseError) {
-        let moment = try moment(call)
-        let note = call.arguments.value ?? ""
-        let ends = call.arguments.enabled == false
+    func keepMoment(_ call: APICall<API.KeepRecoveryPoint>) throws(DatabaseError) {
+        let moment = try moment(call.request.at)
+        let note = call.request.value ?? ""
+        let ends = call.request.enabled == false
         if !ends { try checkHasCome(moment) }
         let keeper = try dataKeeper()
         guard let controller else { throw notActing }
         let archive = keeper.place.archive(of: controller.cluster)
-        let (id, _) = try keeper.jobs.add(call.verb)
-        keeper.change("keep-moment") { () throws(DatabaseError) -> NothingView in
+        let (id, _) = try keeper.jobs.add(call.context.verb)
+        keeper.change("keep-moment") { () throws(DatabaseError) -> JSONValue in
             var known = try archive.load()
             let before = known.kept.count
             known.kept.removeAll { $0.moment == moment }
@@ -188,11 +182,11 @@ extension ControllerServer {
                 known.kept.append(KeptMoment(moment: moment, note: note))
             }
             try archive.store(catalogue: known)
-            return NothingView()
+            return JSONValue(encoding: NothingView())
         } _: { result in
-            keeper.jobs.end(id, result.map { $0 as any Encodable & Sendable })
+            keeper.jobs.end(id, result)
         }
-        call.succeed(keeper.jobs.view(id))
+        call.succeed(startedJob: id)
     }
 
     private func checkHasCome(_ moment: Sequencer) throws(DatabaseError) {
@@ -203,11 +197,11 @@ extension ControllerServer {
     }
 
     /// Reads what a restore would take; `restoreTable` then starts it by the job's number.
-    func planRestore(_ call: AdminCall) throws(DatabaseError) {
+    func planRestore(_ call: APICall<API.PlanTableRestore>) throws(DatabaseError) {
         let keeper = try dataKeeper()
         guard let controller else { throw notActing }
-        let arguments = call.arguments
-        let moment = try moment(call)
+        let arguments = call.request
+        let moment = try moment(call.request.at)
         try checkHasCome(moment)
         var keys = KeyRange.all
         if let from = arguments.from { keys.start = try key(from) }
@@ -216,15 +210,15 @@ extension ControllerServer {
             throw DatabaseError(.invalidRequest, "there is no key between --from and --to")
         }
         let inquiry = RestoreInquiry(
-            table: try required(arguments.table, "table"), moment: moment,
-            name: try required(arguments.name, "name"), keys: keys, cluster: controller.cluster,
+            table: arguments.table, moment: moment,
+            name: arguments.name, keys: keys, cluster: controller.cluster,
             groups: controller.groups.count)
         // What was written a moment ago is on its way to the backup.
         step(.markLogs)
         let archive = keeper.place.archive(of: controller.cluster)
-        let (id, progress) = try keeper.jobs.add(call.verb)
-        let isDry = call.isDry
-        let isTime = arguments.at.map { Sequencer($0) == nil } ?? false
+        let (id, progress) = try keeper.jobs.add(call.context.verb)
+        let isDry = call.context.isDry
+        let isTime = Sequencer(arguments.at) == nil
         keeper.threads.run("plan-restore") { () throws(DatabaseError) in
             try Self.plan(inquiry, isTime: isTime, in: archive, progress)
         } _: { [unowned self] result in
@@ -237,7 +231,7 @@ extension ControllerServer {
                 planned(result, id)
             }
         }
-        call.succeed(keeper.jobs.view(id))
+        call.succeed(startedJob: id)
     }
 
     private func planned(_ result: Result<RestoreRequest, DatabaseError>, _ job: UInt64) {
@@ -247,8 +241,8 @@ extension ControllerServer {
         dataBackup?.jobs.end(
             job,
             result.map { request in
-                RestorePlanView(
-                    request, seconds: controller?.secondsToRestore(bytes: request.bytes))
+                let seconds = controller?.secondsToRestore(bytes: request.bytes)
+                return JSONValue(encoding: RestorePlanView(request, seconds: seconds))
             })
     }
 
@@ -277,11 +271,11 @@ extension ControllerServer {
     private static let clockDifferenceMax: UInt64 = 2_000_000_000
 
     /// All tables of a cluster that was lost, each as new as it can be had, or as they were at one moment.
-    func planClusterRestore(_ call: AdminCall) throws(DatabaseError) {
+    func planClusterRestore(_ call: APICall<API.PlanClusterRestore>) throws(DatabaseError) {
         let keeper = try dataKeeper()
         guard let controller else { throw notActing }
-        let moment = call.arguments.at == nil ? nil : try moment(call)
-        let wanted = try call.arguments.cluster.map { (text) throws(DatabaseError) in
+        let moment = try call.request.at.map(moment)
+        let wanted = try call.request.cluster.map { (text) throws(DatabaseError) in
             guard let cluster = UInt64(hex: text) else {
                 throw DatabaseError(
                     .invalidRequest, "cluster is 16 hexadecimal digits, not '\(text)'")
@@ -289,8 +283,8 @@ extension ControllerServer {
             return cluster
         }
         let (own, groups, place) = (controller.cluster, controller.groups.count, keeper.place)
-        let isDry = call.isDry
-        let (id, progress) = try keeper.jobs.add(call.verb)
+        let isDry = call.context.isDry
+        let (id, progress) = try keeper.jobs.add(call.context.verb)
         keeper.threads.run("plan-restore") { () throws(DatabaseError) in
             let cluster = try Self.lostCluster(in: place, wanted, own: own)
             let archive = place.archive(of: cluster)
@@ -302,16 +296,16 @@ extension ControllerServer {
                 cluster: hex(cluster), newest: known.newest.time / 1_000_000,
                 tables: found.requests.map { RestorePlanView($0, seconds: nil) },
                 problems: found.problems.map {
-                    BackupObjectFinding(name: $0.table, problem: $0.problem)
+                    BackupFindingView(name: $0.table, problem: $0.problem)
                 })
-            return (found.requests, view)
+            return (found.requests, JSONValue(encoding: view))
         } _: { [unowned self] result in
             if case .success(let found) = result {
                 keeper.note(plan: found.0, of: id, now: loop.now)
             }
             keeper.jobs.end(id, result.map { $0.1 })
         }
-        call.succeed(keeper.jobs.view(id))
+        call.succeed(startedJob: id)
     }
 
     private static func lostCluster(
@@ -333,11 +327,11 @@ extension ControllerServer {
     }
 
     /// Starts what was planned: what an operator saw is what is done.
-    func restoreTable(_ call: AdminCall) throws(DatabaseError) {
-        let job = try required(call.arguments.job, "job")
+    func restoreTable(_ call: APICall<API.RestoreTable>) throws(DatabaseError) {
+        let job = call.request.job
         let plans = try dataKeeper().plan(of: job)
         // Of several tables one at a time.
-        let wanted = call.arguments.table
+        let wanted = call.request.table
         guard let request = plans.first(where: { wanted == nil || $0.source.name == wanted }) else {
             throw DatabaseError(
                 .refused,
@@ -348,25 +342,24 @@ extension ControllerServer {
         submit(.restoreTable(request), call)
     }
 
-    private func start<View: Encodable & Sendable>(
-        _ call: AdminCall,
+    private func start<Request, View>(
+        _ call: APICall<Request>,
         _ work: @escaping @Sendable (DataArchive, JobProgress) throws(DatabaseError) -> View
-    ) throws(DatabaseError) {
+    ) throws(DatabaseError) where Request.Response == BackupJobView<View> {
         let keeper = try dataKeeper()
         guard let controller else { throw notActing }
         let archive = keeper.place.archive(of: controller.cluster)
-        let (id, progress) = try keeper.jobs.add(call.verb)
+        let (id, progress) = try keeper.jobs.add(call.context.verb)
         keeper.threads.run("data-backup") { () throws(DatabaseError) in
-            try work(archive, progress)
+            JSONValue(encoding: try work(archive, progress))
         } _: { result in
-            keeper.jobs.end(id, result.map { $0 as any Encodable & Sendable })
+            keeper.jobs.end(id, result)
         }
-        call.succeed(keeper.jobs.view(id))
+        call.succeed(startedJob: id)
     }
 
     /// `time:MILLISECONDS`, with all that happened in it, `ago:MILLISECONDS` by the clock here, or a sequencer.
-    private func moment(_ call: AdminCall) throws(DatabaseError) -> Sequencer {
-        let text = try required(call.arguments.at, "at")
+    private func moment(_ text: String) throws(DatabaseError) -> Sequencer {
         if text.hasPrefix("time:"), let millis = UInt64(text.dropFirst(5)), millis < 1 << 43 {
             return Sequencer(endOf: millis * 1_000_000 + 999_999)
         }

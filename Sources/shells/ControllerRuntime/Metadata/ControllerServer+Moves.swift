@@ -40,12 +40,14 @@ extension ControllerServer {
 
     // MARK: Verbs
 
-    func showHome(_ call: AdminCall) throws(DatabaseError) { call.succeed(homeView()) }
+    func showHome(_ call: APICall<API.ShowMetadataBackend>) throws(DatabaseError) {
+        call.succeed(homeView())
+    }
 
-    func checkMove(_ call: AdminCall) throws(DatabaseError) {
-        let arguments = call.arguments
+    func checkMove(_ call: APICall<API.CheckMigration>) throws(DatabaseError) {
+        let arguments = call.request
         checkTarget(
-            try form(arguments), arguments.endpoints ?? [], arguments.prefix ?? ""
+            try form(arguments.to), arguments.endpoints ?? [], arguments.prefix ?? ""
         ) { [unowned self] in
             switch $0 {
             case .success: call.succeed(PeerCheck(name: settings.core.name))
@@ -54,8 +56,8 @@ extension ControllerServer {
         }
     }
 
-    func prepareMove(_ call: AdminCall) throws(DatabaseError) {
-        prepare(call.arguments) {
+    func prepareMove(_ call: APICall<API.PrepareMigration>) throws(DatabaseError) {
+        prepare(call.request) {
             switch $0 {
             case .success(let prepared): call.succeed(prepared)
             case .failure(let error): call.fail(error)
@@ -63,8 +65,8 @@ extension ControllerServer {
         }
     }
 
-    private func form(_ arguments: AdminRequest.Arguments) throws(DatabaseError) -> MetadataForm {
-        switch arguments.to {
+    private func form(_ name: String) throws(DatabaseError) -> MetadataForm {
+        switch name {
         case "etcd": return .etcd
         case "embedded": return .embedded
         default: throw DatabaseError(.invalidRequest, "to is etcd or embedded")
@@ -92,9 +94,9 @@ extension ControllerServer {
     }
 
     /// `metadata.migrate`: answered when the checks are over, and with `dryRun` nothing else happens.
-    func migrate(_ call: AdminCall) throws(DatabaseError) {
-        let arguments = call.arguments
-        let to = try form(arguments)
+    func migrate(_ call: APICall<API.MigrateMetadata>) throws(DatabaseError) {
+        let arguments = call.request
+        let to = try form(arguments.to)
         guard to != settings.form else {
             throw DatabaseError(
                 .refused, "the metadata is kept \(to == .etcd ? "in etcd" : "embedded") already")
@@ -113,7 +115,7 @@ extension ControllerServer {
         let migration = try MetadataMigration(
             to: to, endpoints: endpoints, prefix: prefix,
             request: known
-                ?? MoveMark.Request(number: 0, caller: "", address: "", verb: call.verb),
+                ?? MoveMark.Request(number: 0, caller: "", address: "", verb: call.context.verb),
             server: self)
         moves.migration?.close()
         moves.migration = migration
@@ -142,7 +144,7 @@ extension ControllerServer {
     }
 
     func ask<Value: Decodable>(
-        _ address: String, _ verb: String, _ arguments: AdminRequest.Arguments,
+        _ address: String, _ verb: String, _ arguments: some Encodable,
         timeout: Nanoseconds, _ completion: @escaping (Result<Value, DatabaseError>) -> Void
     ) {
         PeerRequest.send(
@@ -208,12 +210,12 @@ extension ControllerServer {
 
     /// Makes this controller's copy of a group, once its copy of the state is as far as it must be.
     func prepare(
-        _ arguments: AdminRequest.Arguments, since: Instant? = nil,
+        _ arguments: API.PrepareMigration, since: Instant? = nil,
         _ completion: @escaping (Result<PreparedView, DatabaseError>) -> Void
     ) {
         let began = since ?? loop.now
         do throws(DatabaseError) {
-            let move = try MetadataMove(try HexText.decode(try required(arguments.move, "move")))
+            let move = try MetadataMove(try HexText.decode(arguments.move))
             guard settings.form == .etcd, move.to == .embedded, move.cluster == home.cluster else {
                 throw DatabaseError(
                     .refused, "this controller does not hold the metadata that is being migrated")
@@ -232,7 +234,7 @@ extension ControllerServer {
                 return
             }
             var changes: [MetadataChange] = []
-            for pair in try required(arguments.changes, "changes") where pair.count == 2 {
+            for pair in arguments.changes where pair.count == 2 {
                 changes.append(
                     .put(
                         key: try HexText.decode(pair[0]), value: try HexText.decode(pair[1]),
@@ -359,8 +361,8 @@ extension ControllerServer {
         let others = members ?? settings.quorum.peers.map { ($0.name, $0.address) }
         for (name, address) in others where name != settings.core.name {
             ask(
-                address, "metadata.home", AdminRequest.Arguments(), timeout: .seconds(2)
-            ) { [weak self] (result: Result<PeerHome, DatabaseError>) in
+                address, API.ShowMetadataBackend(), timeout: .seconds(2)
+            ) { [weak self] result in
                 guard case .success(let peer) = result, let text = peer.moveBytes,
                     let bytes = try? HexText.decode(text), let move = try? MetadataMove(bytes)
                 else { return }
@@ -383,5 +385,14 @@ extension ControllerServer {
             return
         }
         follow(move)
+    }
+}
+
+extension MoveView {
+    fileprivate init(_ move: MetadataMove) {
+        self.init(
+            id: hex(move.id), to: "\(move.to)", revision: move.revision.rawValue, atMillis: move.at,
+            caller: move.caller, endpoints: move.endpoints, prefix: move.prefix,
+            members: move.members.map { "\($0.name)=\($0.address)" })
     }
 }

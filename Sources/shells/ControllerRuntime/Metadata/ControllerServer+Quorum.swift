@@ -1,5 +1,6 @@
 // The controllers among themselves, as nodes, routers and operators see them.
 
+import AdminAPI
 import ControllerCore
 import EventLoop
 import KVBase
@@ -103,23 +104,26 @@ extension ControllerServer {
 
     // MARK: Verbs
 
-    func listControllers(_ call: AdminCall) throws(DatabaseError) {
+    func listControllers(_ call: APICall<API.ListControllers>) throws(DatabaseError) {
         call.succeed(controllersView())
     }
 
-    func addController(_ call: AdminCall) throws(DatabaseError) {
-        try changeRoster(call) { (name) throws(DatabaseError) in
-            try addition(of: name, at: call.arguments.address)
+    func addController(_ call: APICall<API.AddController>) throws(DatabaseError) {
+        try changeRoster(call, name: call.request.name) { (name) throws(DatabaseError) in
+            try addition(of: name, at: call.request.address)
         }
     }
 
-    func removeController(_ call: AdminCall) throws(DatabaseError) {
-        try changeRoster(call) { (name) throws(DatabaseError) in try dismissal(of: name) }
+    func removeController(_ call: APICall<API.RemoveController>) throws(DatabaseError) {
+        try changeRoster(call, name: call.request.name) { (name) throws(DatabaseError) in
+            try dismissal(of: name)
+        }
     }
 
-    private func changeRoster(
-        _ call: AdminCall, _ command: (String) throws(DatabaseError) -> MetadataCommand
-    ) throws(DatabaseError) {
+    private func changeRoster<Request>(
+        _ call: APICall<Request>, name: String,
+        _ command: (String) throws(DatabaseError) -> MetadataCommand
+    ) throws(DatabaseError) where Request.Response == ControllersView {
         guard let store = quorum?.store else {
             throw DatabaseError(
                 .refused,
@@ -127,7 +131,6 @@ extension ControllerServer {
                     + "etcd.endpoints and etcd.prefix; to remove one, stop it"
             )
         }
-        let name = try required(call.arguments.name, "name")
         guard (1...Limits.daemonNameBytesMax).contains(name.utf8.count) else {
             throw DatabaseError(
                 .invalidRequest, "a name has from 1 to \(Limits.daemonNameBytesMax) bytes")
@@ -144,12 +147,9 @@ extension ControllerServer {
         }
     }
 
-    private func addition(of name: String, at address: String?) throws(DatabaseError)
+    private func addition(of name: String, at address: String) throws(DatabaseError)
         -> MetadataCommand
     {
-        guard let address else {
-            throw DatabaseError(.invalidRequest, "the argument address is missing")
-        }
         let place = try SocketAddress.parse(address)
         guard !place.isEveryInterface else {
             throw DatabaseError(
@@ -190,23 +190,4 @@ extension TableRequest {
         case .confirmMap, .grow, .number: true
         }
     }
-}
-
-/// The answer of the verbs `controller.*`: what the answering controller knows.
-struct ControllersView: Encodable {
-    var name: String
-    var rpc: String
-    /// Of the answering controller in the metadata group; `empty`: it is not in one.
-    var role: String
-    /// Of the metadata group.
-    var term: UInt64
-    /// Where it keeps the metadata: `embedded` or `etcd`.
-    var form: String
-    var acting: Bool
-    /// Why it cannot act; nil when there is no more to say than that another one may.
-    var obstacle: String?
-    var leader: Nullable<String>
-    var applied: UInt64
-    var commit: UInt64
-    var controllers: [ControllerView]
 }

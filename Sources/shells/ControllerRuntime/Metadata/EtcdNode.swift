@@ -3,6 +3,7 @@
 // Threads: everything here runs on the loop's thread; the store and the session have threads that wait for
 // etcd. So an etcd that does not answer delays what waits for it, and nothing else.
 
+import AdminAPI
 import EtcdMetadata
 import EventLoop
 import Glibc

@@ -1,6 +1,7 @@
 // Where a controller's metadata is, and who among the controllers may act: the one seam between the
 // server and the two ways to keep metadata.
 
+import AdminAPI
 import KVBase
 import MetadataCore
 import MetadataStore

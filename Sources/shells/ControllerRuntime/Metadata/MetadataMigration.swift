@@ -8,6 +8,7 @@
 //       the old store goes on, after it every controller follows the mark.
 // Whoever follows makes the target count. See docs/internals/metadata-move.md.
 
+import AdminAPI
 import ControllerCore
 import Cryptography
 import EtcdMetadata
@@ -101,19 +102,12 @@ final class MetadataMigration {
         }
         for other in others {
             server.ask(
-                other.rpc, "metadata.check", targetArguments, timeout: Self.checkTimeout
+                other.rpc, API.CheckMigration(to: "\(to)", endpoints: endpoints, prefix: prefix),
+                timeout: Self.checkTimeout
             ) { [weak self] (result: Result<PeerCheck, DatabaseError>) in
                 self?.checked(other, result)
             }
         }
-    }
-
-    private var targetArguments: AdminRequest.Arguments {
-        var arguments = AdminRequest.Arguments()
-        arguments.to = "\(to)"
-        arguments.endpoints = endpoints
-        arguments.prefix = prefix
-        return arguments
     }
 
     private func checked(_ other: ControllerView, _ result: Result<PeerCheck, DatabaseError>) {
@@ -266,14 +260,13 @@ final class MetadataMigration {
     private func prepare(
         _ state: RevisionedState, _ move: MetadataMove, _ transaction: MetadataTransaction
     ) {
-        var arguments = AdminRequest.Arguments()
-        arguments.move = HexText.encode(move.encode())
-        arguments.changes = transaction.changes.map {
+        let changes: [[String]] = transaction.changes.map {
             guard case .put(let key, let value, _) = $0 else {
                 preconditionFailure("a mark puts records")
             }
             return [HexText.encode(key), HexText.encode(value)]
         }
+        let request = API.PrepareMigration(move: HexText.encode(move.encode()), changes: changes)
         jobs.run("meta-digest") { () throws(DatabaseError) in
             MoveDigest.of(state)
         } _: { [weak self] (result: Result<String, DatabaseError>) in
@@ -288,10 +281,10 @@ final class MetadataMigration {
                 [weak self] (name: String, result: Result<PreparedView, DatabaseError>) in
                 self?.prepared(name, result, digest, state, move, transaction)
             }
-            server.prepare(arguments) { prepared(self.server.settings.core.name, $0) }
+            server.prepare(request) { prepared(self.server.settings.core.name, $0) }
             for other in present {
                 server.ask(
-                    other.address, "metadata.prepare", arguments, timeout: Self.prepareTimeout
+                    other.address, request, timeout: Self.prepareTimeout
                 ) { prepared(other.name, $0) }
             }
         }

@@ -1,5 +1,6 @@
 // The replicated metadata as a controller's server sees it.
 
+import AdminAPI
 import EventLoop
 import KVBase
 import MetadataCore

@@ -1,5 +1,6 @@
 // The backup of the data as operators see it.
 
+import AdminAPI
 import BackupCore
 import ControllerCore
 import DataBackup
@@ -7,97 +8,6 @@ import EventLoop
 import KVBase
 import ObjectStore
 import ShardCore
-
-struct DataBackupStatusView: Encodable {
-    struct GroupLine: Encodable {
-        var group: UInt32
-        /// That sends its changes; null while nobody can.
-        var node = Nullable<String>(nil)
-        /// Changes that are younger may be lost with all nodes.
-        var lagMillis: UInt64
-        /// Log entries up to here were lost before they were stored; 0 for none.
-        var gap: UInt64
-        /// Ranges of keys without a page.
-        var pagesDue: UInt32
-    }
-
-    struct NodeLine: Encodable {
-        var node: String
-        /// Why it gets nothing stored; empty when it does.
-        var problem: String
-        var heldBytes: UInt64
-        var spooledBytes: UInt64
-    }
-
-    /// Tables that cannot be restored as they are now, since changes of them were lost or no copy of them is there yet.
-    struct GapLine: Encodable {
-        var tables: [String]
-        /// No later moment of them can be had, in milliseconds since 1970; 0: nor any before.
-        var since: UInt64
-        /// When that ends, about.
-        var until: UInt64
-    }
-
-    var destination: String
-    var isEncrypted: Bool
-    /// Changes that are younger may be lost with all nodes: of the group that is furthest behind.
-    var lagMillis: UInt64
-    var groups: [GroupLine]
-    var nodes: [NodeLine]
-    /// Nodes that run and have no `data-backup.to`.
-    var nodesWithout: [String]
-    var gap: Nullable<GapLine>
-    /// Milliseconds since 1970, here and below; 0 for never.
-    var catalogueAt: UInt64
-    var oldest: UInt64
-    var objects: Int
-    var bytes: UInt64
-    /// Why nothing is stored, or the catalogue is not kept; empty when both are.
-    var problem: String
-    /// Why more is kept than is to be; empty when it is not.
-    var retentionProblem: String
-    var keepSeconds: UInt64
-    var lastVerify: Nullable<TrialView>
-    var lastDrill: Nullable<TrialView>
-}
-
-/// A verification or a drill.
-struct TrialView: Encodable {
-    var operation: UInt32
-    var endedAt: UInt64
-    var succeeded: Bool
-    var outcome: String
-}
-
-struct DataBackupListView: Encodable, Sendable {
-    struct TableLine: Encodable, Sendable {
-        var name: String
-        var id: UInt32
-        var partitioning: String
-        var engine: String
-        /// Milliseconds since 1970; 0: since the backup began.
-        var since: UInt64
-        /// 0: there is one now.
-        var until: UInt64
-        /// From and to which moments it can be had without a gap up to the newest one; 0 for none.
-        var oldest: UInt64
-        var newest: UInt64
-    }
-
-    struct KeptLine: Encodable, Sendable {
-        var moment: String
-        var at: UInt64
-        var note: String
-    }
-
-    var destination: String
-    var pages: Int
-    var changeSets: Int
-    var bytes: UInt64
-    var tables: [TableLine]
-    var kept: [KeptLine]
-    var unusable: [String]
-}
 
 extension DataBackupListView {
     init(_ archive: Archive, destination: String) {
@@ -124,37 +34,6 @@ extension DataBackupListView {
     }
 }
 
-/// What a restore would do.
-struct RestorePlanView: Encodable, Sendable {
-    var table: String
-    var name: String
-    var moment: String
-    /// Of the moment, in milliseconds since 1970.
-    var at: UInt64
-    var partitioning: String
-    var engine: String
-    var replicas: Int
-    var shards: Int
-    /// To read.
-    var bytes: UInt64
-    /// That it takes, about, by the pace of the newest copies; null when there were none.
-    var seconds = Nullable<UInt64>(nil)
-    /// It has no leader, as it had none.
-    var isLeaderless: Bool
-    /// What the restored table may lack of that moment; null: nothing.
-    var mayLack = Nullable<String>(nil)
-}
-
-/// What is there of a lost cluster.
-struct ClusterRestoreView: Encodable, Sendable {
-    var cluster: String
-    /// When anything was stored last, in milliseconds since 1970.
-    var newest: UInt64
-    var tables: [RestorePlanView]
-    /// Tables that cannot be had.
-    var problems: [BackupObjectFinding]
-}
-
 extension RestorePlanView {
     init(_ request: RestoreRequest, seconds: UInt64?) {
         var shards = request.cuts.count + 1
@@ -175,18 +54,11 @@ extension RestorePlanView {
     }
 }
 
-struct DataVerificationView: Encodable, Sendable {
-    var destination: String
-    var objects: Int
-    var bytes: UInt64
-    /// Empty when all is well.
-    var findings: [BackupObjectFinding]
-
+extension DataVerificationView {
     init(_ result: DataVerification, destination: String) {
-        self.destination = destination
-        objects = result.objects
-        bytes = result.bytes
-        findings = result.findings.map { BackupObjectFinding(name: $0.name, problem: $0.problem) }
+        self.init(
+            destination: destination, objects: result.objects, bytes: result.bytes,
+            findings: result.findings.map { BackupFindingView(name: $0.name, problem: $0.problem) })
     }
 
     /// How its operation ended.
@@ -200,11 +72,6 @@ struct DataVerificationView: Encodable, Sendable {
                 "\(findings.count) of \(objects) objects are damaged or missing: \(first.name) "
                     + first.problem))
     }
-}
-
-struct BackupObjectFinding: Encodable, Sendable {
-    var name: String
-    var problem: String
 }
 
 extension ClusterViews {

@@ -1,0 +1,294 @@
+// The continuous backup of table data. Times are milliseconds since 1970.
+
+import SecurityCore
+
+extension API {
+    public struct DataBackupStatus: APIRequest {
+        public typealias Response = DataBackupStatusView
+        public static let endpoint = Endpoint(
+            "data-backup.status", .viewer, .reads,
+            "Show the lag (current RPO) and errors of the data backup")
+
+        public init() {}
+    }
+
+    public struct BackUpData: APIRequest {
+        public typealias Response = StartedView
+        public static let endpoint = Endpoint(
+            "data-backup.now", .operator, .changes, "Flush all earlier writes to the data backup")
+
+        public init() {}
+    }
+
+    public struct ListDataBackup: APIRequest {
+        public typealias Response = BackupJobView<DataBackupListView>
+        public static let endpoint = Endpoint(
+            "data-backup.list", .viewer, .reads,
+            "List the recovery window of each table; poll data-backup.job for the result")
+
+        public init() {}
+    }
+
+    public struct VerifyDataBackup: APIRequest {
+        public typealias Response = StartedView
+        public static let endpoint = Endpoint(
+            "data-backup.verify", .operator, .changes,
+            "Check the data backup for damaged or missing objects")
+
+        public init() {}
+    }
+
+    public struct ShowDataVerification: APIRequest {
+        public typealias Response = DataVerificationView
+        public static let endpoint = Endpoint(
+            "data-backup.verified", .viewer, .reads,
+            "Show the result of the latest data-backup.verify operation")
+
+        public var operation: UInt32
+
+        public init(operation: UInt32) {
+            self.operation = operation
+        }
+    }
+
+    public struct StartDrill: APIRequest {
+        public typealias Response = StartedView
+        public static let endpoint = Endpoint(
+            "data-backup.drill", .operator, .changes,
+            "Restore a table, compare it with the original, and drop the copy")
+
+        /// By default the least recently tested one.
+        public var table: String?
+
+        public init(table: String? = nil) {
+            self.table = table
+        }
+    }
+
+    public struct KeepRecoveryPoint: APIRequest {
+        public typealias Response = BackupJobView<NothingView>
+        public static let endpoint = Endpoint(
+            "data-backup.keep", .operator, .changes,
+            "Keep a recovery point beyond the retention period; poll data-backup.job")
+
+        /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer.
+        public var at: String
+        /// False releases the recovery point.
+        public var enabled: Bool?
+        /// A note for the list of recovery points.
+        public var value: String?
+
+        public init(at: String, enabled: Bool? = nil, value: String? = nil) {
+            self.at = at
+            self.enabled = enabled
+            self.value = value
+        }
+    }
+
+    public struct ShowDataBackupJob: APIRequest {
+        public typealias Response = BackupJobView<JSONValue>
+        public static let endpoint = Endpoint(
+            "data-backup.job", .viewer, .reads, "Poll a job on the data backup")
+
+        public var job: UInt64
+
+        public init(job: UInt64) {
+            self.job = job
+        }
+    }
+}
+
+/// A time of 0 means never.
+public struct DataBackupStatusView: Codable, Sendable {
+    public struct GroupLine: Codable, Sendable {
+        public var group: UInt32
+        /// The node that uploads its changes; null while none can.
+        public var node: Nullable<String>
+        /// More recent changes may be lost if all nodes are lost.
+        public var lagMillis: UInt64
+        /// Log entries up to this index were lost before they were backed up; 0 for none.
+        public var gap: UInt64
+        /// Key ranges without a full copy.
+        public var pagesDue: UInt32
+
+        public init(
+            group: UInt32, node: Nullable<String>, lagMillis: UInt64, gap: UInt64, pagesDue: UInt32
+        ) {
+            self.group = group
+            self.node = node
+            self.lagMillis = lagMillis
+            self.gap = gap
+            self.pagesDue = pagesDue
+        }
+    }
+
+    public struct NodeLine: Codable, Sendable {
+        public var node: String
+        /// Why its uploads fail; otherwise empty.
+        public var problem: String
+        public var heldBytes: UInt64
+        public var spooledBytes: UInt64
+
+        public init(node: String, problem: String, heldBytes: UInt64, spooledBytes: UInt64) {
+            self.node = node
+            self.problem = problem
+            self.heldBytes = heldBytes
+            self.spooledBytes = spooledBytes
+        }
+    }
+
+    /// Tables without a current recovery point: changes were lost, or the first copy is pending.
+    public struct GapLine: Codable, Sendable {
+        public var tables: [String]
+        /// Their latest recovery point; 0 if they have none.
+        public var since: UInt64
+        /// The estimated end of the gap.
+        public var until: UInt64
+
+        public init(tables: [String], since: UInt64, until: UInt64) {
+            self.tables = tables
+            self.since = since
+            self.until = until
+        }
+    }
+
+    public var destination: String
+    public var isEncrypted: Bool
+    /// The current RPO: the highest lag of any group.
+    public var lagMillis: UInt64
+    public var groups: [GroupLine]
+    public var nodes: [NodeLine]
+    /// Running nodes that have no `data-backup.to`.
+    public var nodesWithout: [String]
+    public var gap: Nullable<GapLine>
+    public var catalogueAt: UInt64
+    public var oldest: UInt64
+    public var objects: Int
+    public var bytes: UInt64
+    /// Why data or the catalogue cannot be stored; otherwise empty.
+    public var problem: String
+    /// Why expired objects are not deleted; otherwise empty.
+    public var retentionProblem: String
+    public var keepSeconds: UInt64
+    public var lastVerify: Nullable<TrialView>
+    public var lastDrill: Nullable<TrialView>
+
+    public init(
+        destination: String, isEncrypted: Bool, lagMillis: UInt64, groups: [GroupLine],
+        nodes: [NodeLine], nodesWithout: [String], gap: Nullable<GapLine>, catalogueAt: UInt64,
+        oldest: UInt64, objects: Int, bytes: UInt64, problem: String, retentionProblem: String,
+        keepSeconds: UInt64, lastVerify: Nullable<TrialView>, lastDrill: Nullable<TrialView>
+    ) {
+        self.destination = destination
+        self.isEncrypted = isEncrypted
+        self.lagMillis = lagMillis
+        self.groups = groups
+        self.nodes = nodes
+        self.nodesWithout = nodesWithout
+        self.gap = gap
+        self.catalogueAt = catalogueAt
+        self.oldest = oldest
+        self.objects = objects
+        self.bytes = bytes
+        self.problem = problem
+        self.retentionProblem = retentionProblem
+        self.keepSeconds = keepSeconds
+        self.lastVerify = lastVerify
+        self.lastDrill = lastDrill
+    }
+}
+
+/// The result of a verification or a drill.
+public struct TrialView: Codable, Sendable {
+    public var operation: UInt32
+    public var endedAt: UInt64
+    public var succeeded: Bool
+    public var outcome: String
+
+    public init(operation: UInt32, endedAt: UInt64, succeeded: Bool, outcome: String) {
+        self.operation = operation
+        self.endedAt = endedAt
+        self.succeeded = succeeded
+        self.outcome = outcome
+    }
+}
+
+public struct DataBackupListView: Codable, Sendable {
+    public struct TableLine: Codable, Sendable {
+        public var name: String
+        public var id: UInt32
+        public var partitioning: String
+        public var engine: String
+        /// When it was created; 0 if before the backup began.
+        public var since: UInt64
+        /// When it was dropped; 0 if it exists.
+        public var until: UInt64
+        /// The latest recovery window without a gap; both 0 if there is none.
+        public var oldest: UInt64
+        public var newest: UInt64
+
+        public init(
+            name: String, id: UInt32, partitioning: String, engine: String, since: UInt64,
+            until: UInt64, oldest: UInt64, newest: UInt64
+        ) {
+            self.name = name
+            self.id = id
+            self.partitioning = partitioning
+            self.engine = engine
+            self.since = since
+            self.until = until
+            self.oldest = oldest
+            self.newest = newest
+        }
+    }
+
+    /// A recovery point that is exempt from retention.
+    public struct KeptLine: Codable, Sendable {
+        /// Its sequencer.
+        public var moment: String
+        public var at: UInt64
+        public var note: String
+
+        public init(moment: String, at: UInt64, note: String) {
+            self.moment = moment
+            self.at = at
+            self.note = note
+        }
+    }
+
+    public var destination: String
+    public var pages: Int
+    public var changeSets: Int
+    public var bytes: UInt64
+    public var tables: [TableLine]
+    public var kept: [KeptLine]
+    /// Damaged or missing objects.
+    public var unusable: [String]
+
+    public init(
+        destination: String, pages: Int, changeSets: Int, bytes: UInt64, tables: [TableLine],
+        kept: [KeptLine], unusable: [String]
+    ) {
+        self.destination = destination
+        self.pages = pages
+        self.changeSets = changeSets
+        self.bytes = bytes
+        self.tables = tables
+        self.kept = kept
+        self.unusable = unusable
+    }
+}
+
+public struct DataVerificationView: Codable, Sendable {
+    public var destination: String
+    public var objects: Int
+    public var bytes: UInt64
+    public var findings: [BackupFindingView]
+
+    public init(destination: String, objects: Int, bytes: UInt64, findings: [BackupFindingView]) {
+        self.destination = destination
+        self.objects = objects
+        self.bytes = bytes
+        self.findings = findings
+    }
+}

@@ -1,0 +1,128 @@
+// Point-in-time recovery: a job plans the restore, and `table.restore` starts that plan.
+
+import SecurityCore
+
+extension API {
+    public struct PlanTableRestore: APIRequest {
+        public typealias Response = BackupJobView<RestorePlanView>
+        public static let endpoint = Endpoint(
+            "table.restore.plan", .viewer, .reads,
+            "Plan the point-in-time recovery of a table; poll data-backup.job for the plan")
+
+        public var table: String
+        /// The name of the restored table.
+        public var name: String
+        /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer.
+        public var at: String
+        /// The key range to restore; `to` is exclusive.
+        public var from: String?
+        public var to: String?
+        /// No restore will follow, so the backup is not compacted in preparation.
+        public var dryRun: Bool?
+
+        public init(
+            table: String, name: String, at: String, from: String? = nil, to: String? = nil,
+            dryRun: Bool? = nil
+        ) {
+            self.table = table
+            self.name = name
+            self.at = at
+            self.from = from
+            self.to = to
+            self.dryRun = dryRun
+        }
+    }
+
+    public struct PlanClusterRestore: APIRequest {
+        public typealias Response = BackupJobView<ClusterRestoreView>
+        public static let endpoint = Endpoint(
+            "cluster.restore.plan", .viewer, .reads,
+            "Plan the restore of a lost cluster; poll data-backup.job for the plan")
+
+        /// 16 hexadecimal digits; needed if the destination holds several clusters.
+        public var cluster: String?
+        /// `time:MILLISECONDS`, `ago:MILLISECONDS` or a sequencer. By default the latest recovery points.
+        public var at: String?
+        /// No restore will follow, so the backup is not compacted in preparation.
+        public var dryRun: Bool?
+
+        public init(cluster: String? = nil, at: String? = nil, dryRun: Bool? = nil) {
+            self.cluster = cluster
+            self.at = at
+            self.dryRun = dryRun
+        }
+    }
+
+    public struct RestoreTable: APIRequest {
+        public typealias Response = StartedView
+        public static let endpoint = Endpoint(
+            "table.restore", .operator, .changes, "Start the restore that a job has planned")
+
+        public var job: UInt64
+        /// Selects one table from the plan for a cluster.
+        public var table: String?
+
+        public init(job: UInt64, table: String? = nil) {
+            self.job = job
+            self.table = table
+        }
+    }
+}
+
+public struct RestorePlanView: Codable, Sendable {
+    public var table: String
+    public var name: String
+    /// The recovery point as a sequencer.
+    public var moment: String
+    /// The recovery point in milliseconds since 1970.
+    public var at: UInt64
+    public var partitioning: String
+    public var engine: String
+    public var replicas: Int
+    public var shards: Int
+    /// Bytes to read from the backup.
+    public var bytes: UInt64
+    /// Estimated from the rate of recent copies; null if there were none.
+    public var seconds: Nullable<UInt64>
+    /// Whether it is a quorum table.
+    public var isLeaderless: Bool
+    /// Which writes may be missing; null for none.
+    public var mayLack: Nullable<String>
+
+    public init(
+        table: String, name: String, moment: String, at: UInt64, partitioning: String,
+        engine: String, replicas: Int, shards: Int, bytes: UInt64, seconds: Nullable<UInt64>,
+        isLeaderless: Bool, mayLack: Nullable<String>
+    ) {
+        self.table = table
+        self.name = name
+        self.moment = moment
+        self.at = at
+        self.partitioning = partitioning
+        self.engine = engine
+        self.replicas = replicas
+        self.shards = shards
+        self.bytes = bytes
+        self.seconds = seconds
+        self.isLeaderless = isLeaderless
+        self.mayLack = mayLack
+    }
+}
+
+public struct ClusterRestoreView: Codable, Sendable {
+    public var cluster: String
+    /// The latest write to the backup, in milliseconds since 1970.
+    public var newest: UInt64
+    public var tables: [RestorePlanView]
+    /// Tables that cannot be restored.
+    public var problems: [BackupFindingView]
+
+    public init(
+        cluster: String, newest: UInt64, tables: [RestorePlanView], problems: [BackupFindingView]
+    ) {
+        self.cluster = cluster
+        self.newest = newest
+        self.tables = tables
+        self.problems = problems
+    }
+}

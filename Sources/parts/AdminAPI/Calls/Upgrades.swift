@@ -1,0 +1,81 @@
+// Rolling upgrades. A `level` is a cluster format version.
+
+import SecurityCore
+
+extension API {
+    public struct UpgradeStatus: APIRequest {
+        public typealias Response = UpgradeView
+        public static let endpoint = Endpoint(
+            "upgrade.status", .viewer, .reads, "Show the progress of a rolling upgrade")
+
+        public init() {}
+    }
+
+    public struct FinishUpgrade: APIRequest {
+        public typealias Response = NothingView
+        public static let endpoint = Endpoint(
+            "upgrade.finish", .operator, .changes,
+            "Finalize the next format version; rollback becomes impossible")
+
+        /// Stopped daemons not to wait for.
+        public var without: [String]?
+
+        public init(without: [String]? = nil) {
+            self.without = without
+        }
+    }
+}
+
+public struct UpgradeView: Codable, Sendable {
+    public struct Daemon: Codable, Sendable {
+        public var name: String
+        /// `controller`, `node` or `router`.
+        public var kind: String
+        /// Its release and the format versions that it supports; null until it has connected.
+        public var version: Nullable<String>
+        public var lowest: Nullable<UInt8>
+        public var highest: Nullable<UInt8>
+        public var up: Bool
+        /// Whether it is the active controller.
+        public var acting: Bool
+        /// Why it blocks the next format version; null if it does not.
+        public var obstacle: Nullable<String>
+
+        public init(
+            name: String, kind: String, version: Nullable<String>, lowest: Nullable<UInt8>,
+            highest: Nullable<UInt8>, up: Bool, acting: Bool, obstacle: Nullable<String>
+        ) {
+            self.name = name
+            self.kind = kind
+            self.version = version
+            self.lowest = lowest
+            self.highest = highest
+            self.up = up
+            self.acting = acting
+            self.obstacle = obstacle
+        }
+    }
+
+    public var summary: String
+    /// The finalized format version.
+    public var level: UInt8
+    /// Null if this controller supports no later version.
+    public var next: Nullable<UInt8>
+    /// `mixed`, `waiting`, `held`, `closing` or `done`.
+    public var phase: String
+    /// When `next` is finalized automatically, in milliseconds since 1970; null if not scheduled.
+    public var risesAt: Nullable<UInt64>
+    public var daemons: [Daemon]
+
+    public init(
+        summary: String, level: UInt8, next: Nullable<UInt8>, phase: String,
+        risesAt: Nullable<UInt64>, daemons: [Daemon]
+    ) {
+        self.summary = summary
+        self.level = level
+        self.next = next
+        self.phase = phase
+        self.risesAt = risesAt
+        self.daemons = daemons
+    }
+}
