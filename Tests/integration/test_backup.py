@@ -170,7 +170,7 @@ def test_moments_and_places_as_operators_write_them(tmp_path):
     assert "--credentials" in result.stderr and "backup.credentials" in result.stderr
     file = tmp_path / "file"
     file.write_text("")
-    for place, said in (str(file), "is a file"), ("", "no place is named"):
+    for place, said in (str(file), "is a file"), ("", "none was given"):
         result = run("kvcontrollerd", "--data", str(tmp_path), "--name", "c", "--backup-to", place,
                      "--check-config")
         assert result.returncode != 0 and said in result.stdout + result.stderr, result
@@ -249,7 +249,7 @@ def tell_how_far_they_are(cluster, double):
     ended("verifyBackup", "cancelled")
     sound = cluster.json("backup", "verify")
     assert sound["spans"] and not sound["findings"], sound
-    assert ended("verifyBackup", "done")["outcome"] == f"{sound['objects']} objects: all sound"
+    assert ended("verifyBackup", "done")["outcome"] == f"{sound['objects']} objects: all intact"
     shown = metrics(cluster, "controller-1")
     assert shown["kvcontroller_backup_verified_objects"] == sound["objects"]
     assert shown["kvcontroller_backup_verify_findings"] == 0

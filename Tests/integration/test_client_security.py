@@ -163,7 +163,7 @@ def test_tables_are_made_and_dropped_by_who_may(start):
     router = start(users=[
         User("maker", "x", {"*": READ | WRITE | CREATE}), User("writer", "x", {"*": READ | WRITE})])
     maker, writer = (router.redis(username=name, password="x") for name in ("maker", "writer"))
-    assert said(lambda: writer.hset("made", "k", "v")).startswith(f"{DENIED}: 'made' wants create")
+    assert said(lambda: writer.hset("made", "k", "v")).startswith(f"{DENIED}: 'made' requires create")
     # One with a colon is none.
     assert writer.hset("made:1", "k", "v") == 1 and writer.delete("made:1") == 1
     assert maker.hset("made", "k", "v") == 1
@@ -391,7 +391,7 @@ def test_tls_where_there_is_no_certificate(fake, tmp_path):
     with pytest.raises(redis.ConnectionError):
         client.ping()
     assert router.redis().ping() and router.stop() == 0
-    assert "there is no certificate here yet" in router.log.read_text()
+    assert "this daemon has no certificate yet" in router.log.read_text()
 
 
 def test_a_proxy_says_for_whom_it_speaks(authority, start):

@@ -147,7 +147,7 @@ def test_nobody_is_sent_to_a_controller_that_is_frozen(whole):
     wait_for(lambda: place_of(node), what="the way to the console")
     whole.pause("controller-1")
     try:
-        wait_for(lambda: "controller-1 acted, and does not answer any more" in page_of(node), what="the node's own page")
+        wait_for(lambda: "controller-1 was active, and no longer responds" in page_of(node), what="the node's own page")
     finally:
         whole.resume("controller-1")
     wait_for(lambda: place_of(node), what="the way to the console again")
@@ -161,14 +161,14 @@ def test_a_node_shows_what_it_knows_while_none_acts(whole):
 
     def served():
         page = page_of(node)
-        assert "node-1 reaches no acting controller" in page and "Clients are served" in page
+        assert "node-1 cannot reach an active controller" in page and "Clients are served" in page
         groups = rows(page, "Groups")
         assert groups and all(leader.startswith("node-") and sorted(peers.split(", ")) == ["node-2", "node-3"]
                               for _, _, leader, peers in groups)
         return page
     page = wait_for(served, what="the node's own page")
     assert re.search(r"reached none since \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC \(\d+ s ago\)", page)
-    assert [address for address, _ in rows(page, "Controllers that it tries")] == [controller["rpc"]]
+    assert [address for address, _ in rows(page, "Known controllers")] == [controller["rpc"]]
     assert f"kvctl status --nodes {node['rpc']} --controllers 127.0.0.1:" in page and "KVControllerNotServing" in page
     assert f'<a href="http://{other["admin"]}/console/">node-2</a>' in page
     assert [MARKUP in path for path, *_ in rows(page, "Disks")] == [True]

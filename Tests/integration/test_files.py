@@ -81,8 +81,8 @@ def test_a_dry_run_says_what_would_be_written(cluster, tmp_path):
     result = cluster.kvctl("import", "dry", file, "--dry-run")
     assert result.returncode == 0, result.stderr
     assert result.stdout == "would write 3 of 3 records with 6 B in all\na\t1\nb\t2\na\t3\n"
-    assert "rows above the names of the columns, which are left out: 1" in result.stderr
-    assert "empty rows, which are left out: 1" in result.stderr
+    assert "rows skipped above the header: 1" in result.stderr
+    assert "empty rows skipped: 1" in result.stderr
     assert "overwrite earlier records: 1, first in line 5" in result.stderr
     answer = cluster.json("import", "dry", file, "--dry-run")
     assert answer["records"] == 3 and answer["first"] == ["a", "b", "a"] and len(answer["notes"]) == 3

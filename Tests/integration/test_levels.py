@@ -121,7 +121,7 @@ def test_a_node_leaves_data_of_a_newer_program_alone(tmp_path, newer):
                  f"--listen-rpc=127.0.0.1:{free_port_base()}", "--controllers=127.0.0.1:1")
     assert result.returncode == EXIT_CONFIGURATION, result
     said = result.stdout + result.stderr
-    assert f"{directories[newer]} was written at level 9 by 0.9.0; this is " in said
+    assert f"{directories[newer]} was written at format version 9 by 0.9.0; this is " in said
     assert "Install 0.9.0 or later. Nothing was changed." in said
     assert files(tmp_path) == before
 
@@ -136,7 +136,7 @@ def test_a_controller_leaves_metadata_of_a_newer_program_alone(tmp_path):
     result = run("kvcontrollerd", "--name=c", f"--data={tmp_path / 'data'}",
                  f"--listen-rpc=127.0.0.1:{free_port_base()}")
     assert result.returncode == EXIT_CONFIGURATION, result
-    assert f"{quorum} was written at level 9 by 0.9.0; this is " in result.stdout + result.stderr
+    assert f"{quorum} was written at format version 9 by 0.9.0; this is " in result.stdout + result.stderr
     assert files(tmp_path) == before
 
 
@@ -175,8 +175,8 @@ def test_a_file_of_a_later_version_is_left_alone(tmp_path, program, others, name
 
     code, said = start()
     assert code == EXIT_CONFIGURATION, said
-    assert f"{data / name} was written by a later version, in version {versions[0]} of its form; this is " in said
-    assert f" and knows versions up to {versions[1]}. Install the later one. Nothing was changed." in said
+    assert f"{data / name} was written by a later version, in format {versions[0]}; this is " in said
+    assert f", which supports formats up to {versions[1]}. Install the later version. Nothing was changed." in said
     assert files(tmp_path) == before
     # Without the right checksum nothing tells a version from a flipped bit.
     at = 4 if content.startswith(b"RKLG") else 7
@@ -190,7 +190,7 @@ def test_a_later_form_of_an_identity_is_left_alone(tmp_path):
     result = run("kvnode", "--name=n", f"--data={tmp_path}", "--controllers=127.0.0.1:1",
                  f"--listen-rpc=127.0.0.1:{free_port_base()}")
     assert result.returncode == EXIT_CONFIGURATION, result
-    assert "in version 3 of its form; this is " in result.stdout + result.stderr
+    assert "in format 3; this is " in result.stdout + result.stderr
     assert [path.name for path in tmp_path.iterdir()] == ["identity"]
 
 
@@ -200,7 +200,7 @@ def test_a_backup_of_a_later_version_is_named(tmp_path):
     for question in ("show", "verify"):
         result = run("kvctl", "backup", question, "--from", tmp_path)
         assert result.returncode == EXIT_CONFIGURATION, result
-        assert "was written by a later version, in version 2 of its form" in result.stderr
+        assert "was written by a later version, in format 2" in result.stderr
 
 
 @pytest.mark.skipif(ETCD is None, reason="etcd is not installed (see: make deps)")
@@ -217,7 +217,7 @@ def test_a_controller_looks_into_etcd_before_it_makes_a_directory(tmp_path):
         etcd.close()
     assert result.returncode == EXIT_CONFIGURATION, result
     said = result.stdout + result.stderr
-    assert "the metadata in etcd was written at level 9 by 0.9.0; this is " in said
+    assert "the metadata in etcd was written at format version 9 by 0.9.0; this is " in said
     assert not (tmp_path / "data").exists()
 
 

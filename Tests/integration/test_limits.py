@@ -37,7 +37,7 @@ def test_long_keys_bound_shards(upgraded_cluster):
     client = cluster.redis(timeout=30)
     client.hset("beside", "k", "v")
     low, high = b"a" * 600_000, b"c" * 600_000
-    with pytest.raises(redis.ResponseError, match="TOOLARGE.*level 2"):
+    with pytest.raises(redis.ResponseError, match="TOOLARGE.*format version 2"):
         client.execute_command("KV.CREATE", "long", "SPLIT", low, high)
     client.execute_command("KV.CREATE", "long", "SPLIT", low)
     records = {letter * 600_000: letter for letter in (b"b", b"d", b"e", b"f")}

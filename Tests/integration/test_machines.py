@@ -327,7 +327,7 @@ def test_a_start_waits_for_the_address_to_listen_on(site):
     site = site("m1")
     settings = NODE.format(name="node-1", controllers="m1:7300").replace("rpc = :", "rpc = 10.0.0.9:")
     site.start("m1", "kvnode", settings)
-    reason = "cannot start yet: listen on 10.0.0.9:7400: this machine does not have that address"
+    reason = "cannot start yet: listen on 10.0.0.9:7400: the address is not assigned to this machine"
     wait_for(lambda: reason in site.log("m1", "kvnode"), what="the reason in the log")
     site["m1"].call("ip", "addr", "add", "10.0.0.9/24", "dev", "eth0")
     wait_for(lambda: '"event":"started"' in site.log("m1", "kvnode"), seconds=10, what="the node")

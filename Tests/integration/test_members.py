@@ -224,7 +224,7 @@ def test_a_node_joins_by_a_token_and_is_sent_away(closed, tmp_path):
 
     newcomer, thief = Newcomer(closed, tmp_path / "new"), Newcomer(closed, tmp_path / "thief")
     with newcomer:
-        newcomer.wait_for_problem("waits to be admitted: join.token: there is no file")
+        newcomer.wait_for_problem("waiting to join the cluster: join.token: there is no file")
         newcomer.token.write_text(make_token())
         newcomer.wait_until_ready()
         nodes = {node["name"]: node["state"] for node in closed.json("nodes")["nodes"]}
@@ -236,7 +236,7 @@ def test_a_node_joins_by_a_token_and_is_sent_away(closed, tmp_path):
         with thief:
             thief.wait_for_problem("the join token was used by node node-9")
         closed.do("certs", "revoke", "node", "node-9", "--yes")
-        newcomer.wait_for_problem("waits to be admitted: the join token was used by node node-9")
+        newcomer.wait_for_problem("waiting to join the cluster: the join token was used by node node-9")
         states = {one["name"]: one["state"] for one in closed.json("certs")["certificates"]}
         assert states["node-9"] == "revoked", states
         [lost] = wait_for(lambda: [one for one in closed.json("doctor")["findings"] if one["code"] == "RK020"],

@@ -227,7 +227,7 @@ def test_there_and_back_under_load(tmp_path):
             # It ends as soon as it has seen the mark, perhaps after it was said to run.
             cluster.kvctl("playground", "start", "controller-1")
             wait_for(lambda: not is_alive(cluster.pid("controller-1")), what="its end")
-            assert "controller-1 is none" in cluster.log_of("controller-1"), cluster.log_tails()
+            assert "do not include controller-1" in cluster.log_of("controller-1"), cluster.log_tails()
             assert not client.failures, client.failures[:5]
             assert client.done > 100
             tables = cluster.tables()
@@ -282,7 +282,7 @@ def test_settings_follow_when_the_operator_comes_to_it(tmp_path, etcd):
                 refused = cluster.kvctl("metadata", "migrate", "--to", "etcd", "--etcd-endpoints",
                                         where[0], "--etcd-prefix", where[1], *dry)
                 assert refused.returncode == 7, refused.stdout
-                assert f"nothing is moved: controller-1: its settings say {said}; move there" \
+                assert f"nothing is moved: controller-1: its settings say {said}; migrate to that destination" \
                     in refused.stderr, refused.stderr
         assert cluster.form() == "embedded"
         restart()

@@ -191,7 +191,7 @@ def test_after_an_exchange_only_the_new_authority_counts(site, tmp_path, has_int
         site.admin = site.certify("controller/c1")
         settle("alone")
         assert client.recv(100) == b""
-    assert "of another authority" in page(former).stdout
+    assert "issued by an unknown CA" in page(former).stdout
     wait_for(lambda: shown() == new.certificate.read_text(), what="the new authority alone")
     site.ask("table", "create", "served")
 

@@ -598,7 +598,7 @@ MULTI -> OK
 GET :a -> QUEUED
 EXEC -> ["7"]
 KV.CREATE :t -> OK
-WATCH :a :t -> WRONGTYPE only plain keys are watched; a record of a table is changed under a condition with KV.PUT table \
+WATCH :a :t -> WRONGTYPE WATCH supports only plain keys; for compare-and-set on a table record use KV.PUT table \
 key value IF sequencer
 SET :a 8 -> OK
 MULTI -> OK

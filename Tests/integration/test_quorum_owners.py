@@ -58,7 +58,7 @@ def test_what_operators_are_told(cluster):
     assert "weak" in cluster.kvctl("table", "list").stdout
     assert any("loose" in notice for notice in cluster.json("status")["notices"])
     refused = cluster.kvctl("table", "create", "t", "--consistency", "quorum", "--write", "1")
-    assert refused.returncode == 2 and "may miss each other" in refused.stderr
+    assert refused.returncode == 2 and "may not overlap" in refused.stderr
     assert cluster.kvctl("table", "create", "led").returncode == 0
     refused = cluster.kvctl("table", "create", "led", "--if-missing", "--consistency", "quorum")
     assert refused.returncode == 7 and "has a leader: it was there" in refused.stderr

@@ -101,9 +101,9 @@ def test_what_needs_a_leader_is_refused(start):
         ("HSETEX", "t", "EX", "1", "FIELDS", "1", "a", "2"), ("KV.PUT", "t", "a", "2", "IF", "ABSENT"),
         ("KV.PUT", "t", "a", "2", "ACKS", "ALL"), ("KV.DEL", "t", "a", "IF", f"{1:016x}-{0:08x}-{1:08x}")]
     for command in refused:
-        with pytest.raises(redis.ResponseError, match="needs a leader, and this table has none"):
+        with pytest.raises(redis.ResponseError, match="not supported on a quorum table"):
             client.execute_command(*command)
-    with client.pipeline() as pipeline, pytest.raises(redis.ResponseError, match="needs a leader"):
+    with client.pipeline() as pipeline, pytest.raises(redis.ResponseError, match="not supported on a quorum table"):
         pipeline.hset("t", "a", "2")
         pipeline.hget("t", "a")
         pipeline.execute()
@@ -144,10 +144,10 @@ def test_kept_conflicts_come_with_a_context(start):
     with pytest.raises(redis.ResponseError, match="KV.DEL table key CONTEXT"):
         client.hdel("t", "a")
     for wrong in ("", "x", "k", "k01", execute("KV.PUT", "t", "b", "1")):
-        with pytest.raises(redis.ResponseError, match="a context is what KV.GET answers"):
+        with pytest.raises(redis.ResponseError, match="invalid context: use the one"):
             execute("KV.PUT", "t", "a", "1", "CONTEXT", wrong)
     for command in (("KV.PUT", "t", "b", "2"), ("KV.DEL", "t", "b")):
-        with pytest.raises(redis.ResponseError, match="that of another key"):
+        with pytest.raises(redis.ResponseError, match="belongs to another key"):
             execute(*command, "CONTEXT", context)
     assert execute("KV.GET", "t", "b")[0] == [b"1"]
 

@@ -31,7 +31,7 @@ def test_a_table_without_a_leader(cluster, client):
     sequencer = client.execute_command("KV.PUT", "carts", "d", "4")
     assert client.execute_command("KV.GET", "carts", "d") == [b"4", sequencer]
     assert client.hgetall("carts") == {b"a": b"3", b"d": b"4"} and client.hlen("carts") == 2
-    with pytest.raises(redis.ResponseError, match="needs a leader"):
+    with pytest.raises(redis.ResponseError, match="not supported on a quorum table"):
         client.hincrby("carts", "a", 1)
     assert client.delete("carts") == 1 and client.hget("carts", "a") is None
 

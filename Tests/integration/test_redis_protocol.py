@@ -164,7 +164,7 @@ def test_sequencers_and_conditions(client, table):
     assert execute("KV.DEL", table, "k") == 0
     assert execute("KV.GET", table, "k") is None
     assert execute("KV.GET", table, "new", "QUORUM")[0] == b"1"
-    assert error_of(lambda: execute("KV.PUT", table, "k", "1", "IF", "x")).startswith("a sequencer")
+    assert error_of(lambda: execute("KV.PUT", table, "k", "1", "IF", "x")).startswith("invalid sequencer")
 
 
 def test_kv_list_pages_in_order(client, any_table):
@@ -542,7 +542,7 @@ def test_client_list_and_command_list_take_what_they_are_asked_for(cluster, clie
 @pytest.mark.parametrize("subcommand", ["DOCS", "INFO"])
 def test_no_command_is_told_of_thousands_of_times(client, subcommand):
     """Others would wait for it."""
-    assert "names, and there are" in error_of(lambda: client.execute_command(f"COMMAND {subcommand}", *["client"] * 60_000))
+    assert "command names given, but only" in error_of(lambda: client.execute_command(f"COMMAND {subcommand}", *["client"] * 60_000))
     assert client.execute_command(f"COMMAND {subcommand}", "client", "client")
 
 

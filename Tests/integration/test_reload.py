@@ -50,7 +50,7 @@ class Reloadable(Cluster):
 
     def reloads(self, name):
         text = (self.directory / "logs" / f"{name}.log").read_text()
-        return sum(json.loads(line)["message"] == "settings read again"
+        return sum(json.loads(line)["message"] == "settings reloaded"
                    for line in text.splitlines())
 
     def settings(self, name):

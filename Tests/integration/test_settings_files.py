@@ -385,27 +385,27 @@ CONTROLLER = "name = c1\ndata = /srv/controller\n"
 #: The whole file, and what is said of it: the line, and what is wrong there.
 REFUSED = [
     ("kvnode", NODE + "[listen]\nrpc = :7400\nspare = true\n",
-     ['6: unknown setting "listen.spare"; "spare" stands above the first [section]']),
+     ['6: unknown setting "listen.spare"; "spare" belongs above the first [section]']),
     ("kvnode", NODE + "rpc = :7400\nlevel = debug\n",
-     ['4: unknown setting "rpc"; "rpc" stands under [listen] or [announce]',
-      '5: unknown setting "level"; "level" stands under [log]']),
+     ['4: unknown setting "rpc"; "rpc" belongs under [listen] or [announce]',
+      '5: unknown setting "level"; "level" belongs under [log]']),
     ("kvnode", NODE + "listen:\n  rpc: :7400\n",
      ['4: unknown setting "listen"; a section is written [listen]',
-      '5: unknown setting "rpc"; "rpc" stands under [listen] or [announce]']),
+      '5: unknown setting "rpc"; "rpc" belongs under [listen] or [announce]']),
     ("kvnode", NODE + "[clients]\nmax = 500\n[auth]\npassword = secret\n",
-     ['5: unknown setting "clients.max"; "max" stands under [hints]', '7: unknown setting "auth.password"']),
+     ['5: unknown setting "clients.max"; "max" belongs under [hints]', '7: unknown setting "auth.password"']),
     ("kvrouter", ROUTER + "data = /srv/disk1\n[scrub]\nperiod = 7d\n",
      ['3: unknown setting "data"', '5: unknown setting "scrub.period"']),
     ("kvrouter", "[kvrouter]\nname = router-1\n" + ROUTER,
-     ['2: unknown setting "kvrouter.name"; "name" stands above the first [section]',
-      '3: unknown setting "kvrouter.name"; "name" stands above the first [section]',
-      '4: unknown setting "kvrouter.controllers"; "controllers" stands above the first [section]',
+     ['2: unknown setting "kvrouter.name"; "name" belongs above the first [section]',
+      '3: unknown setting "kvrouter.name"; "name" belongs above the first [section]',
+      '4: unknown setting "kvrouter.controllers"; "controllers" belongs above the first [section]',
       "controllers is required: set it in the file, by KVROUTER_CONTROLLERS or by --controllers"]),
     ("kvrouter", ROUTER + "[limits]\nopen_files = 4096\n",
      ['4: unknown setting "limits.open_files"; did you mean "limits.open-files"?']),
     ("kvnode", NODE + "name = node-2\n", ["4: name is given twice; a value takes one line"]),
     ("kvnode", "{\n  \"name\": \"node-1\"\n}\n", ["1: neither [section] nor key = value"]),
-    ("kvrouter", ROUTER + "[log\nlevel = debug\n", ["3: no ] behind ["]),
+    ("kvrouter", ROUTER + "[log\nlevel = debug\n", ["3: the section header has no closing ]"]),
     ("kvnode", NODE + "cache =\n[listen]\nadmin =   # none\n",
      ['4: cache = "": there is no value', '6: listen.admin = "": there is no value']),
     ("kvnode", "name = node-1\ndata =\ncontrollers =\n",
@@ -421,38 +421,38 @@ REFUSED = [
      [f'{line}: controllers = "{text}": an address is host:port, without http:// and without /'
       for line, text in ((3, "http://m1:7300"), (4, "m2:7300/"))]),
     ("kvrouter", "controllers = fd00::1:7300\n[listen]\nresp = [::1]\nadmin = 7501\n",
-     [('1: controllers = "fd00::1:7300": an IPv6 address stands in brackets, and nothing else, as in'
+     [('1: controllers = "fd00::1:7300": brackets are required for IPv6 addresses and invalid for others, as in'
        " [::1]:7000"),
       '3: listen.resp = "[::1]": an address is host:port',
       '4: listen.admin = "7501": an address is host:port']),
     ("kvrouter", "controllers = m1:7300 and m2:7300\n",
-     [('1: controllers = "m1:7300 and,m2:7300": an address is host:port, without spaces; several stand apart'
-       " by commas")]),
+     [('1: controllers = "m1:7300 and,m2:7300": an address is host:port, without spaces; separate several'
+       " with commas")]),
     ("kvnode", NODE.replace("/srv/disk1", '"/srv/disk1'),
-     ["2: data: a quote that begins a value ends it too; nothing stands behind"]),
+     ["2: data: a quoted value must end with its closing quote"]),
     ("kvnode", NODE.replace("/srv/disk1", "~/disk1"),
-     ['2: data = "~/disk1": only a shell knows what ~ stands for']),
+     ['2: data = "~/disk1": ~ is not expanded here: write the full path']),
     ("kvcontrollerd", CONTROLLER.replace("/srv", "$HOME"),
-     ['2: data = "$HOME/controller": only a shell knows what $ stands for']),
+     ['2: data = "$HOME/controller": $ is not expanded here: write the full path']),
     ("kvcontrollerd", CONTROLLER.replace("/srv/controller", "/srv/disk1, /srv/disk2"),
-     ['2: data = "/srv/disk1, /srv/disk2": it is one directory, and no list']),
+     ['2: data = "/srv/disk1, /srv/disk2": expected one directory, not a list']),
     ("kvcontrollerd", CONTROLLER + "peers = c1=m1:7300 c2=m2:7300 c3=m3:7300\n",
      ["3: peers is a list of NAME=HOST:PORT apart by commas, not 'c1=m1:7300 c2=m2:7300 c3=m3:7300'"]),
     ("kvcontrollerd", CONTROLLER + "repair = true\n[replicas]\ndefault = three\n",
      ['3: repair = "true": not one of off, auto', '5: replicas.default = "three": not one of 1, 3, 5']),
     ("kvnode", NODE.replace("node-1", "node 1 (new)"),
      ["1: name = \"node 1 (new)\": a name has letters, digits, '-', '_' and '.'"]),
-    ("kvnode", NODE + "zone = Z\udcfcrich\n", ["4: not UTF-8 text; save the file so"]),
+    ("kvnode", NODE + "zone = Z\udcfcrich\n", ["4: not UTF-8 text; save the file as UTF-8"]),
 ]
 
 #: What the first release ran with: the whole file, a value that it goes on with, and the warning.
 GOES_ON = [
     ("kvnode", NODE.replace("m1:7300", "m1:7300 ; m2:7300"), "controllers = m1:7300",
-     "3: controllers: what stands behind the ; is taken for a remark; elements of a list stand apart by commas"),
+     "3: controllers: the text after the ; is treated as a comment; separate list elements with commas"),
     ("kvnode", NODE + "zone = 's-Hertogenbosch\n", "zone = 's-Hertogenbosch",
-     "4: zone: a quote that begins a value ends it too; nothing stands behind"),
+     "4: zone: a quoted value must end with its closing quote"),
     ("kvrouter", ROUTER + "[log] level = debug\n", "log.level = info",
-     '3: "level = debug" behind the section has no effect: it wants a line of its own'),
+     '3: "level = debug" after the section header has no effect: put it on a line of its own'),
 ]
 
 
@@ -500,9 +500,9 @@ def test_what_the_first_release_ran_with(program, text, value, warning, tmp_path
 
 
 @pytest.mark.parametrize("path, warning", [
-    ("disk1 /disk2", 'data stays "disk1 /disk2", by which it is known; as a new one it would be "disk1,/disk2"'),
-    ("[disk1]", 'data stays "[disk1]", by which it is known; as a new one it would be "disk1"'),
-    ("~/disk1", 'data = "~/disk1": only a shell knows what ~ stands for')], ids=lambda value: value[:10])
+    ("disk1 /disk2", 'data stays "disk1 /disk2", the value already in use; a new installation would read it as "disk1,/disk2"'),
+    ("[disk1]", 'data stays "[disk1]", the value already in use; a new installation would read it as "disk1"'),
+    ("~/disk1", 'data = "~/disk1": ~ is not expanded here: write the full path')], ids=lambda value: value[:10])
 def test_directories_of_the_first_release_stay(path, warning, tmp_path):
     (tmp_path / path).mkdir(parents=True)
     values, said = check("kvnode", NODE.replace("/srv/disk1", path).encode(), tmp_path)

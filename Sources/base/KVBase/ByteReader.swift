@@ -26,7 +26,7 @@ public struct ByteReader {
         switch try readUInt8() {
         case 0: return false
         case 1: return true
-        case let other: throw DatabaseError(.malformed, "boolean byte \(other)")
+        case let other: throw DatabaseError(.malformed, "invalid boolean byte \(other)")
         }
     }
 
@@ -87,7 +87,9 @@ public struct ByteReader {
 
     /// Throws unless everything was read: trailing bytes mean another version or damage.
     public func expectEnd() throws(DatabaseError) {
-        guard isAtEnd else { throw DatabaseError(.malformed, "\(remaining) bytes too many") }
+        guard isAtEnd else {
+            throw DatabaseError(.malformed, "\(remaining) unexpected trailing bytes")
+        }
     }
 
     @inlinable
@@ -102,12 +104,12 @@ public struct ByteReader {
 
     @usableFromInline
     func lack(of count: Int) -> DatabaseError {
-        DatabaseError(.malformed, "\(count) bytes expected, \(remaining) there")
+        DatabaseError(.malformed, "truncated data: \(count) bytes expected, \(remaining) available")
     }
 
     @usableFromInline
     func lack(ofElements count: Int) -> DatabaseError {
-        DatabaseError(.malformed, "list of \(count) in \(remaining) bytes")
+        DatabaseError(.malformed, "a list of \(count) elements does not fit in \(remaining) bytes")
     }
 }
 
@@ -133,7 +135,7 @@ extension ByteReader {
     where E.RawValue == UInt8 {
         let raw = try readUInt8()
         guard let value = E(rawValue: raw) else {
-            throw DatabaseError(.malformed, "\(raw) is no \(E.self)")
+            throw DatabaseError(.malformed, "\(raw) is not a valid \(E.self)")
         }
         return value
     }
@@ -144,7 +146,7 @@ extension ByteReader {
         let raw = try readUInt8()
         if raw == 0 { return nil }
         guard let code = ErrorCode(rawValue: raw) else {
-            throw DatabaseError(.malformed, "error code \(raw)")
+            throw DatabaseError(.malformed, "unknown error code \(raw)")
         }
         return DatabaseError(code, try readString())
     }

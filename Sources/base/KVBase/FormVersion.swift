@@ -8,9 +8,9 @@ public enum FormVersion {
     public static func newer(_ place: String, _ found: Int, known: Int) -> DatabaseError {
         DatabaseError(
             .newer,
-            "\(place) was written by a later version, in version \(found) of its form; this is "
-                + "\(Product.version) and knows versions up to \(known). Install the later one. "
-                + "Nothing was changed.")
+            "\(place) was written by a later version, in format \(found); this is"
+                + " \(Product.version), which supports formats up to \(known). Install the later"
+                + " version. Nothing was changed.")
     }
 
     /// The same where a file begins with `magic`: six letters and two digits, its version. Nil unless that is a

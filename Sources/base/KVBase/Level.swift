@@ -80,8 +80,8 @@ public struct LevelMark: Hashable, Sendable {
         if let level = Level(rawValue: level) { return level }
         throw DatabaseError(
             .newer,
-            "\(place) was written at level \(level) by \(version); this is \(Product.version) and "
-                + "knows levels up to \(Level.highest.rawValue). Install \(version) or later. "
-                + "Nothing was changed.")
+            "\(place) was written at format version \(level) by \(version); this is"
+                + " \(Product.version), which supports format versions up to"
+                + " \(Level.highest.rawValue). Install \(version) or later. Nothing was changed.")
     }
 }

@@ -29,10 +29,10 @@ public struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
             host = host.dropFirst().dropLast()
             guard host.contains(":") else { throw refuse("brackets are for IPv6 addresses") }
         } else if host.contains(":") {
-            throw refuse("an IPv6 address stands in brackets")
+            throw refuse("an IPv6 address must be in brackets")
         }
         guard !host.utf8.contains(where: { $0 <= 0x20 || $0 >= 0x7F }) else {
-            throw refuse("the host holds a character that no host name has")
+            throw refuse("the host name contains an invalid character")
         }
         return SocketAddress(host: host.isEmpty || host == "*" ? "::" : String(host), port: port)
     }

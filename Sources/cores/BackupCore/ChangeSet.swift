@@ -66,7 +66,7 @@ public struct ChangePart: Hashable, Sendable {
     public init(name: String, of changes: some BidirectionalCollection<RecordChange>, bytes: UInt64)
     {
         guard let lowest = changes.first, let highest = changes.last else {
-            preconditionFailure("a part without a change")
+            preconditionFailure("a change set has an empty part")
         }
         self.init(
             name: name, table: lowest.table,

@@ -51,17 +51,19 @@ public struct CoverageGap: Error, Hashable, Sendable {
         case .noPage: "the backup does not go back that far"
         case .dropped(let moment): "the table was dropped at \(moment.utc)"
         case .ends(let group, let index):
-            "of group \(group) nothing is stored behind entry \(index) yet"
+            "changes of group \(group) after log entry \(index) are not backed up yet"
         case .handover(let group):
-            "part of the table went to group \(group), of which nothing is stored from then on yet"
+            "part of the table moved to group \(group), whose changes since then are not backed up yet"
         case .hole(let group, let from, let to):
-            "changes of group \(group) between the entries \(from) and \(to) were never stored"
+            "changes of group \(group) between log entries \(from) and \(to) were never backed up"
         case .revived(let group):
-            "group \(group) went on with other records after a revival, and they were not copied by then"
+            "group \(group) diverged after an unsafe quorum recovery, and had not been backed"
+                + " up again by that time"
         case .span(let group, let moment):
-            "of group \(group) only the state at \(moment.utc) is known, behind a time when all its replicas were "
-                + "down"
-        case .expired: "changes of that time were deleted, as the backup is to be kept no longer"
+            "all replicas of group \(group) were down at that time; its next recovery point is"
+                + " \(moment.utc)"
+        case .expired:
+            "changes from that time were deleted: they are past the backup's retention period"
         case .unusable(let names):
             "objects are missing or damaged: \(names.prefix(8).joined(separator: ", "))"
                 + (names.count > 8 ? " and \(names.count - 8) more" : "")

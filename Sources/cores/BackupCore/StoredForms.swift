@@ -102,10 +102,12 @@ extension GroupRun {
             try RangeEvent(from: &reader)
         }
         guard before.index < through else {
-            throw DatabaseError(.malformed, "a run of group \(group) without an entry")
+            throw DatabaseError(
+                .malformed, "a backed-up log range of group \(group) has no entries")
         }
         guard terms.allSatisfy({ $0.index != .none }) else {
-            throw DatabaseError(.malformed, "a term of group \(group) begins at no entry")
+            throw DatabaseError(
+                .malformed, "a backed-up term of group \(group) has an invalid first entry")
         }
     }
 }

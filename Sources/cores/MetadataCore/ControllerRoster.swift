@@ -59,7 +59,7 @@ public struct ControllerRoster: Hashable, Sendable {
         }
         if let other = members.first(where: { $0.address == address }) {
             throw DatabaseError(
-                .refused, "the address \(address) is that of controller \(other.name)")
+                .refused, "the address \(address) is already used by controller \(other.name)")
         }
         guard members.count(where: { !$0.isLeaving }) < Self.membersMax else {
             throw DatabaseError(

@@ -91,7 +91,7 @@ extension MetadataCommand {
             case 6: return .moved(try reader.read(), address: try reader.readString())
             case 7: return .dismiss(try reader.read())
             case 8: return .forget(try reader.read())
-            case let kind: throw DatabaseError(.malformed, "metadata command of kind \(kind)")
+            case let kind: throw DatabaseError(.malformed, "unknown metadata command type \(kind)")
             }
         }
     }

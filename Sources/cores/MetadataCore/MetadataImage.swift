@@ -111,7 +111,7 @@ public struct MetadataImage: Sendable {
     }
 
     private static let moved = DatabaseError(
-        .unavailable, "the metadata was moved to etcd: nothing changes it here any more")
+        .unavailable, "the metadata was moved to etcd: the embedded store is read-only")
 
     private mutating func change(
         _ replica: ReplicaID, _ body: (inout ControllerMember) -> Void

@@ -92,8 +92,10 @@ public struct MetadataMove: Hashable, Sendable {
             guard version == Self.version else {
                 throw version > Self.version
                     ? FormVersion.newer(
-                        "the last move of the metadata", Int(version), known: Int(Self.version))
-                    : DatabaseError(.malformed, "a move of the metadata of version \(version)")
+                        "the record of the last metadata migration", Int(version),
+                        known: Int(Self.version))
+                    : DatabaseError(
+                        .malformed, "unsupported version \(version) of a metadata migration record")
             }
             let to: MetadataForm = try reader.readEnum()
             return MetadataMove(
@@ -140,7 +142,7 @@ extension MetadataImage {
             founder: first.name, address: first.address, state: state, replica: first.replica)
         for member in members.dropFirst() {
             guard try image.admit(name: member.name, address: member.address) == member.replica
-            else { throw DatabaseError(.invalidRequest, "replica ids follow each other") }
+            else { throw DatabaseError(.invalidRequest, "replica ids must be consecutive") }
         }
         self = image.with(
             voters: members.map { Member(replica: $0.replica, node: NodeID($0.replica.rawValue)) })
@@ -168,8 +170,9 @@ public enum MetadataPlace: Hashable, Sendable {
             guard !contradicts(move.prefix, configured: configured, prefix: prefix) else {
                 throw DatabaseError(
                     .invalidRequest,
-                    "the metadata was moved to etcd.prefix = \(move.prefix), and the settings say "
-                        + "\(prefix): set etcd.prefix = \(move.prefix)")
+                    "the metadata was moved to etcd.prefix = \(move.prefix), but this"
+                        + " controller is configured with \(prefix): set etcd.prefix = \(move.prefix)"
+                )
             }
             return .etcd(move)
         case .embedded:
@@ -179,9 +182,9 @@ public enum MetadataPlace: Hashable, Sendable {
             guard move.members.contains(where: { $0.name == name }) else {
                 throw DatabaseError(
                     .invalidRequest,
-                    "the metadata was moved out of etcd to the controllers \(members), of which \(name) "
-                        + "is none: set metadata = embedded and peers to them and this one, move the "
-                        + "data directory aside, start \(name), and: "
+                    "the metadata was moved out of etcd to the controllers \(members), which do"
+                        + " not include \(name): set metadata = embedded and peers to them and this"
+                        + " one, move the data directory aside, start \(name), and: "
                         + Shell.kvctl("controller add", name, "HOST:PORT")
                 )
             }
@@ -209,7 +212,7 @@ public enum MetadataPlace: Hashable, Sendable {
         toMoveTo endpoints: [String], _ target: String, configured: MetadataForm,
         endpoints own: [String], prefix: String
     ) -> String? {
-        let advice = "move there, or change the settings first"
+        let advice = "migrate to that destination, or change the settings first"
         if contradicts(target, configured: configured, prefix: prefix) {
             return "its settings say etcd.prefix = \(prefix); \(advice)"
         }

@@ -39,7 +39,7 @@ extension MetadataMutation {
             self = .leaseGranted(
                 try reader.read(), ttl: Nanoseconds(try reader.readUInt64()))
         case 3: self = .leaseEnded(try reader.read())
-        case let kind: throw DatabaseError(.malformed, "metadata mutation of kind \(kind)")
+        case let kind: throw DatabaseError(.malformed, "unknown metadata mutation type \(kind)")
         }
     }
 }
@@ -65,7 +65,7 @@ extension MetadataChange {
                 key: try reader.readBytes(), value: try reader.readBytes(),
                 lease: try reader.read())
         case 2: self = .delete(key: try reader.readBytes())
-        case let kind: throw DatabaseError(.malformed, "metadata change of kind \(kind)")
+        case let kind: throw DatabaseError(.malformed, "unknown metadata change type \(kind)")
         }
     }
 }

@@ -183,7 +183,9 @@ public struct MetadataReplica: Sendable {
             effects.answers.append(
                 (
                     request.token,
-                    .failure(.failed(DatabaseError(.overloaded, "too many requests wait")))
+                    .failure(
+                        .failed(DatabaseError(.overloaded, "too many metadata requests are queued"))
+                    )
                 ))
             return
         }
@@ -211,7 +213,7 @@ public struct MetadataReplica: Sendable {
     }
 
     private static let outcomeUnknown = DatabaseError(
-        .unknownOutcome, "the leader of the metadata group changed before the answer")
+        .unknownOutcome, "the leader of the metadata group changed before the request completed")
 
     // MARK: The core
 

@@ -23,7 +23,8 @@ public enum LoggedStep {
         } else {
             let operation = try Operation(form)
             guard operation.code.isWrite else {
-                throw DatabaseError(.malformed, "a \(operation.code) in a log")
+                throw DatabaseError(
+                    .malformed, "operation \(operation.code) is not valid in a log entry")
             }
             self = .write(operation)
         }
@@ -42,7 +43,7 @@ public struct CommandBatch {
         base = try reader.readSequencer()
         count = try reader.readUInt32()
         guard count == 0 || count - 1 <= UInt32.max - base.counter else {
-            throw DatabaseError(.malformed, "\(count) sequencers from \(base) on")
+            throw DatabaseError(.malformed, "invalid sequencer range: \(count) starting at \(base)")
         }
     }
 

@@ -93,7 +93,7 @@ extension GroupState {
             effect.floor = floor
             return effect
         case .fenced(let other, _, _):
-            throw DatabaseError(.fenced, "shard \(id) moves to group \(other)")
+            throw DatabaseError(.fenced, "shard \(id) is moving to group \(other)")
         case .importing(let source, _, _):
             // Half of its records are in the source: it can go nowhere but back.
             guard source == .group(target) else {
@@ -128,7 +128,9 @@ extension GroupState {
             shards.set(held, for: shard.id)
         } else {
             guard source != .none else {
-                throw DatabaseError(.refused, "shard \(shard.id) is not here to be taken back")
+                throw DatabaseError(
+                    .refused,
+                    "cannot roll back the move of shard \(shard.id): it is not in this group")
             }
             effect.cleared = [
                 try take(OwnedShard(shard: shard, partitioning: partitioning, phase: phase))
@@ -187,7 +189,9 @@ extension GroupState {
             taken.allSatisfy({ id in
                 id != .none && (shards[id] == nil || earlier.contains { $0.shard.id == id })
             })
-        else { throw DatabaseError(.refused, "shard \(id) does not fit the shards of this group") }
+        else {
+            throw DatabaseError(.refused, "shard \(id) conflicts with the shards of this group")
+        }
         if taken.count > earlier.count { try checkRoom(adding: new.boundsByteCount) }
         for held in earlier { shards.remove(held.shard.id) }
         for held in rests + [new] { shards.set(held, for: held.shard.id) }
@@ -204,7 +208,7 @@ extension GroupState {
     private func checkBar(of shard: Shard) throws(DatabaseError) {
         guard let gone = released[shard.id], shard.epoch <= gone.epoch else { return }
         throw DatabaseError(
-            .fenced, "shard \(shard.id) was given up here through epoch \(gone.epoch)")
+            .fenced, "shard \(shard.id) was released by this group through epoch \(gone.epoch)")
     }
 
     /// Adds a shard that is to start without a record.
@@ -212,7 +216,7 @@ extension GroupState {
         for other in shards.elements
         where other.shard.table == new.shard.table && other.shard.range.overlaps(new.shard.range) {
             throw DatabaseError(
-                .refused, "shard \(other.shard.id) holds keys of shard \(new.shard.id) here")
+                .refused, "shard \(other.shard.id) overlaps shard \(new.shard.id) in this group")
         }
         try checkRoom(adding: new.boundsByteCount)
         shards.set(new, for: new.shard.id)
@@ -228,7 +232,7 @@ extension GroupState {
         else { throw outdated(held, epoch) }
         // A chunk that does not begin where the copy stands would leave a gap, or step back.
         guard cursor == from else {
-            throw DatabaseError(.fenced, "the copy of shard \(id) stands elsewhere")
+            throw DatabaseError(.fenced, "the copy of shard \(id) is at a different position")
         }
         if let to {
             guard compareBytes(from, to) < 0, held.shard.range.contains(to) else {
@@ -272,7 +276,7 @@ extension GroupState {
         case .importing:
             throw DatabaseError(.refused, "shard \(id) is not copied whole")
         case .fenced(let target, _, _):
-            throw DatabaseError(.refused, "shard \(id) moves to group \(target)")
+            throw DatabaseError(.refused, "shard \(id) is moving to group \(target)")
         }
         return effect
     }
@@ -293,12 +297,13 @@ extension GroupState {
         let right = try held(neighbour)
         guard right.shard.epoch == other else { throw outdated(right, other) }
         for held in [left, right] where held.phase != .owned {
-            throw DatabaseError(.refused, "shard \(held.shard.id) is on the move")
+            throw DatabaseError(.refused, "shard \(held.shard.id) is being moved")
         }
         guard left.shard.table == right.shard.table, left.partitioning == right.partitioning,
             left.shard.range.end == right.shard.range.start
         else {
-            throw DatabaseError(.refused, "shard \(neighbour) does not follow shard \(id)")
+            throw DatabaseError(
+                .refused, "shard \(neighbour) is not the right-hand neighbour of shard \(id)")
         }
         left.shard.range.end = right.shard.range.end
         left.shard.epoch = merged

@@ -16,15 +16,15 @@ extension GroupState {
         guard hash.deadline == .never else {
             throw DatabaseError(
                 .refused,
-                "the hash expires as a whole, which no table does: PERSIST it to make it a table")
+                "the hash has a TTL, which a table cannot have: PERSIST it to make it a table")
         }
         guard let heir = shards[id], heir.phase == .owned, heir.shard.table == table,
             heir.shard.range == .all
         else {
             throw DatabaseError(
                 .refused,
-                "the hash is not in the group of shard \(id) any more, or that has not all keys of "
-                    + "table \(table): repeat")
+                "the hash has left the group of shard \(id), or that shard does not cover all"
+                    + " of table \(table): try again")
         }
         return heir
     }

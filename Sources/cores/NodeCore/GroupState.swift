@@ -84,7 +84,7 @@ public struct GroupState: Sendable {
     private mutating func create(_ owned: OwnedShard) throws(DatabaseError) {
         let id = owned.shard.id
         guard owned.phase == .owned else {
-            throw DatabaseError(.malformed, "shard \(id) is created in \(owned.phase)")
+            throw DatabaseError(.malformed, "shard \(id) cannot be created in phase \(owned.phase)")
         }
         if let present = shards[id] {
             guard present.shard.epoch == owned.shard.epoch else {
@@ -95,7 +95,7 @@ public struct GroupState: Sendable {
         }
         if let gone = released[id], owned.shard.epoch <= gone.epoch {
             throw DatabaseError(
-                .fenced, "shard \(id) was given up here through epoch \(gone.epoch)")
+                .fenced, "shard \(id) was released by this group through epoch \(gone.epoch)")
         }
         try checkRoom(adding: owned.shard.range.byteCount)
         shards.set(owned, for: id)
@@ -119,7 +119,7 @@ public struct GroupState: Sendable {
     func checkRoom(adding own: Int) throws(DatabaseError) {
         guard shards.count < Limits.groupShardsMax else {
             throw DatabaseError(
-                .tooLarge, "the group holds \(shards.count) shards, the most it may")
+                .tooLarge, "the group already holds the maximum of \(shards.count) shards")
         }
         // Groups full of shards with short keys stay far below the bound.
         guard own > Self.shortKeysBytes else { return }
@@ -137,7 +137,7 @@ public struct GroupState: Sendable {
         guard held + own > Limits.groupStateBytesMax else { return nil }
         return DatabaseError(
             .tooLarge,
-            "the shards of the group have bounds of \(held) bytes; another \(own) do not fit"
+            "the group's shard boundary keys already take \(held) bytes; another \(own) do not fit"
         )
     }
 

@@ -32,8 +32,8 @@ public enum LogCommand: Hashable, Sendable {
         guard count <= most else {
             throw DatabaseError(
                 .refused,
-                "a command of \(count) bytes, at most \(most) are taken at level "
-                    + "\(level.rawValue) of the cluster")
+                "the command has \(count) bytes; the limit is \(most) at cluster format version"
+                    + " \(level.rawValue)")
         }
     }
 
@@ -41,8 +41,8 @@ public enum LogCommand: Hashable, Sendable {
         guard needed <= level else {
             throw DatabaseError(
                 .refused,
-                "this needs level \(needed.rawValue) of the cluster, in force is "
-                    + "\(level.rawValue): see kvctl upgrade status")
+                "this feature requires format version \(needed.rawValue), but the cluster is at"
+                    + " \(level.rawValue): see kvctl upgrade status")
         }
     }
 
@@ -144,8 +144,8 @@ public struct ImportedRecord {
         else {
             throw DatabaseError(
                 .malformed,
-                "an imported record with a key of \(form.key.count) and a value of "
-                    + "\(form.value.count) bytes, flags \(form.flags.rawValue)")
+                "invalid imported record: key of \(form.key.count) bytes, value of"
+                    + " \(form.value.count) bytes, flags \(form.flags.rawValue)")
         }
         shard = form.shard
         epoch = form.epoch

@@ -61,7 +61,7 @@ extension Transaction.Watched {
         return DatabaseError(
             .conditionFailed,
             found == .zero
-                ? "a watched record is gone" : "a watched record has sequencer \(found)")
+                ? "a watched record was deleted" : "a watched record has sequencer \(found)")
     }
 }
 

@@ -118,7 +118,7 @@ public struct OwnedShard: Hashable, Sendable {
             phase = .importing(
                 from: .archive(try ArchivedRecords(from: &reader)),
                 floor: try reader.readSequencer(), cursor: try reader.readOptionalBytes())
-        case let kind: throw DatabaseError(.malformed, "shard phase \(kind)")
+        case let kind: throw DatabaseError(.malformed, "unknown shard phase \(kind)")
         }
     }
 }
@@ -182,7 +182,8 @@ extension OwnedShard {
     /// Why nothing happens that was logged with `sequencer`, or nil.
     func objection(to sequencer: Sequencer) -> DatabaseError? {
         guard case .importing(_, let floor, _) = phase, sequencer <= floor else { return nil }
-        return DatabaseError(.unavailable, "logged before shard \(shard.id) was activated")
+        return DatabaseError(
+            .unavailable, "the write was logged before shard \(shard.id) was activated")
     }
 
     /// Why an operation cannot rest on what this group has of the key, or nil.
@@ -234,7 +235,7 @@ extension OwnedShard {
     ) throws(DatabaseError) -> WriteDecision {
         var decision = WriteDecision(record.sequencer)
         guard isImporting else {
-            decision.error = DatabaseError(.fenced, "shard \(shard.id) imports no records")
+            decision.error = DatabaseError(.fenced, "shard \(shard.id) is not importing records")
             return decision
         }
         if let version = try present(), version.sequencer >= record.sequencer { return decision }

@@ -63,7 +63,7 @@ extension RecordChange {
             if let bytes {
                 record = try bytes.withRawBytes { (bytes) throws(DatabaseError) -> QuorumRecord in
                     guard let stored = StoredRecord(bytes) else {
-                        throw DatabaseError(.malformed, "the backup has a record that is none")
+                        throw DatabaseError(.malformed, "the backup contains an invalid record")
                     }
                     return try QuorumRecord(stored, conflicts)
                 }

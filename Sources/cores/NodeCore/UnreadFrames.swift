@@ -26,7 +26,7 @@ public struct UnreadFrames {
         throws(DatabaseError)
     {
         guard byteCount + rest.count <= Self.bytesMax, frames.count - head < Self.framesMax else {
-            throw DatabaseError(.overloaded, "too many requests wait to be read")
+            throw DatabaseError(.overloaded, "the node's request queue is full")
         }
         byteCount += rest.count
         frames.append((Bytes(rest)[...], label))

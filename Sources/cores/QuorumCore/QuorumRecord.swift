@@ -112,7 +112,9 @@ extension QuorumRecord {
             values.allSatisfy({ covers($0.sequencer) }),
             zip(values, values.dropFirst()).allSatisfy({ $0.sequencer < $1.sequencer }),
             conflicts == .keep || values.isEmpty || values.map(\.sequencer) == marks
-        else { throw DatabaseError(.malformed, "a record whose marks do not fit its values") }
+        else {
+            throw DatabaseError(.malformed, "a record's version metadata does not match its values")
+        }
     }
 }
 

@@ -52,20 +52,21 @@ public struct QuorumTerms: Hashable, Sendable {
     public func check() throws(DatabaseError) {
         guard copies >= 1, 1...copies ~= writes, 1...copies ~= reads else {
             throw DatabaseError(
-                .invalidRequest, "WRITE and READ are numbers from 1 to REPLICAS (\(copies))")
+                .invalidRequest, "WRITE and READ must be from 1 to REPLICAS (\(copies))")
         }
         guard !isWeak else { return }
         guard reads + writes > copies else {
             throw DatabaseError(
                 .invalidRequest,
-                "WRITE \(writes) and READ \(reads) of \(copies) replicas may miss each other: together"
-                    + " they must be more than \(copies), or the table must be made as weak")
+                "WRITE \(writes) and READ \(reads) of \(copies) replicas may not overlap: their"
+                    + " sum must be more than \(copies), or the table must be created as WEAK")
         }
         guard 2 * reads > copies else {
             throw DatabaseError(
                 .invalidRequest,
-                "READ \(reads) of \(copies) replicas cannot tell a write under way from a finished"
-                    + " one: it must be more than half, or the table must be made as weak")
+                "READ \(reads) of \(copies) replicas cannot tell a partial write from a"
+                    + " completed one: it must be more than half, or the table must be created as"
+                    + " WEAK")
         }
     }
 }
@@ -214,7 +215,10 @@ extension QuorumPlacement {
             sets.allSatisfy({ 0...1 ~= $0.count - sets[0].count && Set($0).count == $0.count }),
             sets.count == 1 || sets[1].count(where: { !sets[0].contains($0) }) == 1,
             substitutes.allSatisfy({ replica in !sets.contains { $0.contains(replica) } })
-        else { throw DatabaseError(.malformed, "owners \(sets) are no step of a replacement") }
+        else {
+            throw DatabaseError(
+                .malformed, "replica sets \(sets) are not a valid step of a replacement")
+        }
         self.init(epoch: epoch, owners: sets[0], substitutes: substitutes)
         self.sets = sets
         readers = isFilling ? sets[0] : sets[sets.count - 1]

@@ -78,7 +78,7 @@ extension Membership {
                 Member(replica: try reader.read(), node: try reader.read())
             }
             guard list.count <= Self.membersMax else {
-                throw DatabaseError(.malformed, "\(list.count) members of a group")
+                throw DatabaseError(.malformed, "invalid group size: \(list.count) members")
             }
             return list
         }

@@ -22,7 +22,8 @@ extension Replica {
     private func membership(after change: MembershipChange) throws(DatabaseError) -> Membership? {
         guard let leadership else { throw DatabaseError(.notLeader, "leader is \(leader)") }
         if leadership.transfer != nil {
-            throw DatabaseError(.refused, "a leadership transfer is under way; repeat after it")
+            throw DatabaseError(
+                .refused, "a leadership transfer is in progress; retry when it has finished")
         }
         // Until an entry of the own term is committed an older leader's change may still win
         // (Ongaro 2014, section 4.1, as corrected in 2015).
@@ -38,10 +39,13 @@ extension Replica {
             if next.learners.contains(member) { return nil }
             if next.contains(member.replica) {
                 throw DatabaseError(
-                    .refused, "replica \(member.replica) is a member in another place or role")
+                    .refused,
+                    "replica \(member.replica) is already a member on another node or disk, or in another role"
+                )
             }
             if next.all.contains(where: { $0.node == member.node }) {
-                throw DatabaseError(.refused, "node \(member.node) holds a replica of the group")
+                throw DatabaseError(
+                    .refused, "node \(member.node) already holds a replica of the group")
             }
             next = Membership(voters: next.voters, learners: next.learners + [member])
         case .removeLearner(let replica):

@@ -592,14 +592,14 @@ public struct QuorumRouter {
 
     private static func lackOfOwners(of table: TableID, _ map: ClusterMap) -> DatabaseError {
         map.tables[table]?.state == .active
-            ? DatabaseError(.unavailable, "the cluster map does not say who holds the key")
+            ? DatabaseError(.unavailable, "the cluster map has no replicas for the key")
             : tableIsGone
     }
 
     private static let hasNoNumber = DatabaseError(
         .unavailable,
-        "no controller has given this router its number, without which it writes to no table that has "
-            + "no leader; nothing was written")
+        "this router cannot write to quorum tables until a controller assigns it a writer id;"
+            + " nothing was written")
 }
 
 extension QuorumOperation.Goal {

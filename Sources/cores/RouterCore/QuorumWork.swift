@@ -132,7 +132,7 @@ enum QuorumWork {
         of outcome: QuorumOperation.Outcome, _ operation: QuorumOperation
     ) -> QuorumEffects.Result {
         let cause =
-            operation.lackOfRoom.map { "too few replicas have taken it: \($0.message)" }
+            operation.lackOfRoom.map { "too few replicas acknowledged the write: \($0.message)" }
             ?? isUnavailable.message
         return switch outcome {
         case .read(let holding):
@@ -146,12 +146,12 @@ enum QuorumWork {
             .failed(
                 DatabaseError(
                     .unknownOutcome,
-                    cause + "; the write may take effect yet"))
+                    cause + "; the write may still take effect"))
         case .refused(let error): .failed(error)
-        case .mended: preconditionFailure("no client mends")
+        case .mended: preconditionFailure("clients cannot send repair requests")
         }
     }
 
     static let isUnavailable = DatabaseError(
-        .unavailable, "too few replicas have answered in time")
+        .unavailable, "too few replicas responded in time")
 }

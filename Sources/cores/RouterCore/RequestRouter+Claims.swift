@@ -99,7 +99,7 @@ extension RequestRouter {
             }
             return writer.take()
         }
-        guard let renewed else { preconditionFailure("an update that cannot be read") }
+        guard let renewed else { preconditionFailure("cannot decode the update") }
         pendingBytes += renewed.count - Int(operations[Int(index)].count)
         operations[Int(index)].count = UInt32(renewed.count)
         leaveBatch(operations[Int(index)].batch)

@@ -114,7 +114,9 @@ extension RequestRouter {
                 if sent == nil { sent = sentTwins(of: client) }
                 if operations[Int(index)].wantsNewPlan || isOvertakenLookMany(index) {
                     fail(
-                        index, DatabaseError(.staleEpoch, "the shards changed"), into: &effects)
+                        index,
+                        DatabaseError(.staleEpoch, "the table's shards changed during the request"),
+                        into: &effects)
                 } else if !operations[Int(index)].isApart,
                     sent!.contains(operations[Int(index)].twinHash)
                 {

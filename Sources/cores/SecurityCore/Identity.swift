@@ -69,7 +69,7 @@ extension Identity {
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         let text = try reader.readString()
         guard let identity = Identity(uri: text) else {
-            throw DatabaseError(.malformed, "'\(text)' is no identity")
+            throw DatabaseError(.malformed, "'\(text)' is not a valid identity")
         }
         self = identity
     }

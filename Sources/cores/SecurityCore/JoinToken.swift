@@ -45,7 +45,7 @@ public struct JoinToken: Hashable, Sendable {
         let compact = String(String.UnicodeScalarView(allowed))
         guard compact.hasPrefix(Self.prefix) else {
             throw DatabaseError(
-                .invalidRequest, "this is no join token: it begins with \(Self.prefix)")
+                .invalidRequest, "invalid join token: it must begin with \(Self.prefix)")
         }
         let digits = Self.replacing(
             "-_", by: "+/", in: Bytes(compact.utf8.dropFirst(Self.prefix.utf8.count)))
@@ -54,7 +54,8 @@ public struct JoinToken: Hashable, Sendable {
                 == bytes.suffix(4).reversed().reduce(0, { $0 << 8 | UInt32($1) })
         else {
             throw DatabaseError(
-                .invalidRequest, "the join token is not whole: copy it again, from end to end")
+                .invalidRequest,
+                "the join token is truncated or corrupt: copy the whole token again")
         }
         self = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
             let token = JoinToken(

@@ -64,7 +64,7 @@ public struct ShardHolding: Hashable, Sendable {
         case 0: standing = .owned
         case 1: standing = .fenced(to: try reader.read(), isWhole: try reader.readBool())
         case 2: standing = .importing(from: try reader.read())
-        case let kind: throw DatabaseError(.malformed, "standing \(kind) of a shard")
+        case let kind: throw DatabaseError(.malformed, "unknown shard state \(kind)")
         }
     }
 }

@@ -180,11 +180,12 @@ public struct Operation {
 
     public init(_ form: OperationForm) throws(DatabaseError) {
         guard let code = OperationCode(rawValue: form.code) else {
-            throw DatabaseError(.malformed, "operation code \(form.code)")
+            throw DatabaseError(.malformed, "unknown operation code \(form.code)")
         }
         guard form.key.count <= Limits.keyBytesMax, form.value.count <= code.valueBytesMax else {
             throw DatabaseError(
-                .tooLarge, "key of \(form.key.count), value of \(form.value.count) bytes")
+                .tooLarge,
+                "invalid size: key of \(form.key.count) bytes, value of \(form.value.count) bytes")
         }
         group = form.group
         shard = form.shard

@@ -70,7 +70,7 @@ public struct QuotaAmounts: Hashable, Sendable {
         requests = try reader.readUInt64()
         bytes = try reader.readUInt64()
         guard range.contains(requests), range.contains(bytes) else {
-            throw DatabaseError(.malformed, "a quota figure is outside \(range)")
+            throw DatabaseError(.malformed, "a quota limit is outside \(range)")
         }
     }
 }

@@ -143,7 +143,7 @@ public enum ShardCommand: Hashable, Sendable {
         case 11:
             self = .adopt(
                 try Shard(from: &reader), try Partitioning(from: &reader), next: try reader.read())
-        case let kind: throw DatabaseError(.malformed, "shard command of kind \(kind)")
+        case let kind: throw DatabaseError(.malformed, "unknown shard command type \(kind)")
         }
     }
 
@@ -167,14 +167,14 @@ extension KeyRange {
         if bytes + Self.commandBytes > Limits.shardCommandBytesMax(at: level) {
             return DatabaseError(
                 .tooLarge,
-                "a shard whose bounds have \(bytes) bytes together needs level 2 of the cluster, in force "
-                    + "is \(level.rawValue)")
+                "shard boundary keys of \(bytes) bytes in total require format version 2, but"
+                    + " the cluster is at \(level.rawValue)")
         }
         guard bytes + Self.recordBytes > recordBytesMax else { return nil }
         return DatabaseError(
             .tooLarge,
-            "the bounds of a shard would have \(bytes) bytes together, at most "
-                + "\(recordBytesMax - Self.recordBytes) fit a record of the metadata where that is in etcd"
+            "the shard's boundary keys would total \(bytes) bytes; at most"
+                + " \(recordBytesMax - Self.recordBytes) fit a metadata record in etcd"
         )
     }
 

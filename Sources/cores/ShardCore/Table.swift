@@ -75,7 +75,7 @@ public enum Partitioning: Hashable, Sendable, CustomStringConvertible {
         } else if Self.virtualRangeBounds.contains(count) {
             self = .hash(virtualRanges: count)
         } else {
-            throw DatabaseError(.malformed, "\(count) virtual ranges")
+            throw DatabaseError(.malformed, "invalid number of virtual ranges: \(count)")
         }
     }
 }
@@ -155,7 +155,7 @@ public struct Table: Hashable, Sendable {
         replicas = try reader.readUInt8()
         let byte = try reader.readUInt8()
         guard let state = State(rawValue: byte & ~Self.optionsFlag) else {
-            throw DatabaseError(.malformed, "table state \(byte)")
+            throw DatabaseError(.malformed, "unknown table state \(byte)")
         }
         self.state = state
         acks = .majority

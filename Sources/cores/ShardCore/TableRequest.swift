@@ -116,7 +116,7 @@ public enum TableRequest: Hashable, Sendable {
         case 3: self = .confirmMap
         case 4: self = .grow(name: try reader.readString())
         case 7: self = .number
-        case let kind: throw DatabaseError(.malformed, "table request of kind \(kind)")
+        case let kind: throw DatabaseError(.malformed, "unknown table request type \(kind)")
         }
     }
 }

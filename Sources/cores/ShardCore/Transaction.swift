@@ -33,7 +33,8 @@ public struct Transaction {
                 shard: try reader.read(), epoch: try reader.read(), key: try reader.readSlice(),
                 sequencer: try reader.readSequencer())
             guard watched.key.count <= Limits.keyBytesMax else {
-                throw DatabaseError(.tooLarge, "a watched key of \(watched.key.count) bytes")
+                throw DatabaseError(
+                    .tooLarge, "a watched key is too long: \(watched.key.count) bytes")
             }
             return watched
         }
@@ -45,7 +46,8 @@ public struct Transaction {
             else {
                 throw DatabaseError(
                     .malformed,
-                    "a \(operation.code) with flags \(operation.flags.rawValue) in a transaction")
+                    "operation \(operation.code) with flags \(operation.flags.rawValue) is not"
+                        + " valid in a transaction")
             }
             return operation
         }
@@ -53,8 +55,8 @@ public struct Transaction {
         guard count <= Limits.atomicOperationsMax else {
             throw DatabaseError(
                 .tooLarge,
-                "\(count) requests or watched records at once, at most "
-                    + "\(Limits.atomicOperationsMax)")
+                "the transaction has \(count) requests or watched keys; at most"
+                    + " \(Limits.atomicOperationsMax) are allowed")
         }
         try reader.expectEnd()
     }
@@ -90,7 +92,7 @@ public struct TransactionAnswer {
         let code = try reader.readUInt8()
         error = ErrorCode(rawValue: code)
         guard error != nil || code == 0 else {
-            throw DatabaseError(.malformed, "error code \(code) in a transaction's answer")
+            throw DatabaseError(.malformed, "unknown error code \(code) in a transaction response")
         }
         found = try reader.readBool()
         sequencer = try reader.readSequencer()

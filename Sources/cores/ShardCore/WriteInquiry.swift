@@ -61,7 +61,7 @@ public struct WriteInquiry: Hashable, Sendable {
                 after: try reader.readUInt32(), wantsPrevious: try reader.readBool())
         }
         guard writes.count <= Self.writesMax else {
-            throw DatabaseError(.malformed, "an inquiry about \(writes.count) writes")
+            throw DatabaseError(.malformed, "invalid write status query: \(writes.count) writes")
         }
     }
 }

@@ -120,6 +120,6 @@ extension ByteReader {
             count |= Int(byte & 127) << shift
             if byte < 128 { return count }
         }
-        throw DatabaseError(.malformed, "a count of more than 4 bytes")
+        throw DatabaseError(.malformed, "a length field of an inline hash exceeds 4 bytes")
     }
 }

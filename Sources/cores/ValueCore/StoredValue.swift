@@ -37,7 +37,7 @@ public struct StoredValue {
     /// Reads what stands behind a flags byte.
     public init(flags: UInt8, _ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
         guard flags < 16, let kind = ValueKind(rawValue: (flags & Self.kindBits) >> 2)
-        else { throw DatabaseError(.malformed, "flags \(flags) of a value") }
+        else { throw DatabaseError(.malformed, "invalid value flags \(flags)") }
         var reader = ByteReader(bytes)
         let hasDeadline = flags & Self.deadlineFlag != 0
         self.kind = kind
@@ -88,7 +88,9 @@ extension ByteReader {
     /// Of a table that there is or was.
     mutating func readTable() throws(DatabaseError) -> TableID {
         let table: TableID = try read()
-        guard table != .none else { throw DatabaseError(.malformed, "a table without id") }
+        guard table != .none else {
+            throw DatabaseError(.malformed, "a table reference has no table id")
+        }
         return table
     }
 }

@@ -59,7 +59,7 @@ extension ValueUpdate {
         let codes = try reader.readUInt8()
         guard let code = ChangeCode(rawValue: codes & 15),
             let lifetimeCode = LifetimeCode(rawValue: codes >> 4)
-        else { throw DatabaseError(.malformed, "code \(codes) of an update") }
+        else { throw DatabaseError(.malformed, "unknown update code \(codes)") }
         options = try reader.readOptions(.known)
         lifetime =
             switch lifetimeCode {
@@ -75,7 +75,7 @@ extension ValueUpdate {
         case .add: change = .add(Int64(bitPattern: try reader.readUInt64()))
         case .addDecimal:
             guard let number = DecimalNumber(try reader.readSlice()), !number.isInfinite else {
-                throw DatabaseError(.malformed, "no number is to be added")
+                throw DatabaseError(.malformed, "the increment is not a number")
             }
             change = .addDecimal(number)
         case .append: change = .append(try reader.readSlice(atMost: Limits.valueBytesMax))
@@ -149,7 +149,7 @@ extension RecordUpdate {
         var reader = ByteReader(bytes)
         let codes = try reader.readUInt8()
         guard let code = ActionCode(rawValue: codes & ~ActionCode.goneFlag) else {
-            throw DatabaseError(.malformed, "code \(codes) of an update of a record")
+            throw DatabaseError(.malformed, "unknown record update code \(codes)")
         }
         gone = codes & ActionCode.goneFlag == 0 ? .none : try reader.readTable()
         switch code {
@@ -163,7 +163,7 @@ extension RecordUpdate {
                     try ValueUpdate(from: &reader))
             }
             guard updates.count <= Limits.commandFieldsMax else {
-                throw DatabaseError(.tooLarge, "updates of \(updates.count) fields")
+                throw DatabaseError(.tooLarge, "invalid number of field updates: \(updates.count)")
             }
             action = .fields(updates, options)
         case .claim: action = .claim(try reader.readTable(), into: try reader.read())
@@ -190,9 +190,10 @@ extension StoredValue {
             let hash = try SmallHash(self)
             let written = try hash.renewed(until: hash.deadline, at: Moment(milliseconds: 0))
             guard written == .put(NewValue(self)) else {
-                throw DatabaseError(.malformed, "a hash has another deadline than its fields")
+                throw DatabaseError(
+                    .malformed, "the expiry time of a hash does not match that of its fields")
             }
-        case .table: throw DatabaseError(.malformed, "a table is no value of another name")
+        case .table: throw DatabaseError(.malformed, "a table cannot be stored under another key")
         }
     }
 }
@@ -203,7 +204,7 @@ extension ByteReader {
     ) throws(DatabaseError) -> UpdateOptions {
         let options = UpdateOptions(rawValue: try readUInt8())
         guard known.contains(options) else {
-            throw DatabaseError(.malformed, "options \(options.rawValue) of an update")
+            throw DatabaseError(.malformed, "invalid update options \(options.rawValue)")
         }
         return options
     }
@@ -213,7 +214,8 @@ extension ByteReader {
     ) throws(DatabaseError) -> UnsafeRawBufferPointer {
         let bytes = try readSlice()
         guard bytes.count <= most else {
-            throw DatabaseError(.tooLarge, "\(bytes.count) bytes, at most \(most)")
+            throw DatabaseError(
+                .tooLarge, "an update argument has \(bytes.count) bytes; the limit is \(most)")
         }
         return bytes
     }

@@ -132,8 +132,8 @@ final class Tree: @unchecked Sendable {
         let start = name.prefix(48).map { hex(UInt64($0), count: 2) }.joined()
         return DatabaseError(
             .damaged,
-            "Corruption: \(path)/data.mdb: what is stored under the key \(start) (hexadecimal, its "
-                + "first 48 bytes) is not what was written")
+            "Corruption: \(path)/data.mdb: checksum mismatch in the record with key \(start)"
+                + " (first 48 bytes, hexadecimal)")
     }
 
     private func error(_ code: Int32, _ what: String) -> DatabaseError {
@@ -144,8 +144,9 @@ final class Tree: @unchecked Sendable {
         guard code != MDB_VERSION_MISMATCH else {
             return DatabaseError(
                 .newer,
-                "\(path)/data.mdb was written with another version of LMDB than \(Product.version) has here: "
-                    + "install the program that wrote it. The disk is not the reason.")
+                "\(path)/data.mdb was written with another version of LMDB than"
+                    + " \(Product.version) uses: install the version that wrote it. The disk is not"
+                    + " at fault.")
         }
         // What LMDB says of a write that a full disk cut short is what a broken one says too. To write
         // everything anew is sound after either: the root is changed last, and once that failed LMDB

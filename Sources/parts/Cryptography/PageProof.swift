@@ -41,26 +41,27 @@ public enum PageProof {
                     (try reader.readUInt64(), try reader.readBytes(), try reader.readBytes())
                 }),
             let certificate = Certificate(der: der), let identity = certificate.identity
-        else { throw refuse("this is no proof of an identity: kvctl makes them") }
+        else { throw refuse("invalid signed authorization header: use kvctl debug page") }
         guard max(time, now) - min(time, now) <= secondsMax else {
             throw refuse(
-                "the proof is of another minute: make a new one, or set the clocks")
+                "the request signature has expired or is not valid yet: try again, or synchronize the clocks"
+            )
         }
         guard certificate.validity.contains(Int64(now)) else {
-            throw refuse("the certificate of \(identity) has ended, or is not valid yet")
+            throw refuse("the certificate of \(identity) has expired, or is not valid yet")
         }
         if let failure = issuers.verify(client: certificate, now: now) {
             throw refuse(
                 failure.isUnknownIssuer
-                    ? "the certificate of \(identity) is of another authority, or of an intermediate one that "
-                        + "security.authorities lacks"
+                    ? "the certificate of \(identity) was issued by an unknown CA, or by an"
+                        + " intermediate CA missing from security.authorities"
                     : "the certificate of \(identity) is not accepted: \(failure)")
         }
         guard !state.isRevoked(certificate) else {
             throw refuse("the certificate of \(identity) was revoked")
         }
         guard certificate.verifies(signature, of: message(method, path, time)) else {
-            throw refuse("the proof is for another page")
+            throw refuse("the request signature is for another page")
         }
         return identity
     }

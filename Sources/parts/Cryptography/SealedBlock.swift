@@ -34,7 +34,7 @@ public enum SealedBlock {
                 && EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_GCM_GET_TAG, Int32(tagByteCount), end) == 1
         }
         guard isDone, written == bytes.count else {
-            fatalError("OpenSSL does not encrypt: \(openSSLReason())")
+            fatalError("OpenSSL encryption failed: \(openSSLReason())")
         }
         return sealed
     }

@@ -7,7 +7,7 @@ public enum SecureRandom {
     public static func bytes(_ count: Int) -> Bytes {
         Bytes(unsafeUninitializedCapacity: count) { buffer, written in
             guard RAND_bytes(buffer.baseAddress, Int32(count)) == 1 else {
-                fatalError("OpenSSL has no random bytes: \(openSSLReason())")
+                fatalError("OpenSSL cannot generate random bytes: \(openSSLReason())")
             }
             written = count
         }

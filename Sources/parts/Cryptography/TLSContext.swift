@@ -68,7 +68,7 @@ public final class TLSContext: @unchecked Sendable {
             SSL_CTX_check_private_key(context) == 1
         else {
             throw DatabaseError(
-                .invalidRequest, "certificate and key do not go together: \(openSSLReason())")
+                .invalidRequest, "the certificate and key do not match: \(openSSLReason())")
         }
         for further in chain.dropFirst() {
             // The context keeps it, and frees it.
@@ -86,7 +86,7 @@ public final class TLSContext: @unchecked Sendable {
     /// Why a certificate, with those between it and its authority behind it, would not be accepted in a handshake now; nil
     /// when it would.
     public func objection(to chain: [Certificate]) -> String? {
-        guard let own = chain.first else { return "there is none" }
+        guard let own = chain.first else { return "no certificate was given" }
         return trust.verify(own, intermediates: Array(chain.dropFirst()), at: .now)?.description
     }
 }

@@ -154,7 +154,7 @@ public final class TLSSession {
 
     /// Precondition: `isEstablished`.
     public func send(_ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
-        precondition(isEstablished, "nothing is sent within the handshake")
+        precondition(isEstablished, "cannot send data during the TLS handshake")
         if let failure { throw failure }
         guard !hasEnded else { throw DatabaseError(.unavailable, "the TLS session has ended") }
         guard !bytes.isEmpty else { return }
@@ -220,7 +220,7 @@ public final class TLSSession {
             })
         else {
             throw DatabaseError(
-                .unauthenticated, "the other side belongs to another cluster: its authority differs"
+                .unauthenticated, "the peer belongs to another cluster: its CA differs"
             )
         }
     }
@@ -242,7 +242,7 @@ public final class TLSSession {
                     .contains { Int($0) == verdict }
                 return DatabaseError(
                     .unauthenticated,
-                    "the certificate of the other side is not accepted: "
+                    "the peer's certificate is not accepted: "
                         + TrustStore.Failure(code: Int32(verdict)).description
                         + (isOfTime ? ", by this machine's clock" : ""))
             }
@@ -251,7 +251,7 @@ public final class TLSSession {
             let words = reason.split(separator: " ").drop { $0 != "alert" }.dropFirst()
             return DatabaseError(
                 .unauthenticated,
-                "the other side ends TLS: "
+                "the peer sent a TLS alert: "
                     + (words.isEmpty ? reason : words.joined(separator: " ")))
         }
     }

@@ -33,13 +33,13 @@ public struct ArchiveKeys: Sendable {
             else {
                 throw DatabaseError(
                     .invalidRequest,
-                    "line \(number + 1) of the keys of the backup is not one of 64 hexadecimal digits"
+                    "line \(number + 1) of the backup key file is not a key of 64 hexadecimal digits"
                 )
             }
             masters.append(Master(id: Self.id(of: secret), secret: secret))
         }
         guard !masters.isEmpty else {
-            throw DatabaseError(.invalidRequest, "the keys of the backup are none")
+            throw DatabaseError(.invalidRequest, "the backup key file contains no keys")
         }
     }
 

@@ -66,7 +66,8 @@ extension DataArchive {
         {
             throw DatabaseError(
                 .unavailable,
-                "the catalogue \(last) in \(store.description) came meanwhile or cannot be read")
+                "the catalogue \(last) in \(store.description) was written concurrently or cannot be read"
+            )
         }
         // The newest by name is the last one that was stored, whatever the clocks say.
         let id = newID(.catalogue, after: former.last?.time ?? 0)

@@ -52,7 +52,7 @@ extension DataArchive {
         }
         return try noting(id.name) { () throws(DatabaseError) in
             guard object.bytes == UInt64(bytes.count), object.beginsRight(bytes) else {
-                throw StoredObject.damaged(id.name, "it does not begin as it should")
+                throw StoredObject.damaged(id.name, "its header is invalid")
             }
             try verifyRows(of: object)
             return object.bytes
@@ -79,7 +79,8 @@ extension DataArchive {
         case .page:
             let header = try Self.page(object).header
             guard header.digest == digest.value else {
-                throw StoredObject.damaged(object.id.name, "its records have another digest")
+                throw StoredObject.damaged(
+                    object.id.name, "the digest of its records does not match")
             }
             expected = header.records
         case .changes:

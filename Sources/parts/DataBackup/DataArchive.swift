@@ -109,7 +109,8 @@ public final class DataArchive: Sendable {
         try store.put(name, bytes)
         guard try store.get(name) == bytes else {
             throw DatabaseError(
-                .storageFailed, "\(store.description) gives back \(name) with other bytes")
+                .storageFailed,
+                "\(store.description) returned different bytes for \(name) than were written")
         }
     }
 

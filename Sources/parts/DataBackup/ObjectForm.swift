@@ -72,18 +72,18 @@ struct Trailer: Hashable {
     /// `tail`: the end of the object, this long at least where the object is.
     init(_ tail: Bytes, named name: String) throws(DatabaseError) {
         func damaged(_ what: String) -> DatabaseError { StoredObject.damaged(name, what) }
-        guard tail.count >= 16 else { throw damaged("it has \(tail.count) bytes") }
+        guard tail.count >= 16 else { throw damaged("it has only \(tail.count) bytes") }
         let (length, magic, checksum) = try ByteReader.decode(Bytes(tail.suffix(16))) {
             (reader) throws(DatabaseError) in
             (Int(try reader.readUInt32()), try reader.readUInt64(), try reader.readUInt32())
         }
         guard length >= 16, length <= tail.count,
             crc32c(Bytes(tail.suffix(length).dropLast(4))) == checksum
-        else { throw damaged("it does not end as it should") }
+        else { throw damaged("its trailer is invalid") }
         guard [Self.magic, Self.streamMagic].contains(magic), length == Self.byteCount else {
             throw FormVersion.newer(
                 "the object \(name) of the data backup", magic: magic, known: Self.streamMagic)
-                ?? damaged("it is something else")
+                ?? damaged("it is not in the expected format")
         }
         guard let id = ObjectID(name) else { throw damaged("it was renamed") }
         self.id = id
@@ -107,7 +107,7 @@ struct Trailer: Hashable {
             found.objectBytes <= Self.objectBytesMax, found.contentsBytes <= found.objectBytes,
             found.objectBytes - found.contentsBytes >= UInt64(Self.byteCount + 8),
             found.contentsPlainBytes <= Self.contentsBytesMax
-        else { throw damaged("its lengths do not fit together") }
+        else { throw damaged("its lengths are inconsistent") }
         self = found
         hasStreams = magic == Self.streamMagic
     }

@@ -25,7 +25,7 @@ struct EtcdHeader: Hashable, Sendable {
 
     init(_ json: JSONTree) throws(DatabaseError) {
         guard let header = json["header"], let cluster = header["cluster_id"]?.unsigned else {
-            throw DatabaseError(.malformed, "etcd: an answer without a header")
+            throw DatabaseError(.malformed, "etcd: the response has no header")
         }
         self.cluster = cluster
         revision = try header.number("revision")
@@ -47,7 +47,7 @@ struct EtcdRecord: Hashable, Sendable {
             return Base64.decode(text)
         }
         guard let key = bytes("key"), let value = bytes("value"), json["mod_revision"] != nil else {
-            throw DatabaseError(.malformed, "etcd: a key that cannot be read")
+            throw DatabaseError(.malformed, "etcd: cannot decode a key in the response")
         }
         self.key = key
         self.value = value

@@ -84,7 +84,7 @@ extension EtcdGateway {
         let json = try call(
             EtcdPath.leaseGrant, EtcdRequest.grant(seconds: seconds), patience: patience)
         guard let id = json["ID"]?.unsigned, let granted = json.leaseSeconds else {
-            throw .unavailable("a lease without id")
+            throw .unavailable("the lease response has no id")
         }
         return (id, granted)
     }
@@ -96,7 +96,7 @@ extension EtcdGateway {
         let json = try call(
             EtcdPath.leaseKeepAlive, EtcdRequest.lease(lease), patience: patience)
         guard let result = json["result"] else {
-            throw .unavailable("an answer of a lease without result")
+            throw .unavailable("the lease response has no result")
         }
         return result.leaseSeconds ?? 0
     }

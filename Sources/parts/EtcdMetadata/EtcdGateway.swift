@@ -257,7 +257,7 @@ private final class LineSplitter {
             }
         }
         line += rest
-        if line.count > Self.lineBytesMax { broken = "a line without end" }
+        if line.count > Self.lineBytesMax { broken = "a line is too long" }
         return broken == nil
     }
 

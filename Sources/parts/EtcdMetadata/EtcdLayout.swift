@@ -181,7 +181,7 @@ struct EtcdHead: Hashable, Sendable {
             }
             guard version != Self.incomingVersion else {
                 throw DatabaseError(
-                    .refused, "the metadata is being moved here, and does not count yet")
+                    .refused, "the metadata is being migrated to etcd and is not active there yet")
             }
             guard version == Self.version || version == Self.markedVersion else {
                 throw version > Self.markedVersion
@@ -204,7 +204,7 @@ struct EtcdHead: Hashable, Sendable {
                 count == 0 || head.revision != .none
             else {
                 throw DatabaseError(
-                    .storageFailed, "the head of the metadata in etcd is none that was written")
+                    .storageFailed, "the metadata head record in etcd is invalid")
             }
             if version == Self.markedVersion {
                 let mark = try LevelMark(try reader.readBytes())
@@ -287,7 +287,7 @@ enum EtcdPart {
             try MetadataMutation(from: &reader)
         }
         guard case .changes(let changes) = mutation else {
-            throw DatabaseError(.malformed, "a part that holds no changes")
+            throw DatabaseError(.malformed, "a part of a metadata mutation contains no changes")
         }
         return changes
     }

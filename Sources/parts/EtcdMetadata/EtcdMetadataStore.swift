@@ -313,7 +313,8 @@ public final class EtcdMetadataStore: MetadataStore {
                 work.sent == nil
                 ? DatabaseError(.unavailable, "etcd does not answer: \(message)")
                 : DatabaseError(
-                    .unknownOutcome, "etcd did not answer whether it was stored: \(message)")
+                    .unknownOutcome,
+                    "etcd did not confirm the write, which may have been applied: \(message)")
             finish(work.request, .failed(error))
         }
         let error = DatabaseError(.unavailable, "etcd does not answer: \(message)")
@@ -330,7 +331,7 @@ public final class EtcdMetadataStore: MetadataStore {
         }
         guard isFirst || image.cluster == cluster else {
             return abandon(
-                "etcd is another cluster than before, or the endpoints belong to different ones")
+                "etcd's cluster id has changed, or the endpoints belong to different clusters")
         }
         // The watch was faster: it is read anew.
         guard isFirst || image.head.sequence >= mirror.head.sequence else { return }
@@ -350,7 +351,8 @@ public final class EtcdMetadataStore: MetadataStore {
                     .failed(
                         DatabaseError(
                             .unknownOutcome,
-                            "etcd was compacted before it could be seen whether it was stored")))
+                            "etcd was compacted before the outcome of the write could be determined"
+                        )))
             }
         }
         following = watcher.start(

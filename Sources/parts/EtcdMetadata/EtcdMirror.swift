@@ -72,8 +72,8 @@ struct EtcdMirror {
         guard state.revision == new.revision else {
             throw DatabaseError(
                 .storageFailed,
-                "metadata in etcd: mutation \(new.sequence) should make revision \(new.revision), "
-                    + "and makes \(state.revision)")
+                "metadata in etcd: mutation \(new.sequence) should produce revision"
+                    + " \(new.revision), but produces \(state.revision)")
         }
         switch mutation {
         case .leaseGranted(let id, _):
@@ -140,8 +140,8 @@ struct EtcdMirror {
         let found = "mutation \(other.sequence), revision \(other.revision.rawValue)"
         return other.sequence < head.sequence
             ? "the metadata in etcd went back from \(known), to \(found): was an older backup of etcd restored?"
-            : "the metadata in etcd is another one: after \(known) came \(found), which does not follow "
-                + "from it: was an older backup of etcd restored?"
+            : "the metadata in etcd has diverged: after \(known) came \(found), which does not"
+                + " follow from it: was an older backup of etcd restored?"
     }
 
     // MARK: The watch

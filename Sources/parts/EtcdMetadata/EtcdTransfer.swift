@@ -153,8 +153,9 @@ public struct EtcdTransfer: Sendable {
         else {
             throw DatabaseError(
                 .storageFailed,
-                "what was written to etcd reads otherwise: \(there.records.count) records at revision "
-                    + "\(there.revision), not \(state.records.count) at \(state.revision)")
+                "verification of the copy in etcd failed: \(there.records.count) records at"
+                    + " revision \(there.revision), not \(state.records.count) at \(state.revision)"
+            )
         }
     }
 
@@ -172,7 +173,7 @@ public struct EtcdTransfer: Sendable {
         guard let record, case .incoming(id, _, let head) = try EtcdHead.Mark(record.value) else {
             guard let record, case .head = try EtcdHead.Mark(record.value) else {
                 throw DatabaseError(
-                    .refused, "what was moved to \(prefix) in etcd is not there any more")
+                    .refused, "the metadata migrated to \(prefix) in etcd no longer exists")
             }
             return
         }
@@ -193,7 +194,7 @@ public struct EtcdTransfer: Sendable {
             head.revision.next() == move.revision
         else { throw Self.changed }
         guard head.staged == nil else {
-            throw DatabaseError(.refused, "a large change is still on its way into its places")
+            throw DatabaseError(.refused, "a large metadata change is still being applied")
         }
         var operations: [EtcdOperation] = [
             .put(key: layout.head, value: EtcdHead.Mark.moved(move).encode(), lease: 0)
@@ -210,7 +211,7 @@ public struct EtcdTransfer: Sendable {
     // MARK: Helpers
 
     private static let changed = DatabaseError(
-        .refused, "something else changed the metadata in etcd meanwhile")
+        .refused, "another writer changed the metadata in etcd concurrently")
 
     private func headRecord() throws(DatabaseError) -> EtcdRecord? {
         let answer = try failing { () throws(EtcdFailure) in
@@ -260,7 +261,7 @@ public struct EtcdTransfer: Sendable {
             return try body()
         } catch {
             if case .refused(_, let message) = error {
-                throw DatabaseError(.storageFailed, "etcd refuses: \(message)")
+                throw DatabaseError(.storageFailed, "etcd refused the request: \(message)")
             }
             throw DatabaseError(.unavailable, "etcd does not answer: \(error.message)")
         }

@@ -390,6 +390,6 @@ extension EtcdMetadataStore {
     /// Etcd will not have the request.
     func refused(_ code: UInt64, _ message: String) {
         guard work != nil else { return }
-        failed(.failed(DatabaseError(.refused, "etcd refuses: \(message)")))
+        failed(.failed(DatabaseError(.refused, "etcd refused the request: \(message)")))
     }
 }

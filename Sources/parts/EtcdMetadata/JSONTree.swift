@@ -53,7 +53,7 @@ extension JSONTree {
         var scanner = JSONScanner(bytes)
         self = try scanner.value(depth: 0)
         scanner.skipSpace()
-        guard scanner.isAtEnd else { throw scanner.error("something behind the value") }
+        guard scanner.isAtEnd else { throw scanner.error("unexpected data after the value") }
     }
 
     init(parsing bytes: Bytes) throws(DatabaseError) {
@@ -85,9 +85,9 @@ private struct JSONScanner {
     }
 
     mutating func value(depth: Int) throws(DatabaseError) -> JSONTree {
-        guard depth < Self.depthMax else { throw error("too deep") }
+        guard depth < Self.depthMax else { throw error("nested too deeply") }
         skipSpace()
-        guard offset < bytes.count else { throw error("no value") }
+        guard offset < bytes.count else { throw error("expected a value") }
         switch bytes[offset] {
         case UInt8(ascii: "{"): return .object(try members(depth))
         case UInt8(ascii: "["): return .list(try elements(depth))
@@ -106,7 +106,7 @@ private struct JSONScanner {
         guard bytes.count - offset >= count,
             UnsafeRawBufferPointer(rebasing: bytes[offset..<offset + count])
                 .elementsEqual(UnsafeBufferPointer(start: word.utf8Start, count: count))
-        else { throw error("no value") }
+        else { throw error("expected a value") }
         offset += count
         return value
     }
@@ -118,13 +118,13 @@ private struct JSONScanner {
         repeat {
             skipSpace()
             guard offset < bytes.count, bytes[offset] == UInt8(ascii: "\"") else {
-                throw error("no name")
+                throw error("expected a member name")
             }
             let name = try text()
-            guard taken(UInt8(ascii: ":")) else { throw error("no colon") }
+            guard taken(UInt8(ascii: ":")) else { throw error("expected a colon") }
             members.append(JSONTree.Member(name: name, value: try value(depth: depth + 1)))
         } while taken(UInt8(ascii: ","))
-        guard taken(UInt8(ascii: "}")) else { throw error("object without end") }
+        guard taken(UInt8(ascii: "}")) else { throw error("unterminated object") }
         return members
     }
 
@@ -133,7 +133,7 @@ private struct JSONScanner {
         var elements: [JSONTree] = []
         if taken(UInt8(ascii: "]")) { return elements }
         repeat { elements.append(try value(depth: depth + 1)) } while taken(UInt8(ascii: ","))
-        guard taken(UInt8(ascii: "]")) else { throw error("list without end") }
+        guard taken(UInt8(ascii: "]")) else { throw error("unterminated array") }
         return elements
     }
 
@@ -157,7 +157,7 @@ private struct JSONScanner {
             }
             break
         }
-        guard offset > start else { throw error("no value") }
+        guard offset > start else { throw error("expected a value") }
         return Bytes(bytes[start..<offset])
     }
 
@@ -180,11 +180,11 @@ private struct JSONScanner {
             }
             try escape(into: &text)
         }
-        throw error("text without end")
+        throw error("unterminated string")
     }
 
     private mutating func escape(into text: inout Bytes) throws(DatabaseError) {
-        guard offset < bytes.count else { throw error("text without end") }
+        guard offset < bytes.count else { throw error("unterminated string") }
         let byte = bytes[offset]
         offset += 1
         switch byte {
@@ -201,10 +201,10 @@ private struct JSONScanner {
                 offset += 2
                 code = 0x10000 + (code - 0xD800) << 10
                 let low = UInt32(try fourDigits())
-                guard (0xDC00..<0xE000).contains(low) else { throw error("half a character") }
+                guard (0xDC00..<0xE000).contains(low) else { throw error("unpaired surrogate") }
                 code += low - 0xDC00
             }
-            guard let scalar = Unicode.Scalar(code) else { throw error("half a character") }
+            guard let scalar = Unicode.Scalar(code) else { throw error("unpaired surrogate") }
             text.append(contentsOf: String(Character(scalar)).utf8)
         default: text.append(byte)
         }
@@ -214,7 +214,7 @@ private struct JSONScanner {
         guard bytes.count - offset >= 4,
             let code = UInt16(
                 String(decoding: bytes[offset..<offset + 4], as: UTF8.self), radix: 16)
-        else { throw error("no character code") }
+        else { throw error("invalid Unicode escape") }
         offset += 4
         return code
     }

@@ -15,7 +15,7 @@ public final class HTTPClient: Sendable {
     private static let isReady: Bool = curl_global_init(Int(CURL_GLOBAL_DEFAULT)) == CURLE_OK
 
     public init(_ security: HTTPSecurity = HTTPSecurity()) throws(DatabaseError) {
-        guard Self.isReady else { throw DatabaseError(.unavailable, "libcurl does not start") }
+        guard Self.isReady else { throw DatabaseError(.unavailable, "cannot initialize libcurl") }
         self.security = security
     }
 
@@ -44,7 +44,7 @@ public final class HTTPClient: Sendable {
         _ request: HTTPRequest, _ security: HTTPSecurity
     ) throws(HTTPFailure) -> HTTPResponse {
         guard isReady, let handle = TransferHandle() else {
-            throw HTTPFailure(.connection, "libcurl does not start")
+            throw HTTPFailure(.connection, "cannot initialize libcurl")
         }
         return try handle.run(request, security, abort: nil, receive: nil) { _ in }
     }
@@ -77,7 +77,7 @@ public final class HTTPClient: Sendable {
         var kept = idle.withLock { $0.popLast() }
         if kept == nil { kept = TransferHandle() }
         guard let handle = kept else {
-            throw DatabaseError(.unavailable, "libcurl gives no handle")
+            throw DatabaseError(.unavailable, "cannot create a libcurl handle")
         }
         defer {
             idle.withLock { if $0.count < Self.idleHandlesMax { $0.append(handle) } }

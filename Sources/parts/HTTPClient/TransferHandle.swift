@@ -107,8 +107,8 @@ final class TransferHandle: @unchecked Sendable {
             if answer.isTooLong {
                 throw HTTPFailure(
                     .response,
-                    "\(Self.origin(request.url)): its answer is longer than "
-                        + "\(request.responseBytesMax) bytes")
+                    "\(Self.origin(request.url)): the response is longer than"
+                        + " \(request.responseBytesMax) bytes")
             }
             guard ended == CURLE_OK || answer.isEnough else { throw failure(ended, request) }
             return HTTPResponse(

@@ -52,7 +52,8 @@ public struct BackupArchive: Sendable {
         let back = try destination.get(name) { progress(.readingBack(bytes: $0, of: size)) }
         guard back == bytes else {
             throw DatabaseError(
-                .storageFailed, "\(destination.description) gives back \(name) with other bytes")
+                .storageFailed,
+                "\(destination.description) returned different bytes for \(name) than were written")
         }
         return bytes.count
     }
@@ -103,7 +104,7 @@ public struct BackupArchive: Sendable {
     private static func text(_ spans: [ClosedRange<Revision>]) -> String {
         spans.isEmpty
             ? "it holds no snapshot"
-            : "it leads to "
+            : "it covers "
                 + spans.map { "\($0.lowerBound) to \($0.upperBound)" }.joined(separator: ", ")
     }
 
@@ -129,8 +130,8 @@ public struct BackupArchive: Sendable {
         }
         return (
             revision,
-            "revisions from \(next.revision) on were made under a clock that was ahead: the state of "
-                + "that time may be one of them; name a revision instead"
+            "revisions from \(next.revision) on were written while a clock was ahead, so the"
+                + " state at that time is ambiguous; specify a revision instead"
         )
     }
 
@@ -152,7 +153,7 @@ public struct BackupArchive: Sendable {
                 guard let path = rest.path(to: revision) else {
                     throw DatabaseError(
                         .refused,
-                        "\(destination.description) does not lead to revision \(revision); "
+                        "\(destination.description) does not cover revision \(revision); "
                             + Self.text(rest.spans))
                 }
                 var state = try state(along: path, to: revision, progress, &reading)
@@ -203,7 +204,7 @@ public struct BackupArchive: Sendable {
             progress(index, path.count)
             let object = try read(name)
             guard object.cluster == state.cluster, case .log(let events) = object.contents else {
-                throw DatabaseError(.storageFailed, "\(name.subject) is of another cluster")
+                throw DatabaseError(.storageFailed, "\(name.subject) belongs to another cluster")
             }
             for event in events where event.revision > state.revision {
                 guard event.revision <= revision else { break following }

@@ -65,7 +65,7 @@ struct BackupMerge: Sendable {
     ) throws(DatabaseError) {
         guard object.cluster == cluster, case .log(let more) = object.contents else {
             throw DatabaseError(
-                .storageFailed, "\(object.name.subject) is of another cluster")
+                .storageFailed, "\(object.name.subject) belongs to another cluster")
         }
         let reached = events.last?.revision ?? .none
         for event in more where event.revision > reached {

@@ -157,7 +157,7 @@ public struct BackupObject: Hashable, Sendable {
     /// later version stored.
     public init(_ bytes: Bytes, named name: BackupName) throws(DatabaseError) {
         guard bytes.count >= Self.headerByteCount else {
-            throw Self.damaged(name, "it ends in its header, after \(bytes.count) bytes")
+            throw Self.damaged(name, "its header is truncated after \(bytes.count) bytes")
         }
         let header = try ByteReader.decode(Bytes(bytes[..<Self.headerByteCount])) {
             (reader) throws(DatabaseError) in try Header(from: &reader)
@@ -167,7 +167,7 @@ public struct BackupObject: Hashable, Sendable {
         }
         guard header.magic == Self.magic else {
             throw FormVersion.newer(name.subject, magic: header.magic, known: Self.magic)
-                ?? Self.damaged(name, "it is something else")
+                ?? Self.damaged(name, "it is not in the expected format")
         }
         let closesGap = name.kind == .snapshot && header.from < name.to
         guard header.kind == name.kind.rawValue, header.from == name.from || closesGap,
@@ -252,7 +252,7 @@ public struct BackupObject: Hashable, Sendable {
                 key: try reader.readBytes(), value: try reader.readBytes(),
                 createRevision: try reader.read(), modRevision: try reader.read(), lease: .none)
             if let last = records.last, compareBytes(last.key, record.key) >= 0 {
-                throw DatabaseError(.malformed, "its keys do not rise")
+                throw DatabaseError(.malformed, "its keys are not sorted")
             }
             records.append(record)
         }
@@ -275,16 +275,17 @@ public struct BackupObject: Hashable, Sendable {
                             key: try reader.readBytes(), value: try reader.readBytes(),
                             lease: .none)
                     case 2: .delete(key: try reader.readBytes())
-                    case let kind: throw DatabaseError(.malformed, "a change of kind \(kind)")
+                    case let kind: throw DatabaseError(.malformed, "unknown change type \(kind)")
                     }
                 })
             guard event.at <= BackupName.numberMax else {
-                throw DatabaseError(.malformed, "revision \(event.revision) has no possible time")
+                throw DatabaseError(
+                    .malformed, "revision \(event.revision) has an invalid timestamp")
             }
             // The metadata store makes no revision without a change.
             guard event.revision == next else {
                 throw DatabaseError(
-                    .malformed, "revision \(event.revision) is where \(next) should be")
+                    .malformed, "found revision \(event.revision), expected \(next)")
             }
             events.append(event)
             next = next.next()

@@ -41,7 +41,7 @@ public struct BackupVerification: Sendable {
             return .failure(DatabaseError(.storageFailed, "nothing can be restored"))
         }
         guard let first = findings.first else {
-            return .success("\(objects) objects: all sound")
+            return .success("\(objects) objects: all intact")
         }
         let others = findings.count == 1 ? "" : ", and \(findings.count - 1) more"
         return .failure(DatabaseError(.storageFailed, first.text + others))
@@ -82,7 +82,8 @@ extension BackupArchive {
                 result.bytes += UInt64(bytes.count)
                 let object = try BackupObject(bytes, named: name)
                 if let cluster, cluster != object.cluster {
-                    throw DatabaseError(.storageFailed, "\(name.subject) is of another cluster")
+                    throw DatabaseError(
+                        .storageFailed, "\(name.subject) belongs to another cluster")
                 }
                 cluster = object.cluster
                 gapStarts[name.to] = object.gapFrom ?? gapStarts[name.to]

@@ -69,7 +69,7 @@ struct FormerStore {
             if body <= written {
                 guard bytes[offset + 20] == 0x5A,
                     crc32c(Bytes(bytes[offset..<offset + 16])) == load(offset + 16)
-                else { throw Self.damage(path, at: offset, "the header is not what was written") }
+                else { throw Self.damage(path, at: offset, "the header is corrupt") }
                 end = body + Int(load(offset)) + 1
             }
             guard body <= written, end <= written else {
@@ -78,7 +78,7 @@ struct FormerStore {
             }
             let content = Bytes(bytes[body..<end - 1])
             guard bytes[end - 1] == 0xA5, crc32c(content) == load(offset + 12) else {
-                throw Self.damage(path, at: offset, "the body is not what was written")
+                throw Self.damage(path, at: offset, "the body is corrupt")
             }
             let number = UInt64(load(offset + 4)) | UInt64(load(offset + 8)) << 32
             if number > sequence {

@@ -91,7 +91,8 @@ public struct MoveFiles: Sendable {
         _ move: MetadataMove, name: String, state: RevisionedState
     ) throws(DatabaseError) -> RevisionedState {
         guard let own = move.members.first(where: { $0.name == name }) else {
-            throw DatabaseError(.invalidRequest, "\(name) is not among the controllers of the move")
+            throw DatabaseError(
+                .invalidRequest, "\(name) is not among the controllers of the metadata migration")
         }
         let files = try QuorumFiles(directory: incoming(move))
         let identity = QuorumIdentity(cluster: move.cluster, replica: own.replica, name: name)

@@ -170,11 +170,11 @@ public final class QuorumFiles: Sendable {
         case .engineBehind:
             throw DatabaseError(
                 .storageFailed,
-                "\(path("log")) starts behind entry \(group.compacted.index), and the newest "
-                    + "snapshot ends at \(image.position.index): a snapshot is missing")
+                "\(path("log")) starts after entry \(group.compacted.index), and the newest"
+                    + " snapshot ends at \(image.position.index): a snapshot is missing")
         case .unreadable(let index):
             throw DatabaseError(
-                .storageFailed, "\(path("log")): entry \(index) names members in an unknown form")
+                .storageFailed, "\(path("log")): entry \(index) has an unknown membership format")
         }
         log.release(group: MetadataReplica.group, upTo: image.position)
         return OpenedQuorum(

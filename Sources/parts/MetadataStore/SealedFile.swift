@@ -22,7 +22,7 @@ enum SealedFile {
             let magic = try reader.readUInt64()
             guard magics.contains(magic) else {
                 throw magics.last.flatMap { FormVersion.newer(place, magic: magic, known: $0) }
-                    ?? DatabaseError(.malformed, "it is something else")
+                    ?? DatabaseError(.malformed, "it is not in the expected format")
             }
             let value = try body(&reader, magic)
             try reader.expectEnd()

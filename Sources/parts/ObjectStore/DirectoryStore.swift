@@ -59,7 +59,7 @@ public final class DirectoryStore: ObjectStore {
         guard descriptor >= 0 else { throw Self.failure("open \(file)") }
         defer { close(descriptor) }
         var status = stat()
-        guard fstat(descriptor, &status) == 0 else { throw Self.failure("look at \(file)") }
+        guard fstat(descriptor, &status) == 0 else { throw Self.failure("stat \(file)") }
         let range = part.range(in: Int(status.st_size))
         var bytes = Bytes(repeating: 0, count: range.count)
         var done = 0

@@ -15,14 +15,15 @@ public enum ObjectStoreLocation {
         guard text.hasPrefix("s3://") else {
             guard !text.contains("://") else {
                 throw DatabaseError(
-                    .invalidRequest, "a backup goes to a directory or s3://..., not to '\(text)'")
+                    .invalidRequest,
+                    "the backup destination must be a directory or s3://..., not '\(text)'")
             }
             var found = stat()
             guard !text.isEmpty, stat(text, &found) != 0 || found.st_mode & S_IFMT == S_IFDIR else {
                 throw DatabaseError(
                     .invalidRequest,
-                    "a backup goes to a directory or s3://...: "
-                        + (text.isEmpty ? "no place is named" : "'\(text)' is a file"))
+                    "the backup destination must be a directory or s3://...: "
+                        + (text.isEmpty ? "none was given" : "'\(text)' is a file"))
             }
             return DirectoryStore(path: text, creates: creates)
         }
@@ -55,7 +56,7 @@ public enum ObjectStoreLocation {
             default:
                 throw DatabaseError(
                     .invalidRequest,
-                    "'\(pair[0])' in '\(text)' is none of endpoint, region, ca")
+                    "'\(pair[0])' in '\(text)' is not one of endpoint, region, ca")
             }
         }
         var url = endpoint ?? "https://s3.\(region).amazonaws.com"

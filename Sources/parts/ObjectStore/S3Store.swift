@@ -133,7 +133,8 @@ public final class S3Store: ObjectStore {
             // Proxies and consoles answer with pages of their own: to them every place would be empty.
             guard text.contains("ListBucketResult") else {
                 throw DatabaseError(
-                    .refused, "list \(description): \(settings.endpoint) answers something else")
+                    .refused,
+                    "list \(description): \(settings.endpoint) returned an unexpected response")
             }
             for key in Self.elements("Key", of: text) where key.hasPrefix(settings.prefix) {
                 names.append(String(key.dropFirst(settings.prefix.count)))
@@ -155,7 +156,7 @@ public final class S3Store: ObjectStore {
         guard !next.isEmpty, next != former else {
             throw DatabaseError(
                 .refused,
-                "list \(description): there are more objects than it names, and it does not say how to ask for them"
+                "list \(description): the listing is truncated and has no continuation token"
             )
         }
         return next

@@ -40,16 +40,17 @@ struct FieldReading {
             let byte = hex(UInt64(field.text[fault]), count: 2).uppercased()
             throw problem(
                 field,
-                "byte 0x\(byte) of the \(name) is no UTF-8; what programs for Windows save is often "
-                    + "--encoding windows-1252")
+                "byte 0x\(byte) of the \(name) is not valid UTF-8; for a file saved on Windows,"
+                    + " try --encoding windows-1252")
         }
         guard let bytes = form.decode(field.text) else {
             let begin = String(decoding: field.text.prefix(40), as: UTF8.self)
             throw problem(
-                field, "the \(name) is no \(form == .hex ? "hexadecimal" : "base64"): '\(begin)'")
+                field,
+                "the \(name) is not valid \(form == .hex ? "hexadecimal" : "base64"): '\(begin)'")
         }
         guard bytes.count <= bytesMax else {
-            throw problem(field, "the \(name) has \(bytes.count) bytes; \(bytesMax) are taken")
+            throw problem(field, "the \(name) has \(bytes.count) bytes; the limit is \(bytesMax)")
         }
         if form == .mixed, FieldForm.isMarked(field.text) { notes.markedFields.add(line) }
         return bytes
@@ -61,7 +62,7 @@ struct FieldReading {
         let text = String(decoding: field.text.prefix(40), as: UTF8.self)
         guard let moment = UInt64(text), moment <= Self.deadlineMax else {
             throw problem(
-                field, "the deadline is a number of milliseconds since 1970, not '\(text)'")
+                field, "the expiry time must be a Unix time in milliseconds, not '\(text)'")
         }
         return moment
     }

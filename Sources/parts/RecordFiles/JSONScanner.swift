@@ -105,7 +105,7 @@ struct JSONScanner {
                 try skipSpace()
             } else if try byte() != closing {
                 throw .problem(
-                    at: place, "here a comma or '\(Character(Unicode.Scalar(closing)))' is missing")
+                    at: place, "expected a comma or '\(Character(Unicode.Scalar(closing)))'")
             }
         }
         place += 1
@@ -120,7 +120,7 @@ struct JSONScanner {
         let word = String(decoding: text[start..<place], as: UTF8.self)
         let isNumber = (word.first?.isNumber == true || word.first == "-") && Double(word) != nil
         guard isNumber || word == "true" || word == "false" || word == "null" else {
-            throw .problem(at: start, "this is no value of JSON")
+            throw .problem(at: start, "invalid JSON value")
         }
     }
 
@@ -136,7 +136,7 @@ struct JSONScanner {
     private mutating func string() throws(Stop) -> Bytes {
         let start = place
         guard try byte() == UInt8(ascii: "\"") else {
-            throw .problem(at: place, "here a name in quotes is missing")
+            throw .problem(at: place, "expected a quoted field name")
         }
         place += 1
         var content: Bytes = []
@@ -156,7 +156,7 @@ struct JSONScanner {
             default:
                 throw .problem(
                     at: start,
-                    "the string that begins here has an end of line or tab without backslash")
+                    "the string contains an unescaped line break or tab")
             }
         }
     }
@@ -180,16 +180,16 @@ struct JSONScanner {
                 try take(UInt8(ascii: "u"))
                 let second = try digits()
                 guard (0xDC00..<0xE000).contains(second) else {
-                    throw .problem(at: start, "this is half a character")
+                    throw .problem(at: start, "unpaired surrogate in a Unicode escape")
                 }
                 scalar = 0x10000 + ((scalar - 0xD800) << 10) + (second - 0xDC00)
             }
             guard let character = Unicode.Scalar(scalar), let encoded = UTF8.encode(character)
             else {
-                throw .problem(at: start, "this is half a character")
+                throw .problem(at: start, "unpaired surrogate in a Unicode escape")
             }
             content.append(contentsOf: encoded)
-        default: throw .problem(at: start, "JSON has no such character behind a backslash")
+        default: throw .problem(at: start, "invalid JSON escape sequence")
         }
     }
 
@@ -198,7 +198,7 @@ struct JSONScanner {
         var number: UInt32 = 0
         for _ in 0..<4 {
             guard let digit = hexadecimalValue(of: try byte()) else {
-                throw .problem(at: place, "here a hexadecimal digit is missing")
+                throw .problem(at: place, "expected a hexadecimal digit")
             }
             number = number << 4 | UInt32(digit)
             place += 1
@@ -213,7 +213,7 @@ struct JSONScanner {
 
     private mutating func take(_ wanted: UInt8) throws(Stop) {
         guard try byte() == wanted else {
-            throw .problem(at: place, "here '\(Character(Unicode.Scalar(wanted)))' is missing")
+            throw .problem(at: place, "expected '\(Character(Unicode.Scalar(wanted)))'")
         }
         place += 1
     }

@@ -46,7 +46,7 @@ struct ObjectReader {
             let example = "{\"\(options.columns.key)\":\"a\",\"\(options.columns.value)\":\"1\"}"
             throw problem(
                 text, start, start, line: line,
-                "here an object is missing, such as \(example); a table is --format csv")
+                "expected an object such as \(example); for tabular data use --format csv")
         }
         return .passed(end: start + 1, lineEnds: 0, nil)
     }
@@ -55,7 +55,7 @@ struct ObjectReader {
     func end(line: Int) throws(FileProblem) {
         guard state == .withinList else { return }
         throw FileProblem(
-            line: line, message: "the list of objects has no end: the file may have been cut off")
+            line: line, message: "unterminated array of objects: the file may be truncated")
     }
 
     private func object(
@@ -85,7 +85,7 @@ struct ObjectReader {
             case .null:
                 throw problem(
                     text, start, member.place, line: line,
-                    "'\(options.columns.all[index])' is null, and no record has that")
+                    "'\(options.columns.all[index])' is null, which a record cannot store")
             }
         }
         let (key, value) = (try field(0), try field(1))

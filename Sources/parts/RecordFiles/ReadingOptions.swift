@@ -59,23 +59,23 @@ public struct ReadingNotes: Hashable, Sendable {
         var sentences: [String] = []
         if rowsAboveHeader > 0 {
             sentences.append(
-                "rows above the names of the columns, which are left out: \(rowsAboveHeader)")
+                "rows skipped above the header: \(rowsAboveHeader)")
         }
-        if emptyRows > 0 { sentences.append("empty rows, which are left out: \(emptyRows)") }
+        if emptyRows > 0 { sentences.append("empty rows skipped: \(emptyRows)") }
         if otherBeginnings.count > 0 {
             sentences.append(
-                "rows that look like the beginning of another file, which are taken as records: "
-                    + "\(otherBeginnings.count), first in line \(otherBeginnings.line)")
+                "rows that look like the beginning of another file, imported as records:"
+                    + " \(otherBeginnings.count), first in line \(otherBeginnings.line)")
         }
         if spacedFields.count > 0 {
             sentences.append(
-                "fields with a space at their beginning or end, which stays: \(spacedFields.count), first in "
-                    + "line \(spacedFields.line); --trim takes it away")
+                "fields with leading or trailing spaces, which are kept: \(spacedFields.count),"
+                    + " first in line \(spacedFields.line); --trim removes them")
         }
         if looseAccents.count > 0 {
             sentences.append(
-                "keys with accents as characters of their own, which are not the keys that look alike: "
-                    + "\(looseAccents.count), first in line \(looseAccents.line)")
+                "keys with combining accents, which differ from their precomposed forms:"
+                    + " \(looseAccents.count), first in line \(looseAccents.line)")
         }
         if markedFields.count > 0 {
             sentences.append(

@@ -63,8 +63,8 @@ public struct RecordFileReader {
                     throw FileProblem(
                         line: line,
                         message:
-                            "what begins here has no end within \(Self.rowBytesMax >> 20) MiB: is a quote "
-                            + "missing?")
+                            "the record does not end within \(Self.rowBytesMax >> 20) MiB: is a"
+                            + " quote missing?")
                 }
                 wanted = min(2 * unread, Self.rowBytesMax)
                 return nil

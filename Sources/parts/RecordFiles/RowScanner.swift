@@ -57,7 +57,7 @@ struct RowScanner {
             guard first < text.count || isLast else { return false }
             if first < text.count, text[first] == Self.quote {
                 guard first == place || trims else {
-                    throw problem("a quote behind a space: --trim takes the space away")
+                    throw problem("space before an opening quote: --trim removes it")
                 }
                 field.isQuoted = true
                 field.start = first + 1
@@ -98,7 +98,8 @@ struct RowScanner {
                 return true
             default:
                 throw problem(
-                    "behind the closing quote comes more: a quote within quotes is written twice")
+                    "unexpected text after the closing quote: double any quote inside a quoted field"
+                )
             }
         }
     }

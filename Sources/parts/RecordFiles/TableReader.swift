@@ -114,7 +114,8 @@ struct TableReader {
         guard found.count < 2 else {
             throw FileProblem(
                 line: line,
-                message: "the names stand there between several separators: --separator says which")
+                message:
+                    "the header contains several possible separators: choose one with --separator")
         }
         if let header = found.first {
             self.header = header
@@ -248,7 +249,7 @@ struct TableReader {
             throw FileProblem(
                 line: line, column: column + 1,
                 message:
-                    "there is a zero byte, which a text does not have: remove it, or write base64")
+                    "the text contains a zero byte: remove it, or use base64")
         }
         if field.isQuoted {
             guard hasReturns, content.contains(0x0D) else { return content }
@@ -259,8 +260,8 @@ struct TableReader {
                 throw FileProblem(
                     line: line, column: column + 1,
                     message:
-                        "the field has ends of lines as the rows have them, which may come from saving the "
-                        + "file: choose --line-breaks keep or --line-breaks lf"
+                        "the field contains line breaks that may have been converted when the"
+                        + " file was saved: choose --line-breaks keep or --line-breaks lf"
                 )
             }
         }

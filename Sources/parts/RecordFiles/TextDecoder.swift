@@ -52,7 +52,7 @@ struct TextDecoder {
         if rest.starts(with: [0x50, 0x4B, 0x03, 0x04])
             || rest.starts(with: [0xD0, 0xCF, 0x11, 0xE0])
         {
-            problem = "this is a spreadsheet or an archive, no text: save it as CSV"
+            problem = "this is a spreadsheet or an archive, not text: save it as CSV"
         } else if rest.starts(with: [0xFF, 0xFE, 0, 0]) || rest.starts(with: [0, 0, 0xFE, 0xFF]) {
             problem = "the file is UTF-32: save it as UTF-8"
         } else if rest.starts(with: [0xEF, 0xBB, 0xBF]) {
@@ -94,7 +94,7 @@ struct TextDecoder {
                 }
             }
             guard let character = Unicode.Scalar(scalar) else {
-                problem = "here is half a character of UTF-16"
+                problem = "unpaired UTF-16 surrogate"
                 return
             }
             append(character, to: &text)

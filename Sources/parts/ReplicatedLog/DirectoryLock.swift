@@ -16,7 +16,7 @@ public final class DirectoryLock: Sendable {
             let code = errno
             var error = storageError("open", path, errno: code)
             if code == EROFS {
-                error.message += "; a service writes only where ReadWritePaths= of its unit says"
+                error.message += "; check ReadWritePaths= in the systemd unit"
             }
             throw error
         }

@@ -18,7 +18,7 @@ public enum DurableFile {
         guard content.count <= bytesMax else {
             throw DatabaseError(
                 .tooLarge,
-                "\(path) would have \(content.count) bytes, at most \(bytesMax) are read")
+                "\(path) would have \(content.count) bytes; the limit is \(bytesMax)")
         }
         let temporary = path + ".tmp"
         _ = operations.remove(temporary)

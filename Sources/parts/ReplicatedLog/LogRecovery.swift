@@ -174,9 +174,9 @@ struct LogRecovery {
         if let logID, BatchHeader.isForeign(bytes, at: end, logID: logID) {
             throw DatabaseError(
                 .newer,
-                "\(path): a later version wrote the batch at offset \(end); this is "
-                    + "\(Product.version) and does not know its form. Install the later one. "
-                    + "Nothing was changed.")
+                "\(path): a later version wrote the batch at offset \(end); this is"
+                    + " \(Product.version) and does not support its format. Install the later"
+                    + " version. Nothing was changed.")
         }
         var offset = end
         while offset + LogFormat.batchHeaderBytes <= bytes.count {
@@ -187,7 +187,7 @@ struct LogRecovery {
                 let evidence =
                     later.flags & BatchHeader.isProbe != 0
                     ? "the marker at offset \(offset) shows that it was synced"
-                    : "batch \(later.number) behind it (offset \(offset)) is whole"
+                    : "the later batch \(later.number) (offset \(offset)) is intact"
                 throw damage(
                     "\(path): offset \(end): batch \(nextBatch) is damaged, and \(evidence)")
             }
@@ -200,7 +200,7 @@ struct LogRecovery {
         guard !isZero(UnsafeRawBufferPointer(rebasing: bytes[min(tail, bytes.count)...])) else {
             return
         }
-        summary.tornTail = "\(path): offset \(end): no whole batch \(nextBatch); cut off"
+        summary.tornTail = "\(path): offset \(end): incomplete batch \(nextBatch) was truncated"
         if tail == end, let logID {
             summary.discardedBatch = BatchHeader.resembles(
                 bytes, at: end, number: nextBatch, logID: logID, segment: segment)
@@ -263,7 +263,7 @@ extension LogRecovery {
         let replica: ReplicaID = try reader.read()
         var content = ByteReader(try reader.readRaw(length))
         guard let kind = RecordKind(rawValue: rawKind) else {
-            throw DatabaseError(.malformed, "record kind \(rawKind)")
+            throw DatabaseError(.malformed, "unknown record kind \(rawKind)")
         }
         switch kind {
         case .created:
@@ -292,7 +292,7 @@ extension LogRecovery {
         case .entry:
             try expect(group, replica)
             guard let entryKind = LogEntry.Kind(rawValue: rawEntryKind) else {
-                throw DatabaseError(.malformed, "entry kind \(rawEntryKind)")
+                throw DatabaseError(.malformed, "unknown entry kind \(rawEntryKind)")
             }
             let term: Term = try content.read()
             let index: LogIndex = try content.read()

@@ -56,7 +56,7 @@ public struct LogScrub: Sendable {
         // What lies in memory is not what is on the disk.
         posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED)
         var status = stat()
-        guard fstat(file, &status) == 0 else { throw storageError("look at", path, errno: errno) }
+        guard fstat(file, &status) == 0 else { throw storageError("stat", path, errno: errno) }
         let count = min(Int(status.st_size), end ?? .max)
         let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: max(1, count), alignment: 8)
         defer { bytes.deallocate() }
@@ -91,7 +91,7 @@ public struct LogScrub: Sendable {
             throw Self.damage(error.message)
         }
         guard header.segment == number, header.logID == logID else {
-            throw Self.damage("\(path) is a segment of something else")
+            throw Self.damage("\(path) has the header of a different log or segment")
         }
         var expected = header.firstBatch
         var offset = LogFormat.alignment

@@ -92,7 +92,7 @@ public final class ReplicatedLog {
         if recovery.segments.isEmpty {
             guard !options.expectExisting else {
                 throw DatabaseError(
-                    .storageFailed, "\(path) holds no log, and one is known to have been there")
+                    .storageFailed, "\(path) holds no log, although it had one before")
             }
             let header = SegmentHeader(
                 logID: UInt64.random(in: 1 ... .max), segment: 1, firstBatch: 1)
@@ -144,7 +144,7 @@ public final class ReplicatedLog {
     /// A new, empty replica. Precondition: the group has none here.
     public func stageCreation(group: GroupID, replica: ReplicaID) {
         beginRecords()
-        precondition(groups[group] == nil, "group \(group) has a replica on this disk")
+        precondition(groups[group] == nil, "group \(group) already has a replica on this disk")
         groups[group] = Group(replica: replica)
         pending.append(.created, group: group, replica: replica)
     }
@@ -178,7 +178,7 @@ public final class ReplicatedLog {
         for entry in persist.entries {
             precondition(
                 entry.index > state.compacted.index && entry.index <= state.last.index.next(),
-                "entry \(entry.index) of group \(group) leaves a gap behind \(state.last.index)")
+                "entry \(entry.index) of group \(group) leaves a gap after \(state.last.index)")
             pending.append(entry, group: group, replica: replica)
             state.last = LogPosition(index: entry.index, term: entry.term)
         }

@@ -78,7 +78,7 @@ public struct SecurityDirectory: Sendable {
         var remarks = errors.map(\.message)
         if found.contains(where: { !$0.isSame(as: content) }) {
             remarks.append(
-                "the directories \(paths.joined(separator: ", ")) had different files: the newest count"
+                "the directories \(paths.joined(separator: ", ")) had different files: using the newest"
             )
         }
         return (content, remarks)
@@ -95,8 +95,9 @@ public struct SecurityDirectory: Sendable {
     private func read(_ directory: String) throws(DatabaseError) -> Content {
         var content = Content()
         let anew =
-            "put it back from a copy; or remove \(File.key.rawValue) and \(File.certificate.rawValue) there, and "
-            + "let this daemon join again (kvctl join-token)"
+            "restore it from a backup; or remove \(File.key.rawValue) and"
+            + " \(File.certificate.rawValue) there, and let this daemon join again (kvctl"
+            + " join-token)"
         if let bytes = try bytes(of: .key, in: directory) {
             content.key = PrivateKey(pem: bytes)
             guard content.key != nil else { throw damage(.key, directory, anew) }
@@ -127,7 +128,7 @@ public struct SecurityDirectory: Sendable {
                 guard error.fault != .newer else { throw error }
                 throw damage(
                     .state, directory,
-                    "remove it while a controller of this cluster runs, which sends it again")
+                    "remove it; a running controller of this cluster will send it again")
             }
         }
         if let bytes = try bytes(of: .seal, in: directory) {
@@ -135,7 +136,7 @@ public struct SecurityDirectory: Sendable {
             guard content.seal != nil else {
                 throw damage(
                     .seal, directory,
-                    "put it back from another controller, or from where you keep it")
+                    "restore it from another controller or from a backup")
             }
         }
         return content

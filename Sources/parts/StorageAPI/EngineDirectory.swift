@@ -14,8 +14,7 @@ public enum EngineDirectory {
             guard stat(path + "/" + marker, &status) == 0, status.st_size > 0 else {
                 throw DatabaseError(
                     .storageFailed,
-                    "\(path) holds no engine (\(marker) is missing), and one is known to have "
-                        + "been there")
+                    "\(path) holds no engine (\(marker) is missing), although it had one before")
             }
             return
         }

@@ -141,15 +141,16 @@ struct BenchOptions {
             guard batch == 1 else { throw UsageError("--batch is not for lists") }
         }
         guard hotPart == nil || (chosenKeys ?? .uniform) == .uniform && workload != .load else {
-            throw UsageError("--hot and --single-hot-key choose the keys: no --keys, no load")
+            throw UsageError(
+                "--hot and --single-hot-key cannot be combined with --keys or the load workload")
         }
         guard !workload.isYCSB || hotPart == nil && reads == nil else {
             throw UsageError(
-                "\(workload.rawValue) says what is read, and how often: no --hot, --single-hot-key or"
-                    + " --reads")
+                "\(workload.rawValue) defines its own access pattern: omit --hot,"
+                    + " --single-hot-key and --reads")
         }
         guard workload != .ycsbD || chosenKeys == nil else {
-            throw UsageError("ycsb-d reads the newest records most: no --keys")
+            throw UsageError("ycsb-d defines its own key distribution: omit --keys")
         }
         guard replicas == 0 || operations.contains(where: \.isChange) else {
             throw UsageError("--wait is for writes: the \(workload.rawValue) workload has none")
@@ -228,7 +229,7 @@ struct BenchOptions {
             hotShare = share
         case "--reads":
             guard let part = Self.part(value) else {
-                throw UsageError("--reads takes a part from 0 to 1, not '\(value)'")
+                throw UsageError("--reads takes a fraction from 0 to 1, not '\(value)'")
             }
             reads = part
         case "--duration":
@@ -290,34 +291,34 @@ struct BenchOptions {
         kvbench - a load generator for servers of the Redis protocol
 
         usage: kvbench [FLAGS]
-               kvbench observe    what the daemons' counters and histograms cost here
+               kvbench observe    measure the overhead of counters and histograms
 
           --host HOST          a numeric address or a name; default: 127.0.0.1
           --port PORT          default: 7000
           --tls                TLS 1.3; any certificate of the server is accepted, unless:
-          --ca FILE            TLS with a server whose certificate names the host and is signed by an
-                               authority in this file (PEM)
-          --cert FILE          a client certificate (PEM), with --key FILE: by TLS
-          --user NAME          whose password it is; default: the user 'default'
+          --ca FILE            TLS with a server whose certificate names the host and is signed by a
+                               CA in this file (PEM)
+          --cert FILE          a client certificate (PEM), with --key FILE; implies --tls
+          --user NAME          user to authenticate as; default: 'default'
           --connections N      default: 64
           --pipeline N         requests in flight on each connection; default: 1
-          --rate R             so many requests are due in a second, whether those before are
-                               answered or not; latency counts from when a request was due. Without
-                               it each answer brings the next request
+          --rate R             open loop: schedule R requests per second, regardless of responses;
+                               latency is measured from the scheduled time. Default: closed loop,
+                               where each response triggers the next request
           --workload KIND      put (default), get, mixed (both, see --reads), load (each key
                                once, in order), list (pages of 100 records), or one of YCSB's over
                                loaded records: ycsb-a (half reads, half writes), ycsb-b (95 % reads),
                                ycsb-c (reads), ycsb-d (95 % reads, the newest most; the rest adds
                                records), ycsb-e (95 % lists of up to 100 records; the rest adds some),
-                               ycsb-f (half reads, half reads with a write of the same key behind)
-          --reads PART         how much of the mixed workload reads; default: 0.5
+                               ycsb-f (half reads, half read-modify-writes)
+          --reads PART         fraction of reads in the mixed workload; default: 0.5
           --records N          how many keys; default: 100000
-          --value-bytes N,...  default: 100; of several sizes each key has one: 16,1000,1000000
+          --value-bytes N,...  default: 100; with a list, each key gets one size: 16,1000,1000000
           --values N           how many different values of a size; default: 4096, which overlap and
                                so compress well. With 10000000 they hardly do
           --batch N            keys in each request (HSET, HMGET, MSET, MGET); default: 1
-          --wait N             a write counts as answered when N replicas have it: WAIT N 0 behind
-                               each; fewer are the error 'unreplicated'
+          --wait N             a write completes when N replicas have it: WAIT N 0 after
+                               each; fewer count as the error 'unreplicated'
           --key-bytes N        default: 16; keys are decimal numbers with leading zeros
           --keys KIND          uniform (default), zipf (YCSB's default) or sequential; load is always
                                sequential
@@ -325,22 +326,22 @@ struct BenchOptions {
                                the other keys get the rest: 0.1:0.9
           --single-hot-key     one key, in the middle, gets nine requests of ten
           --duration TIME      such as 500ms or 1m; default: 10s
-          --requests N         end after so many requests instead
+          --requests N         stop after N requests instead
           --table NAME         default: bench
           --command KIND       hset (default: HSET and HGET on the table) or set (SET and GET, for
                                a plain Redis)
-          --seed N             of keys and values; default: 1
+          --seed N             random seed for keys and values; default: 1
           --json               the report as JSON
-          --plot FILE          writes a picture (SVG) of throughput and latency over time
-          --version            which build this is
+          --plot FILE          write an SVG chart of throughput and latency over time
+          --version            print the version
           -h, --help           this text
 
-        Stalls: for each key the longest time from a request's issue to an answer without error. A
+        Stalls: for each key the longest time from a request's issue to a successful response. A
         request that failed goes on until one for its key succeeds, which is sent again at
         once. The report has the quantiles over all keys requested (up to 16 million). Silence is
         the longest time in which no request at all succeeded.
 
-        A password that the server wants is read from REDISCLI_AUTH in the environment, as redis-cli
+        The password, if required, is read from REDISCLI_AUTH in the environment, as redis-cli
         does.
 
         Exit codes: 0 no error occurred, 1 errors occurred, 2 usage.

@@ -30,7 +30,7 @@ struct BenchReport {
             "\(options.workload.rawValue) (\(options.dialect.rawValue)): \(counters.answered) requests"
                 + " in \(Self.decimal(seconds, 2)) s over \(options.connections) connections"
                 + " with \(options.pipeline) in flight each"
-                + (options.rate.map { ", \($0) due in a second" } ?? ""),
+                + (options.rate.map { ", target rate \($0)/s" } ?? ""),
             "throughput  \(Self.decimal(throughput, 0)) requests/s"
                 + (options.batch == 1 ? "" : " of \(options.batch) keys"),
         ]
@@ -95,7 +95,7 @@ struct BenchReport {
                 title:
                     "kvbench \(options.workload.rawValue): \(options.connections) connections with"
                     + " \(options.pipeline) in flight each"
-                    + (options.rate.map { ", \($0) requests due in a second" } ?? ""),
+                    + (options.rate.map { ", target rate \($0) requests/s" } ?? ""),
                 timeline: $0, duration: seconds
             ).svg
         }

@@ -31,7 +31,7 @@ struct BenchSecurity {
         let key = Self.read(key).flatMap { PrivateKey(pem: $0) }
         guard chain.isEmpty || key != nil else {
             throw DatabaseError(
-                .invalidRequest, "--cert wants --key FILE, with a key that has no password (PEM)")
+                .invalidRequest, "--cert requires --key FILE, an unencrypted PEM key")
         }
         return try TLSContext(
             known.isEmpty ? .dialsAnybody : .dials, chain: chain, key: key, authorities: known,
@@ -44,7 +44,7 @@ struct BenchSecurity {
         guard let path else { return [] }
         guard let all = Self.read(path).flatMap({ Certificate.all(inPEM: $0) }), !all.isEmpty else {
             throw DatabaseError(
-                .invalidRequest, "\(flag) \(path): no certificate can be read there (PEM)")
+                .invalidRequest, "\(flag) \(path): cannot read a PEM certificate")
         }
         return all
     }

@@ -94,8 +94,8 @@ struct ClusterRuns {
         let names = Disturbance.allCases.map(\.rawValue) + Trial.allCases.map(\.rawValue)
         print("met: " + names.map { "\($0) \(met[$0] ?? 0)" }.joined(separator: ", "))
         print(
-            "\(count) clusters held: \(tenths(simulated / elapsed)) simulated seconds per CPU second, "
-                + "\(operations) reads and writes")
+            "\(count) clusters passed: \(tenths(simulated / elapsed)) simulated seconds per CPU"
+                + " second, \(operations) reads and writes")
         return 0
     }
 
@@ -120,7 +120,7 @@ struct ClusterRuns {
         }
         say(report)
         guard shrinks else { return print(report.story.joined(separator: "\n")) }
-        print("looks for a smaller run")
+        print("minimizing the failing run")
         let smallest = report.shrunk(say)
         print(smallest.story.joined(separator: "\n"))
         say(smallest)

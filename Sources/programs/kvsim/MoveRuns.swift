@@ -27,7 +27,7 @@ struct MoveRuns {
                 return 1
             }
         }
-        print("\(count) seeds held")
+        print("\(count) seeds passed")
         return 0
     }
 }

@@ -37,7 +37,7 @@ struct QuorumRuns {
                 return 1
             }
         }
-        print("\(seeds.count) seeds held: \(total)")
+        print("\(seeds.count) seeds passed: \(total)")
         return 0
     }
 }

@@ -22,7 +22,7 @@ let usage = """
 
       --seeds N      how many seeds to run, from --seed on (default 100)
       --seed S       the first seed (default 1); alone, runs only this one
-      --replicas N   voters at the start, 3 or 5 (default: drawn from the seed)
+      --replicas N   voters at the start, 3 or 5 (default: derived from the seed)
       --seconds T    simulated seconds with faults per seed (default 20)
       --canary NAME  break the driver on purpose: lyingDisk, forgottenPromise, wildClocks or youngStates
       --verbose      one line per seed
@@ -36,14 +36,14 @@ let usage = """
       --seeds N         how many seeds to run, from --seed on (default 20)
       --seed S          the first seed (default 1); alone, runs only this one
       --seconds T       simulated seconds with disturbances per seed (default 20)
-      --only KINDS      these disturbances, with commas between them, or none (default: drawn)
+      --only KINDS      these disturbances, with commas between them, or none (default: random)
       --disturbances N  only the first N of them
       --canary NAME     break the driver on purpose: hastyAnswers
-      --revive          every run ends with the loss of a majority and its revival (default: drawn)
+      --revive          every run ends with quorum loss and an unsafe quorum recovery (default: random)
       --verbose         one line per seed
       --whole           a run that fails is not made smaller
 
-    kvsim quorum does the same with the replicas, routers and controller of a table without a leader (default: 100
+    kvsim quorum does the same with the replicas, routers and controller of a quorum table (default: 100
     seeds from 1 on, 6 simulated seconds with faults). Its canaries: \(quorumCanaries).
 
     kvsim scoreboard runs workloads against the real controller with simulated nodes, and prints how well it
@@ -55,7 +55,7 @@ let usage = """
       --seed S       the first seed (default 1); alone, runs only this one
       --trace        print the controller's decisions and the true load of the nodes
 
-    kvsim compare has three owners of a virtual range find and mend the few records that they hold differently,
+    kvsim compare has three replicas of a virtual range find and repair the few records that they hold differently,
     and counts the bytes that they send for it (default: 100 of 10000000).
 
     kvsim map measures the cluster map as a router holds it: memory per shard, time per look-up,
@@ -70,7 +70,7 @@ let usage = """
     the controllers that --peers names, as a backup, and as the answers of its nodes, one file named by
     the port of each (127.0.0.1, from --node-port on).
 
-    Exit status: 0 all runs held, 1 a run failed, 2 wrong usage.
+    Exit status: 0 all runs passed, 1 a run failed, 2 wrong usage.
     """
 
 struct Arguments {
@@ -172,9 +172,9 @@ func runAll(_ arguments: Arguments) -> Int32 {
     }
     let elapsed = max(cpuSeconds() - start, 0.001)
     print(
-        "\(isTerminal ? "\r" : "")\(count) seeds held: \(tenths(Double(count) / elapsed)) seeds/s,"
-            + " \(tenths(simulated / elapsed)) simulated seconds per CPU second,"
-            + " \(writes) acknowledged writes")
+        "\(isTerminal ? "\r" : "")\(count) seeds passed: \(tenths(Double(count) / elapsed))"
+            + " seeds/s, \(tenths(simulated / elapsed)) simulated seconds per CPU second, \(writes)"
+            + " acknowledged writes")
     return 0
 }
 

@@ -137,7 +137,7 @@ enum SettingValue: Hashable, Sendable {
     /// The shape alone; whether the host exists shows when it is used.
     private static func checkAddress(_ text: String) throws(DatabaseError) {
         guard !text.contains(where: { $0.isWhitespace || $0 == ";" }) else {
-            throw refuse("an address is host:port, without spaces; several stand apart by commas")
+            throw refuse("an address is host:port, without spaces; separate several with commas")
         }
         guard let colon = text.lastIndex(of: ":"), text.last != "]" else {
             throw refuse("an address is host:port")
@@ -152,10 +152,11 @@ enum SettingValue: Hashable, Sendable {
         else { throw refuse("the port is not a number from 0 to 65535") }
         let isBracketed = host.hasPrefix("[") && host.hasSuffix("]") && host.contains(":")
         guard isBracketed || !host.contains(where: { "[]:".contains($0) }) else {
-            throw refuse("an IPv6 address stands in brackets, and nothing else, as in [::1]:7000")
+            throw refuse(
+                "brackets are required for IPv6 addresses and invalid for others, as in [::1]:7000")
         }
         guard !host.utf8.contains(where: { $0 <= 0x20 || $0 >= 0x7F }) else {
-            throw refuse("the host holds a character that no host name has")
+            throw refuse("the host name contains an invalid character")
         }
     }
 

@@ -48,14 +48,16 @@ struct SettingsFile {
             // Below a list `[fd00::1]:7300` is an address.
             let isAddress = isBelowList && text.drop { $0 != "]" }.hasPrefix("]:")
             if first == "[", !isAddress {
-                guard let end = text.firstIndex(of: "]") else { throw refuse("no ] behind [") }
+                guard let end = text.firstIndex(of: "]") else {
+                    throw refuse("the section header has no closing ]")
+                }
                 section = text[text.index(after: text.startIndex)..<end].trimmed.lowercased()
                 above = nil
                 let rest = text[text.index(after: end)...].trimmed
                 if let sign = rest.first, !Self.remarkSigns.contains(sign) {
                     warnings.append(
-                        "\(path):\(index + 1): \"\(rest)\" behind the section has no effect: it wants a line"
-                            + " of its own")
+                        "\(path):\(index + 1): \"\(rest)\" after the section header has no"
+                            + " effect: put it on a line of its own")
                 }
                 continue
             }
@@ -121,7 +123,7 @@ struct SettingsFile {
             content.append(contentsOf: buffer[..<count])
             guard content.count <= 1 << 20 else {
                 throw ConfigurationError(
-                    ["\(path): larger than 1 MiB, hardly a configuration"],
+                    ["\(path): larger than 1 MiB, the limit for a configuration file"],
                     exitCode: .configuration)
             }
         }
@@ -149,7 +151,7 @@ struct SettingsFile {
                 // What nobody reads may be in whatever code.
                 guard isRemark == true else {
                     throw ConfigurationError(
-                        ["\(path):\(lines.count + 1): not UTF-8 text; save the file so"],
+                        ["\(path):\(lines.count + 1): not UTF-8 text; save the file as UTF-8"],
                         exitCode: .configuration)
                 }
                 lines.append("")

@@ -132,7 +132,7 @@ public struct SettingsLoader: Sendable {
             let written = WrittenValue(item.written, of: setting)
             if written.hasStrayQuote, !setting.isSecret {
                 let why =
-                    "\(origin): \(name): a quote that begins a value ends it too; nothing stands behind"
+                    "\(origin): \(name): a quoted value must end with its closing quote"
                 // As in 's-Hertogenbosch.
                 guard case .string = setting.kind else {
                     entries[index].origin = origin
@@ -143,13 +143,13 @@ public struct SettingsLoader: Sendable {
             }
             if setting.isSecret, let remark = written.remark {
                 warnings.append(
-                    "\(origin): \(name): what stands behind the \(remark.prefix(1)) is taken for a remark; if it "
-                        + "belongs to the value, put all of it in quotes")
+                    "\(origin): \(name): the text after the \(remark.prefix(1)) is treated as a"
+                        + " comment; if it belongs to the value, put the whole value in quotes")
             }
             if written.hidesElements(of: setting) {
                 warnings.append(
-                    "\(origin): \(name): what stands behind the ; is taken for a remark; elements of a list"
-                        + " stand apart by commas")
+                    "\(origin): \(name): the text after the ; is treated as a comment; separate"
+                        + " list elements with commas")
             }
             let isFirst = seen.insert(index).inserted
             guard isFirst || setting.isList else {
@@ -173,14 +173,14 @@ public struct SettingsLoader: Sendable {
     /// A hint for a key that stands in a wrong section, or is one; nil when it is known nowhere.
     private func section(of key: String) -> String? {
         if settings.contains(where: { $0.name == key }) {
-            return "; \"\(key)\" stands above the first [section]"
+            return "; \"\(key)\" belongs above the first [section]"
         }
         if settings.contains(where: { $0.section == key }) {
             return "; a section is written [\(key)]"
         }
         let homes = settings.filter { $0.key == key }.map { "[\($0.section)]" }
         return homes.isEmpty
-            ? nil : "; \"\(key)\" stands under \(homes.joined(separator: " or "))"
+            ? nil : "; \"\(key)\" belongs under \(homes.joined(separator: " or "))"
     }
 
     /// What the service manager handed over, one file each; see systemd.exec(5).
@@ -306,11 +306,11 @@ public struct SettingsLoader: Sendable {
               --version         print the version and exit
               --help            print this text and exit
 
-            A setting section.key stands as `key = value` under [section] in the file, as
+            A setting section.key is written as `key = value` under [section] in the file, as
             \(program.uppercased())_SECTION_KEY in the environment and as --section-key on the command
             line; the later ones override. For those marked [credential] the file section.key in the
             directory CREDENTIALS_DIRECTORY (systemd's LoadCredential=) comes after the INI file: its
-            content, or where a PATH is asked for its path. SIGHUP has all of them read again: those
+            content, or its path for a PATH setting. SIGHUP reloads the settings: those
             marked [reload] take effect, the others wait for the next start.
 
             Settings:

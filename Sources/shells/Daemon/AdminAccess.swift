@@ -52,14 +52,14 @@ struct AdminAccess: Sendable {
         let wanted = isAction ? OperatorRole.operator : .viewer
         guard field.hasPrefix("Rangekeeper ") else {
             return .text(
-                "this page is for those with the role \(wanted.name): kvctl debug page asks for it\n",
+                "this page requires the role \(wanted.name): use kvctl debug page\n",
                 status: 401)
         }
         do throws(DatabaseError) {
             let identity = try PageProof.read(
                 field, isAction ? "POST" : "GET", request.path, state, issuers: issuers, now: now)
             guard let role = state.role(of: identity), role >= wanted else {
-                return .text("\(identity) has not the role \(wanted.name)\n", status: 403)
+                return .text("\(identity) does not have the role \(wanted.name)\n", status: 403)
             }
             return nil
         } catch {

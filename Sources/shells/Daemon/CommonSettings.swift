@@ -8,15 +8,17 @@ public enum CommonSettings {
     static let all: [Setting] = [
         Setting(
             "log.level", .choice(LogLevel.allCases.map(\.name)), default: "info",
-            reloads: true, help: "Messages of lesser weight are dropped."),
+            reloads: true, help: "Minimum severity of the messages that are logged."),
         Setting(
             "log.format", .choice(Log.Format.allCases.map(\.rawValue)), default: "auto",
-            help: "auto: the journal's fields, text on a terminal, otherwise JSON lines."),
+            help:
+                "Log format. auto: structured fields under journald, text on a terminal, otherwise JSON lines."
+        ),
         Setting(
             "log.burst", .integer(0...1_000_000), default: String(Log.burstDefault), reloads: true,
             help:
-                "Messages of one kind in ten seconds; what comes beyond is counted and left out. 0:"
-                + " no limit."),
+                "Maximum log messages of one kind per ten seconds; the rest are counted and"
+                + " suppressed. 0: no limit."),
         Setting(
             "listen.admin", .address,
             help: "Address of /metrics, /livez, /readyz and /debug; without it there is no admin"
@@ -24,22 +26,23 @@ public enum CommonSettings {
         announcement("admin", of: "listen.admin"),
         Setting(
             "admin.tls", .boolean, default: "false",
-            help: "Serve the admin pages over TLS, with the certificate that the cluster gives the"
-                + " daemon for its host names; until it has one, it shows one that proves nothing."),
+            help: "Serve the admin pages over TLS, with the certificate that the cluster issues for"
+                + " the daemon's host names. Until it is issued, an untrusted temporary certificate"
+                + " is used."),
         Setting(
             "admin.open", .list, default: AdminAccess.openable.joined(separator: ","),
             reloads: true,
             help:
-                "Which of livez, readyz and metrics everybody may read who reaches the address; the"
-                + " others are for programs with admin.token, and for operators."),
+                "Which of livez, readyz and metrics need no authentication; the others require"
+                + " admin.token or an operator's identity."),
         Setting(
             "admin.token", .string, secret: true, reloads: true,
             help:
-                "The token that programs send as `Authorization: Bearer TOKEN` to read what admin.open leaves"
-                + " out."),
+                "Token for the endpoints not listed in admin.open, sent as `Authorization:"
+                + " Bearer TOKEN`."),
         Setting(
             "limits.open-files", .integer(256...10_000_000), default: "4096",
-            help: "Warn at the start when fewer open files than this are allowed."),
+            help: "Warn at startup if the open file limit is below this."),
     ]
 
     /// The setting that says what others are told instead of where this daemon listens.
@@ -47,8 +50,8 @@ public enum CommonSettings {
         Setting(
             "announce.\(key)", .address,
             help:
-                "The address that others get instead of \(listening): for a container or a machine behind"
-                + " NAT, which are reached at another address than they have.")
+                "Address to advertise instead of \(listening), for a container or a machine"
+                + " behind NAT.")
     }
 
     /// Of nodes, which store the data, and of controllers, which keep the catalogue of what is stored.
@@ -56,9 +59,9 @@ public enum CommonSettings {
         Setting(
             "data-backup.to", .string,
             help:
-                "Where the data is backed up to, without pause: a directory that all see, or "
-                + "s3://BUCKET/PREFIX?endpoint=URL&region=NAME&ca=FILE. The same for all nodes and"
-                + " controllers."),
+                "Destination of the continuous data backup, for point-in-time recovery: a"
+                + " shared directory, or s3://BUCKET/PREFIX?endpoint=URL&region=NAME&ca=FILE. The"
+                + " same for all nodes and controllers."),
         Setting(
             "data-backup.credentials", .path,
             help:
@@ -67,15 +70,15 @@ public enum CommonSettings {
         Setting(
             "data-backup.key", .path, credential: true,
             help:
-                "File with the keys that the backup of the data is encrypted with; without it, it is "
-                + "not encrypted. The same for all nodes and controllers."),
+                "File with the encryption keys of the data backup; without it the backup is not"
+                + " encrypted. The same for all nodes and controllers."),
     ]
 
     static func check(_ settings: Settings) throws(DatabaseError) {
         for page in settings.list("admin.open") where !AdminAccess.openable.contains(page) {
             throw DatabaseError(
                 .invalidRequest,
-                "\(settings.origin("admin.open")): admin.open: \"\(page)\" is none of "
+                "\(settings.origin("admin.open")): admin.open: \"\(page)\" is not one of "
                     + AdminAccess.openable.joined(separator: ", "))
         }
     }

@@ -57,7 +57,7 @@ extension DaemonContext {
         if isStopping { server.stop() }
         showAdminCertificate()
         log.component("daemon").info(
-            "admin HTTP listens",
+            "admin HTTP is listening",
             [LogField("host", server.address.host), LogField("port", server.port)])
         return server.port
     }
@@ -124,7 +124,7 @@ extension DaemonContext {
     private func changeLogLevel(_ request: AdminRequest) -> AdminResponse {
         guard let level = request.parameter("level").flatMap({ LogLevel(name: $0) }) else {
             let names = LogLevel.allCases.map(\.name).joined(separator: ", ")
-            return .text("level is one of \(names)\n", status: 400)
+            return .text("level must be one of \(names)\n", status: 400)
         }
         let before = log.level
         // At the level that tells more, or the change would hide itself.
@@ -143,7 +143,9 @@ extension DaemonContext {
             "kv_build_info", "The running build.", MetricLabel("program", name),
             MetricLabel("version", BuildInfo.version),
             MetricLabel("revision", BuildInfo.revision))
-        metrics.gauge("kv_level_highest", "The highest level that this program knows.") {
+        metrics.gauge(
+            "kv_level_highest", "The highest cluster format version that this program supports."
+        ) {
             Double(Level.highest.rawValue)
         }
         for level in LogLevel.allCases {
@@ -153,7 +155,8 @@ extension DaemonContext {
             }
             metrics.counter(
                 "kv_log_messages_dropped_total",
-                "Log messages held back by the rate limit, or that nobody took.", label
+                "Log messages dropped by the rate limit or because the log output was blocked.",
+                label
             ) { [log] in Double(log.countLeftOut(level)) }
         }
         health.register(in: metrics)
@@ -165,7 +168,7 @@ extension DaemonContext {
             "kv_loop_busy_seconds_total",
             "Time that the event loop spent working rather than waiting."
         ) { Double(progress.busyNanoseconds) / 1e9 }
-        metrics.counter("kv_loop_turns_total", "Turns of the event loop.") {
+        metrics.counter("kv_loop_turns_total", "Event loop iterations.") {
             Double(progress.turns)
         }
     }

@@ -11,7 +11,7 @@ extension DaemonContext {
         guard refusal(of: request, showing: "/debug") != nil else { return page().response }
         var page = PlainPage("The console cannot be reached from here")
         page.paragraph(
-            "The acting controller has it, and checks passwords. This cluster requires proof, so this daemon does not show what it knows."
+            "The active controller serves the console and checks passwords. This cluster requires authentication, so this daemon does not show its status here."
         )
         if refusal(of: request, showing: "/readyz") == nil {
             let reasons = health.reasonsNotReady()
@@ -32,7 +32,7 @@ extension PlainPage {
             + (controllers.isEmpty ? "HOST:PORT" : Shell.quote(controllers.joined(separator: ",")))
         heading("What to do")
         paragraph(
-            "If no controller acts, bring a majority of them back, or their etcd: the runbook ",
+            "If no controller is active, restore a majority of the controllers, or their etcd: the runbook ",
             .link(runbook, to: runbooks.map { "\($0)\(runbook).md" }),
             " has the steps. Until then nodes serve their data and replace leaders by themselves; nothing is created, moved or repaired."
         )

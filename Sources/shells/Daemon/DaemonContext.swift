@@ -306,7 +306,7 @@ public final class DaemonContext: Sendable {
     private func wait(for lack: DatabaseError) -> Never {
         let daemonLog = log.component("daemon")
         daemonLog.error("cannot start yet: \(lack.message)", event: .startFailed)
-        _ = reporter.startupAdvanced("waits to start: \(lack.message)")
+        _ = reporter.startupAdvanced("waiting to start: \(lack.message)")
         // Sockets that were handed over are closed by now: the service manager has them still.
         let canBeginAnew = ServiceManager.listeningSockets.isEmpty
         let pause = canBeginAnew ? Self.startInterval : Self.restartInterval
@@ -340,7 +340,7 @@ public final class DaemonContext: Sendable {
         if signal == SIGHUP { return reload() }
         let isRepeated = state.withLock { $0.isStopping }
         if isRepeated {
-            log.component("daemon").error("second signal: ends without waiting")
+            log.component("daemon").error("second signal received: exiting immediately")
             _exit(1)
         }
         requestStop(reason: signal == SIGTERM ? "SIGTERM" : "SIGINT")
@@ -362,8 +362,8 @@ public final class DaemonContext: Sendable {
             } catch {
                 health.recordReload(isGood: false)
                 log.component("daemon").error(
-                    "settings not read again: \(error)", event: .settingsRejected)
-                return "reload failed, the old settings hold: \(error)"
+                    "settings not reloaded: \(error)", event: .settingsRejected)
+                return "reload failed, keeping the old settings: \(error)"
             }
         }
     }
@@ -380,7 +380,7 @@ public final class DaemonContext: Sendable {
         health.recordReload(isGood: true)
         let waiting = settings.waiting(since: initialSettings)
         log.component("daemon").notice(
-            "settings read again",
+            "settings reloaded",
             [LogField("changed", changed.isEmpty ? "none" : changed.joined(separator: ","))],
             event: .settingsRead)
         if !waiting.isEmpty {
@@ -407,7 +407,7 @@ public final class DaemonContext: Sendable {
         let wanted = settings.integer("limits.open-files")
         if limit.rlim_cur < wanted {
             log.component("daemon").warning(
-                "fewer open files allowed than wanted",
+                "the open file limit is below limits.open-files",
                 [LogField("allowed", limit.rlim_cur), LogField("wanted", wanted)])
         }
     }

@@ -104,11 +104,11 @@ final class HealthMonitor: Sendable {
         }
         metrics.gauge(
             "kv_config_last_reload_successful",
-            "1 when the last reading of the settings was without error."
+            "1 if the settings were last loaded successfully."
         ) { [self] in state.withLock(\.isReloadGood) ? 1 : 0 }
         metrics.gauge(
             "kv_config_last_reload_success_timestamp_seconds",
-            "When the settings were last read without error, in seconds since 1970."
+            "When the settings were last loaded successfully, in seconds since 1970."
         ) { [self] in state.withLock(\.reloadTime) }
         metrics.gauge("kv_ready", "1 while /readyz succeeds.") { [self] in
             reasonsNotReady().isEmpty ? 1 : 0

@@ -19,7 +19,7 @@ extension Settings {
     /// A path: one that is there is known. Throws when it is not, and can hardly be meant so.
     public func directory(_ name: String) throws(DatabaseError) -> Kept<String> {
         var own = text(name) { access($0, F_OK) == 0 }
-        let objection = own.value.contains(", /") ? "it is one directory, and no list" : nil
+        let objection = own.value.contains(", /") ? "expected one directory, not a list" : nil
         try check(name, own.value, objection, &own.warning)
         return own
     }
@@ -39,7 +39,9 @@ extension Settings {
         _ name: String, _ path: String, _ objection: String?, _ warning: inout String?
     ) throws(DatabaseError) {
         let isOfShell = path.first == "~" || path.first == "$"
-        guard let why = isOfShell ? "only a shell knows what \(path.first!) stands for" : objection
+        guard
+            let why = isOfShell
+                ? "\(path.first!) is not expanded here: write the full path" : objection
         else { return }
         let message = "\(origin(name)): \(name) = \"\(path)\": \(why)"
         guard access(path, F_OK) == 0 else { throw DatabaseError(.invalidRequest, message) }
@@ -69,7 +71,7 @@ extension Settings {
         return Kept(
             value: before,
             warning:
-                "\(origin(name)): \(name) stays \"\(written(before))\", by which it is known; as a new one it "
-                + "would be \"\(written(value))\"")
+                "\(origin(name)): \(name) stays \"\(written(before))\", the value already in"
+                + " use; a new installation would read it as \"\(written(value))\"")
     }
 }

@@ -27,7 +27,7 @@ extension Settings {
                 try directories("data").value
             }
         return paths.first { access($0, F_OK) != 0 }.map {
-            "\($0) is not there and will be made: if it is to be on a disk of its own, mount that first"
+            "\($0) does not exist and will be created: if it belongs on a separate disk, mount that first"
         }
     }
 

@@ -24,8 +24,8 @@ public enum BoundSocket {
         }
         let reason =
             switch failure {
-            case EADDRNOTAVAIL: "this machine does not have that address"
-            case EADDRINUSE: "a program listens there already"
+            case EADDRNOTAVAIL: "the address is not assigned to this machine"
+            case EADDRINUSE: "the address is already in use"
             default: String(cString: strerror(failure))
             }
         let message = "listen on \(address): \(reason)"

@@ -42,7 +42,7 @@ public struct ProxyHeader: Equatable, Sendable {
     ) throws(DatabaseError) -> Reading {
         let line = bytes.prefix(textBytesMax).prefix { $0 != UInt8(ascii: "\n") }
         guard line.count < min(bytes.count, textBytesMax) else {
-            guard bytes.count < textBytesMax else { throw refuse("a line without end") }
+            guard bytes.count < textBytesMax else { throw refuse("a line is too long") }
             return .incomplete
         }
         let words = String(decoding: line, as: UTF8.self).split { $0 == " " || $0 == "\r" }

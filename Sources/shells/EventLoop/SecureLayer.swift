@@ -82,14 +82,16 @@ final class SecureLayer {
                 DatabaseError(
                     .unavailable,
                     isDialled
-                        ? "no answer to a TLS handshake in time: does the other side speak TLS?"
-                        : "no TLS handshake in time"))
+                        ? "the TLS handshake timed out: does the peer use TLS?"
+                        : "the TLS handshake timed out"))
         }
     }
 
     /// Many others wait for a handshake.
     func giveWay() {
-        fail(DatabaseError(.overloaded, "no TLS handshake in time: too many are half done"))
+        fail(
+            DatabaseError(
+                .overloaded, "the TLS handshake timed out: too many handshakes are pending"))
     }
 
     /// Reads the first bytes of an accepted connection.
@@ -112,13 +114,14 @@ final class SecureLayer {
             first.withUnsafeBytes { receive($0) }
         case (true, nil):
             fail(
-                DatabaseError(.refused, "TLS was asked for: there is no certificate here yet"),
+                DatabaseError(
+                    .refused, "the peer requested TLS, but this daemon has no certificate yet"),
                 alert: Self.noCertificate)
         case (false, _) where takesPlainText:
             becomePlain()
             _ = first.withUnsafeBytes { connection.deliver($0) }
         case (false, _):
-            fail(DatabaseError(.refused, "plain text was sent: only TLS is taken here"))
+            fail(DatabaseError(.refused, "the peer sent plain text, but TLS is required"))
         }
     }
 
@@ -216,7 +219,9 @@ final class SecureLayer {
             return DatabaseError(.unavailable, "closed by the peer in the TLS handshake")
         }
         return session.hasPeerEnded
-            ? nil : DatabaseError(.unavailable, "cut off: the peer did not end TLS")
+            ? nil
+            : DatabaseError(
+                .unavailable, "the peer closed the connection without a TLS close_notify")
     }
 
     // MARK: Writing

@@ -18,7 +18,7 @@ public enum ProcessMetrics {
         registry.gauge(
             "process_open_fds", "Open file descriptors.", value: openFileDescriptors)
         registry.gauge(
-            "process_max_fds", "Most file descriptors that may be open.",
+            "process_max_fds", "Maximum number of open file descriptors.",
             value: maxFileDescriptors)
         let start = startTimeSeconds()
         registry.gauge(

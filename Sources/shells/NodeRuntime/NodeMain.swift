@@ -29,8 +29,9 @@ public enum NodeMain {
         Setting(
             "listen.rpc", .address, default: "127.0.0.1:7400",
             help:
-                "Address for routers, other nodes and controllers: they must reach it. `:7400` is every"
-                + " interface; others are then given the address from which the controller sees this node."
+                "Address that routers, other nodes and controllers connect to. `:7400` is every"
+                + " interface; the node then advertises the address from which the controller"
+                + " sees it."
         ),
         CommonSettings.announcement("rpc", of: "listen.rpc"),
         Setting(
@@ -43,51 +44,54 @@ public enum NodeMain {
             help: "Join the spare pool: hold no replica until one must be replaced."),
         Setting(
             "log.checkpoint", .bytes(64 << 10...16 << 30), default: "32MiB", reloads: true,
-            help: "Log bytes of a disk after which its engines are made durable at the latest:"
-                + " what a restart replays at most."),
+            help:
+                "Maximum log bytes per disk between engine checkpoints; bounds the log replayed at"
+                + " a restart."),
         Setting(
             "log.retain", .bytes(0...4 << 30), default: "16MiB",
             help: "Log bytes per group kept in memory for followers that lag; one that lags further"
                 + " is served from disk (log.spill)."),
         Setting(
             "log.spill", .bytes(0...1 << 50), default: "1TiB",
-            help: "Most log bytes kept on each disk for replicas that are behind, and never more"
+            help: "Maximum log bytes kept on each disk for replicas that are behind, and never more"
                 + " than a tenth of the disk. Beyond it they get a snapshot; 0 keeps none."),
         Setting(
             "hints.max", .bytes(0...1 << 50), default: "10GiB",
             help:
-                "Most bytes that this node keeps for owners of tables without a leader that cannot"
-                + " be reached. Beyond it others have to take the writes."),
+                "Maximum bytes of hints (hinted handoff) that this node stores for unreachable"
+                + " replicas of quorum tables. Beyond it other nodes must accept the writes."),
         Setting(
             "copy.rate", .bytes(4 << 10...16 << 30), reloads: true,
             help:
-                "Most bytes per second and disk for copies: repair, split, move, restore and backup."
-                + " Unlimited if not set. Copies slow down when requests get slow, but a new replica gets at least"
-                + " 24 MiB/s, or this setting if it is lower; never less than 8 MiB/s. What clients write to"
-                + " its group meanwhile comes on top."),
+                "Maximum bytes per second per disk for copies: repair, split, move, restore and"
+                + " backup. Unlimited if not set. Copies slow down when requests get slow, but a"
+                + " new replica gets at least 24 MiB/s, or this setting if it is lower; never"
+                + " less than 8 MiB/s. Concurrent client writes to its group do not count against"
+                + " the limit."),
         Setting(
             "cache", .bytes(1 << 20...1 << 40), default: "128MiB",
-            help: "Memory for what LSM engines have read, blocks and records, all disks together."),
+            help: "Size of the LSM block and record cache, shared by all disks."),
         Setting(
             "read.threads", .integer(1...64), default: "16",
-            help: "Most threads that read records at a time. More than there are processors helps"
-                + " on network disks; with 1 the event loop reads alone."),
+            help: "Maximum number of reader threads. More threads than CPUs helps on network disks;"
+                + " with 1 only the event loop reads."),
         Setting(
             "slow.request", .duration(.zero...(.seconds(3_600))), default: "500ms", reloads: true,
             help: "A request that takes longer is logged, with the time of each stage; 0 logs none."
         ),
         Setting(
             "scrub.period", .duration(.zero...(.seconds(365 * 86_400))), default: "7d",
-            help: "Time between two checks of everything that is on disk; 0 checks only when asked"
-                + " to (kvctl node scrub)."),
+            help: "Interval between scrubs, which verify all data on disk; 0 scrubs only on request"
+                + " (kvctl node scrub)."),
         Setting(
             "scrub.rate", .bytes(64 << 10...16 << 30), default: "32MiB",
-            help: "Most bytes per second that such a check reads of a disk; a quarter of it while"
-                + " requests take too long or data is being moved."),
+            help: "Maximum bytes per second that a scrub reads from a disk; a quarter of it while"
+                + " requests are slow or data is being moved."),
         Setting(
             "data-backup.spool", .bytes(0...1 << 44), default: "8GiB",
-            help: "Most bytes in the first data directory of changes that wait while data-backup.to"
-                + " cannot be reached. Beyond it the backup has a gap, and copies the groups again."
+            help:
+                "Maximum bytes of changes buffered in the first data directory while data-backup.to"
+                + " is unreachable. Beyond it the backup has a gap, and copies the groups again."
         ),
     ]
 

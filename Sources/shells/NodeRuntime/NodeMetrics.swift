@@ -73,13 +73,13 @@ struct NodeMetrics: Sendable {
         requests = RequestKind.allCases.flatMap { kind in
             RequestResult.allCases.map { result in
                 registry.counter(
-                    "kvnode_requests_total", "Requests of routers answered.",
+                    "kvnode_requests_total", "Router requests completed.",
                     MetricLabel("op", kind.name), MetricLabel("result", result.name))
             }
         }
         durations = RequestKind.allCases.map {
             registry.histogram(
-                "kvnode_request_duration_seconds", "From a request's arrival to its answer.",
+                "kvnode_request_duration_seconds", "Time from a request's arrival to its response.",
                 MetricLabel("op", $0.name))
         }
         slow = RequestKind.allCases.map {
@@ -91,11 +91,11 @@ struct NodeMetrics: Sendable {
         lists = registry.counter("kvnode_lists_total", "Pages of sorted lists read for clients.")
         expiredRecords = registry.counter(
             "kvnode_expired_records_total",
-            "Removals logged of records whose deadline had passed.")
+            "Deletions logged for records whose TTL had expired.")
         func proposals(_ result: String) -> Counter {
             registry.counter(
                 "kvnode_proposals_total",
-                "Log entries of the leaders on this node, by what became of them.",
+                "Log entries proposed by leaders on this node, by outcome.",
                 MetricLabel("result", result))
         }
         proposalsCommitted = proposals("committed")
@@ -109,11 +109,11 @@ struct NodeMetrics: Sendable {
             "kvnode_engine_batches_total", "Atomic batches written to engines.")
         readsAhead = registry.counter(
             "kvnode_engine_reads_ahead_total",
-            "Keys that were given to several threads to look up, because many had to be read from files."
+            "Keys looked up in parallel because many had to be read from disk."
         )
         laneReads = registry.counter(
             "kvnode_lane_reads_total",
-            "Reads that were answered in lanes, many at a time, on one thread or several.")
+            "Reads served in batches, on one or more threads.")
         peerMessages = registry.counter(
             "kvnode_peer_messages_total", "Replication messages received from other nodes.")
         leaderChanges = LeadershipReason.allCases.map { reason in
@@ -123,7 +123,7 @@ struct NodeMetrics: Sendable {
         }
         func snapshots(_ direction: String, _ result: String) -> Counter {
             registry.counter(
-                "kvnode_snapshots_total", "Snapshots that ended.",
+                "kvnode_snapshots_total", "Snapshot transfers that ended.",
                 MetricLabel("direction", direction), MetricLabel("result", result))
         }
         snapshotsSent = snapshots("sent", "done")
@@ -157,46 +157,49 @@ struct NodeMetrics: Sendable {
         logChecksumFailures = checksumFailures("log")
         networkChecksumFailures = checksumFailures("network")
         backupObjects = registry.counter(
-            "kv_data_backup_objects_total", "Objects with changes that this node has stored.")
+            "kv_data_backup_objects_total",
+            "Change objects that this node uploaded to the data backup.")
         backupBytes = registry.counter(
-            "kv_data_backup_bytes_total", "Bytes of these objects, compressed.")
+            "kv_data_backup_bytes_total", "Compressed bytes of the uploaded change objects.")
         backupFailures = registry.counter(
-            "kv_data_backup_failures_total", "Objects with changes that could not be stored.")
+            "kv_data_backup_failures_total", "Failed uploads of change objects to the data backup.")
         backupPages = registry.counter(
-            "kv_data_backup_pages_total", "Objects with all records of a range that were stored.")
+            "kv_data_backup_pages_total",
+            "Base backup objects uploaded, each a full copy of a key range.")
         backupPageBytes = registry.counter(
-            "kv_data_backup_page_bytes_total", "Bytes of these objects, compressed.")
+            "kv_data_backup_page_bytes_total", "Compressed bytes of the base backup objects.")
         func rangeRequests(_ kind: String) -> Counter {
             registry.counter(
                 "kvnode_owner_requests_total",
-                "Requests to the replicas of tables without a leader.", MetricLabel("kind", kind))
+                "Requests to replicas of quorum tables.", MetricLabel("kind", kind))
         }
         rangeReads = rangeRequests("read")
         rangeWrites = rangeRequests("write")
         rangesMended = registry.counter(
             "kvnode_mended_keys_total",
-            "Keys of tables without a leader that owners held differently.")
+            "Keys of quorum tables repaired because their replicas differed.")
         hintsDelivered = registry.counter(
             "kvnode_hints_delivered_total",
-            "Keys of tables without a leader that a substitute had kept for their owners.")
+            "Keys of quorum tables delivered by hinted handoff.")
         rangeRounds = registry.counter(
             "kvnode_comparisons_total",
-            "Comparisons of all owners of a shard without a leader that ended.")
+            "Anti-entropy rounds finished for shards of quorum tables.")
         commitDuration = registry.histogram(
-            "kvnode_commit_duration_seconds", "From proposing a log entry to its commit.")
+            "kvnode_commit_duration_seconds", "Time from proposing a log entry to its commit.")
         applyDuration = registry.histogram(
-            "kvnode_apply_duration_seconds", "Applying one batch of entries to an engine.")
+            "kvnode_apply_duration_seconds", "Time to apply one batch of entries to an engine.")
         syncDuration = registry.histogram(
-            "kvnode_wal_fsync_duration_seconds", "Syncs of the log, all disks.")
+            "kvnode_wal_fsync_duration_seconds", "Duration of log syncs, all disks.")
         checkpointDuration = registry.histogram(
-            "kvnode_checkpoint_duration_seconds", "Making engines durable.", scale: .upkeep)
+            "kvnode_checkpoint_duration_seconds", "Duration of engine checkpoints.", scale: .upkeep)
         peerRoundTrip = registry.histogram(
             "kvnode_peer_rtt_seconds",
-            "From a ping to another node to its answer, once a second to each: the network, and the"
-                + " event loops at both ends.")
+            "Round-trip time of the pings sent to each other node once a second, including"
+                + " event loop delay at both ends.")
         func wait(_ stage: String) -> DurationHistogram {
             registry.histogram(
-                "kvnode_queue_wait_seconds", "Waiting at a stage.", MetricLabel("stage", stage))
+                "kvnode_queue_wait_seconds", "Time spent waiting, by processing stage.",
+                MetricLabel("stage", stage))
         }
         loopWait = wait("loop")
         proposeWait = wait("propose")

@@ -26,7 +26,7 @@ public final class ClockOffset: Sendable {
     /// Of the gauge that shows it.
     public static let metricName = "kv_clock_offset_seconds"
     public static let metricHelp =
-        "How far the wall clock is ahead of the acting controller's; below zero when behind."
+        "Offset of the wall clock from the active controller's; negative when behind."
 
     static let window = 8
     /// Without an answer for so long nothing is known.

@@ -204,7 +204,7 @@ final class ControllerLink {
     ) {
         guard requests.count < Self.requestsMax else {
             router.loop.schedule(after: .zero) {
-                completion(DatabaseError(.overloaded, "too many table requests are under way"))
+                completion(DatabaseError(.overloaded, "too many table requests are in progress"))
             }
             return
         }
@@ -246,10 +246,10 @@ final class ControllerLink {
             request.completion(
                 request.end == nil
                     ? DatabaseError(
-                        .deadlineExceeded, "no controller could be asked; nothing was changed")
+                        .deadlineExceeded, "no controller is reachable; nothing was changed")
                     : DatabaseError(
                         request.request == .confirmMap ? .unavailable : .unknownOutcome,
-                        "the controller did not answer; it may yet be done"))
+                        "the controller did not respond; the request may still take effect"))
         }
         sendWaiting()
         return !requests.isEmpty

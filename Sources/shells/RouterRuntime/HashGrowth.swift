@@ -108,7 +108,7 @@ extension RouterLoop {
             // One that was deleted meanwhile is like others when it comes again.
             let error = error?.code == .tableNotFound ? nil : error
             if growth.end(name, error, now: now), let error {
-                log.warning("a large hash does not become a table: \(error.message)")
+                log.warning("cannot convert a large inline hash to a table: \(error.message)")
             }
             then()
         }

@@ -544,7 +544,7 @@ final class RouterLoop: LoopService {
         let isBalanced = checkedAt.map { loop.now - $0 < Self.checkMemory } ?? false
         let delay = isBalanced ? options.stopDelay : .zero
         guard delay > .zero else { return leave(within: Self.stopMax) }
-        log.info("serves on until load balancers know that it stops")
+        log.info("shutting down: still serving until load balancers notice")
         loop.schedule(after: delay) { [unowned self] in leave(within: Self.stopMax - delay) }
     }
 

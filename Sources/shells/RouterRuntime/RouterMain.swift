@@ -24,8 +24,7 @@ public enum RouterMain {
         Setting(
             "zone", .string, default: "",
             help:
-                "Where the router is, as nodes say it with their `zone`: reads that any replica may"
-                + " answer go to the nodes of this zone."),
+                "The router's zone. Stale reads prefer nodes with the same `zone`."),
         Setting(
             "listen.resp", .address, default: "127.0.0.1:6379",
             help:
@@ -36,12 +35,13 @@ public enum RouterMain {
             "controllers", .addressList, required: true, help: "Addresses of the controllers."),
         Setting(
             "request.deadline", .duration(.milliseconds(100)...(.seconds(600))), default: "5s",
-            reloads: true, help: "How long a request is tried before its client gets an error."),
+            reloads: true,
+            help: "Request timeout: how long a request is retried before its client gets an error."),
         Setting(
             "clients.max", .integer(1...1_000_000), default: "10000", reloads: true,
             help:
-                "Most client connections. One more replaces a connection that has yet to authenticate,"
-                + " or is answered with an error and closed."),
+                "Maximum number of client connections. One more replaces a connection that has"
+                + " yet to authenticate, or is answered with an error and closed."),
         Setting(
             "clients.login-timeout", .duration(.seconds(1)...(.seconds(3_600))), default: "10s",
             reloads: true,
@@ -52,16 +52,17 @@ public enum RouterMain {
                 + " Above it, the client that holds most is closed."),
         Setting(
             "auth.password", .string, secret: true, reloads: true,
-            help: "Password of the user `default`; without it clients of an open cluster need none."
-                + " Clients that are connected stay connected when it changes."),
+            help: "Password of the user `default`; without it clients need none unless the cluster"
+                + " requires authentication. Clients that are connected stay connected when it"
+                + " changes."),
         Setting(
             "clients.tls-only", .boolean, default: "false", reloads: true,
-            help: "Take clients over TLS only, even while the cluster takes both forms."),
+            help: "Accept clients over TLS only, even while the cluster also accepts plain text."),
         Setting(
             "proxy.from", .list, reloads: true,
             help:
-                "Addresses or networks (10.0.0.0/24) of load balancers that name their clients by the"
-                + " PROXY protocol. They may end TLS for their clients."),
+                "Addresses or networks (10.0.0.0/24) of load balancers that send client"
+                + " addresses with the PROXY protocol. They may terminate TLS for their clients."),
         Setting(
             "slow.request", .duration(.zero...(.seconds(3_600))), default: "500ms", reloads: true,
             help: "A command that takes longer is logged, with the time of each stage; 0 logs none."
@@ -77,14 +78,14 @@ public enum RouterMain {
         Setting(
             "stop.delay", .duration(.zero...(.seconds(30))), default: "2s", reloads: true,
             help:
-                "How long a router that is asked to stop serves on while KV.READY says no, if that was"
-                + " asked in the last 30 s, as load balancers do."),
+                "How long a stopping router keeps serving while KV.READY fails, so that load"
+                + " balancers can drain it. Applies only if KV.READY was called in the last 30 s."),
     ]
 
     /// Runs the daemon; never returns.
     public static func run() -> Never {
         let daemon = DaemonContext.start(
-            name: "kvrouter", summary: "The request manager of Rangekeeper.", settings: settings
+            name: "kvrouter", summary: "The request router of Rangekeeper.", settings: settings
         ) { (settings) throws(DatabaseError) in
             _ = try RouterOptions(settings, adminPort: nil)
             _ = try KeyringSettings(ofRouter: settings, listening: nil)

@@ -78,7 +78,7 @@ public final class Log: Sendable {
         counts = LogLevel.allCases.map { _ in LevelCount() }
         if hasNoJournal {
             component("log").warning(
-                "there is no journal: messages are lines of JSON",
+                "journald is not available: logging JSON lines",
                 [LogField("socket", journalSocket)])
         }
     }
@@ -125,12 +125,12 @@ public final class Log: Sendable {
         case .write: break
         case .writeAfter(let leftOut):
             emit(
-                .warning, component, "messages were left out", [LogField("count", leftOut)],
+                .warning, component, "log messages were suppressed", [LogField("count", leftOut)],
                 .messagesLeftOut)
         case .leaveOutFirst:
             counts[Self.index(level)].leftOut.wrappingAdd(1, ordering: .relaxed)
             return emit(
-                .warning, component, "more messages of this kind are left out for up to 10 s",
+                .warning, component, "more messages of this kind are suppressed for up to 10 s",
                 [LogField("example", message())], .messagesLeftOut)
         case .leaveOut:
             counts[Self.index(level)].leftOut.wrappingAdd(1, ordering: .relaxed)

@@ -146,7 +146,8 @@ extension Applicant: ConnectionSecurity {
         guard hello.role == .controller, let certificate,
             certificate.identity == Identity(.controller, hello.name)
         else {
-            return DatabaseError(.refused, "\(hello.name) does not prove that it is a controller")
+            return DatabaseError(
+                .refused, "\(hello.name) could not be authenticated as a controller")
         }
         // Who is known by a fingerprint was not asked for its time.
         let now = Int64(clock() / 1_000)
@@ -155,7 +156,7 @@ extension Applicant: ConnectionSecurity {
         return DatabaseError(
             .refused,
             "the certificate of \(hello.name) "
-                + (isEarly ? "is not valid yet" : "has ended")
+                + (isEarly ? "is not valid yet" : "has expired")
                 + " by this machine's clock: compare the clocks of both machines and set the wrong one; "
                 + "if this one is right, restart that controller then"
         )

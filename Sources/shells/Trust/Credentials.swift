@@ -63,8 +63,8 @@ public struct Credentials: Sendable {
     private mutating func forgetFormerName() {
         guard let former = certificate?.identity, former != identity else { return }
         remarks.append(
-            "the certificate in \(settings.directories.joined(separator: ", ")) is of \(former), not of "
-                + "\(identity): it does not count")
+            "the certificate in \(settings.directories.joined(separator: ", ")) belongs to"
+                + " \(former), not to \(identity): ignoring it")
         (content.key, content.chain, content.hostChain) = (nil, [], [])
     }
 
@@ -122,8 +122,8 @@ public struct Credentials: Sendable {
         guard chain[0].identity == identity else {
             throw refuse(
                 files.certificate,
-                "names \(chain[0].identity.map { "\($0)" } ?? "nobody"): this is \(identity), whose certificate "
-                    + "has one rangekeeper URI, \(identity.uri)")
+                "names \(chain[0].identity.map { "\($0)" } ?? "no identity"): this is \(identity),"
+                    + " whose certificate must have exactly one rangekeeper URI, \(identity.uri)")
         }
         if let cluster = files.cluster, !chain[0].organizationalUnits.contains(cluster) {
             throw refuse(
@@ -188,7 +188,8 @@ public struct Credentials: Sendable {
             guard let bytes = try DurableFile.read(path), let seal = SealText.decode(bytes) else {
                 throw DatabaseError(
                     .invalidRequest,
-                    "\(path) has no seal: 64 hexadecimal digits, as openssl rand -hex 32 writes them"
+                    "\(path) does not contain a CA root secret: expected 64 hexadecimal digits"
+                        + " (openssl rand -hex 32)"
                 )
             }
             content.seal = seal
@@ -209,9 +210,10 @@ public struct Credentials: Sendable {
             guard settings.foundsAlone else {
                 throw DatabaseError(
                     .invalidRequest,
-                    "security.mode = require: several controllers found a closed cluster with the same seal. Give "
-                        + "each of them the same file security.seal (openssl rand -hex 32). To join a cluster that "
-                        + "there is: join.token (kvctl join-token --role controller)")
+                    "security.mode = require: the controllers of a new cluster need the same CA"
+                        + " root secret. Give each of them the same file in security.seal (openssl"
+                        + " rand -hex 32). To join an existing cluster, set join.token (kvctl"
+                        + " join-token --role controller)")
             }
             content.seal = Seal.draw()
             unsaved.insert(.seal)
@@ -249,8 +251,8 @@ extension Credentials {
         guard wanted != .rest else { return .rest }
         guard Identity.isValidName(identity.name) else {
             return .stuck(
-                "the name '\(identity.name)' cannot stand in a certificate, which has letters, digits and -_.@~ of "
-                    + "ASCII: give this daemon another one")
+                "the name '\(identity.name)' is not valid in a certificate, which allows ASCII"
+                    + " letters, digits and -_.@~: rename this daemon")
         }
         guard !settings.directories.isEmpty else {
             return .stuck("there is no directory for its certificate: set security.dir")
@@ -283,7 +285,7 @@ extension Credentials {
         case .open: .rest
         case .accept: trusted.isEmpty ? .rest : .ask(.membership)
         case .require:
-            .stuck("it has no certificate, and this cluster takes nobody without: \(joining)")
+            .stuck("it has no certificate, and this cluster requires one: \(joining)")
         }
     }
 
@@ -373,7 +375,7 @@ extension Credentials {
 
     /// Precondition: `step` said so.
     mutating func sign(at now: UInt64) {
-        guard let signer else { preconditionFailure("no seal") }
+        guard let signer else { preconditionFailure("the CA root secret is missing") }
         // Nobody could tell it more of them.
         hasAskedForHosts = true
         isHeard()

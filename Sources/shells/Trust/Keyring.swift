@@ -158,7 +158,7 @@ public final class Keyring {
         let figures = figures
         metrics.collector(
             "kv_connections_refused_total", .counter,
-            "Connections of other daemons and of tools that this one ended, by reason."
+            "Connections from other daemons and tools that this daemon rejected, by reason."
         ) {
             let counts = figures.refusals.withLock { $0 }
             return Figures.reasons.map {
@@ -168,7 +168,7 @@ public final class Keyring {
         }
         metrics.collector(
             "kv_security_certificate_expiry_timestamp_seconds", .gauge,
-            "When this daemon's own certificate ends, or an authority above it, in seconds since 1970."
+            "When this daemon's certificate, or a CA in its chain, expires, in seconds since 1970."
         ) {
             let end = figures.end.load(ordering: .relaxed)
             return end == 0 ? [] : [MetricSample(labels: [], value: Double(end))]
@@ -275,7 +275,7 @@ public final class Keyring {
                     side, chain: chain, key: content.key, authorities: trusted,
                     cluster: credentials.clusterBinding, minimumVersion: version)
             } catch {
-                log.error("cannot speak TLS", [LogField("reason", error.message)])
+                log.error("cannot set up TLS", [LogField("reason", error.message)])
                 return nil
             }
         }
@@ -316,7 +316,7 @@ public final class Keyring {
                 error = failure
                 // With the next step.
                 credentials.unsaved.formUnion(files)
-                log.warning("cannot keep certificates", [LogField("reason", failure.message)])
+                log.warning("cannot save certificates", [LogField("reason", failure.message)])
             }
             for saver in waiting { saver(error) }
             // Who came meanwhile hears of a try of its own.
@@ -360,7 +360,7 @@ public final class Keyring {
         problem = why
         let isAdmitted = credentials.isGood(at: clock())
         log.warning(
-            isAdmitted ? "cannot renew its certificate" : "waits to be admitted",
+            isAdmitted ? "cannot renew its certificate" : "waiting to join the cluster",
             [LogField("reason", why)], event: isAdmitted ? nil : .admissionWaits)
     }
 
@@ -368,7 +368,7 @@ public final class Keyring {
     private func ask(_ claim: Credentials.Claim) {
         let addresses = controllers()
         guard !addresses.isEmpty else {
-            return wait(for: "it knows no controller that it could ask", Self.retryInterval)
+            return wait(for: "no controller address is known", Self.retryInterval)
         }
         isApplying = true
         if credentials.prepareKey() { credentials.unsaved.insert(.key) }
@@ -508,7 +508,8 @@ extension Keyring: ConnectionSecurity {
         }
         guard let identity = certificate.identity else {
             return DatabaseError(
-                .unauthenticated, "the certificate of \(hello.name) says nothing that counts here")
+                .unauthenticated,
+                "the certificate of \(hello.name) has no identity that is valid in this cluster")
         }
         func refuse(_ why: String) -> DatabaseError {
             DatabaseError(.unauthenticated, "the certificate of \(identity) \(why)")
@@ -517,17 +518,17 @@ extension Keyring: ConnectionSecurity {
             return refuse("was revoked")
         }
         guard certificate.validity.contains(Int64(clock() / 1_000)) else {
-            return refuse("does not count at this time, by the clock of \(self.identity)")
+            return refuse("has expired or is not valid yet, by the clock of \(self.identity)")
         }
         // Also of connections that were half made when it was dropped.
         guard !credentials.issuers.former.contains(where: certificate.isSigned) else {
-            return refuse("is of an authority that is trusted no more")
+            return refuse("was issued by a CA that is no longer trusted")
         }
         guard hello.isProven(by: identity) else {
-            return refuse("does not let it speak as \(hello.role) \(hello.name)")
+            return refuse("is not valid for \(hello.role) \(hello.name)")
         }
         guard hello.role != .node || hello.node == .none || knowsNode(hello.node, hello.name) else {
-            return refuse("does not let it speak as node \(hello.node), which is another one")
+            return refuse("is not valid for node \(hello.node), which is a different node")
         }
         return nil
     }

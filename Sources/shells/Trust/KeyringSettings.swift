@@ -64,20 +64,21 @@ public struct KeyringSettings: Sendable {
             Setting(
                 "security.hosts", .list,
                 help:
-                    "Further names and addresses at which clients and browsers reach this daemon, such as that of a load"
-                    + " balancer: for the certificate that they are shown."),
+                    "Additional host names and addresses (subject alternative names) for the"
+                    + " certificate shown to clients and browsers, such as a load balancer's."),
             Setting(
                 "security.certificate", .path,
                 help:
-                    "PEM file with this daemon's certificate, where it comes from an authority of your own. With"
-                    + " security.key and security.authorities; all are read again every minute."),
+                    "PEM file with this daemon's certificate, if issued by your own CA."
+                    + " Requires security.key and security.authorities; all three are reloaded"
+                    + " every minute."),
             Setting(
                 "security.key", .path, credential: true,
                 help: "PEM file with the key of security.certificate."),
             Setting(
                 "security.authorities", .path,
                 help:
-                    "PEM file with the authorities whose certificates are taken; several while one is exchanged."
+                    "PEM file with the trusted CA certificates; it holds several during a CA rotation."
             ),
             Setting(
                 "security.cluster", .string,
@@ -112,13 +113,14 @@ public struct KeyringSettings: Sendable {
             "security.mode", .choice([SecurityMode.open.name, SecurityMode.require.name]),
             default: SecurityMode.open.name,
             help:
-                "Of a new cluster: open accepts everybody, require only those who prove who they are. Later: kvctl"
-                + " security."),
+                "Authentication mode of a new cluster: open needs no authentication, require"
+                + " enforces it, with mTLS between daemons. Change it later with kvctl security."),
         Setting(
             "security.seal", .path, credential: true,
             help:
-                "File with the seal that several controllers found a closed cluster with, the same for all (openssl rand"
-                + " -hex 32). One alone draws it."),
+                "File with the CA root secret, the same on all controllers that bootstrap a"
+                + " cluster with authentication (openssl rand -hex 32). A single controller"
+                + " generates its own."),
         Setting(
             "controllers", .addressList,
             help:
@@ -140,7 +142,7 @@ public struct KeyringSettings: Sendable {
         if let wrong = hosts.first(where: { !Signer.isHost($0) }) {
             throw DatabaseError(
                 .invalidRequest,
-                "\(settings.origin("security.hosts")): security.hosts: \(wrong) is no host name or address"
+                "\(settings.origin("security.hosts")): security.hosts: \(wrong) is not a host name or address"
             )
         }
         token = settings.optionalString("join.token")
@@ -151,7 +153,8 @@ public struct KeyringSettings: Sendable {
         } else if let missing = paths.firstIndex(of: nil), paths.contains(where: { $0 != nil }) {
             throw DatabaseError(
                 paths[0] != nil && paths[2] != nil ? .unauthenticated : .invalidRequest,
-                "\(names[missing]) is missing: \(names.joined(separator: ", ")) go together")
+                "\(names[missing]) is missing: \(names.joined(separator: ", ")) must be set together"
+            )
         }
         guard let cluster = settings.optionalString("security.cluster") else { return }
         guard files != nil else {

@@ -358,7 +358,7 @@ def a_good_file_is_reloaded():
     before = pid(unit)
     file.write_text(good.replace("level = info", "level = notice"))
     systemctl("reload", unit)
-    wait_for(lambda: any("settings read again" in entry["MESSAGE"] for entry in journal(unit)),
+    wait_for(lambda: any("settings reloaded" in entry["MESSAGE"] for entry in journal(unit)),
              "the reload")
     wait_for(lambda: show(unit, "ActiveState") == "active", "the end of the reload")
     assert pid(unit) == before
@@ -405,7 +405,7 @@ def a_bad_file_is_refused_and_nothing_changes():
         assert show(unit, "ActiveState") == "active" and pid(unit) == before, unit
         # A signal sent by hand goes past ExecReload's check.
         systemctl("kill", "--signal=HUP", "--kill-whom=main", unit)
-        wait_for(lambda: "reload failed, the old settings hold" in status(unit), f"{unit}: status")
+        wait_for(lambda: "reload failed, keeping the old settings" in status(unit), f"{unit}: status")
         assert f"{path}:" in status(unit) and "nonsense" in status(unit)
         path.write_text(good)
         systemctl("reload", unit)

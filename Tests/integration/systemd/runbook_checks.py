@@ -270,7 +270,7 @@ def stolen_keys_are_of_no_use():
     assert added.returncode == 0, added.stderr
     revoked = kvctl("certs", "revoke", "node", "node-3", "--yes")
     assert revoked.returncode == 0, revoked.stderr
-    wait_for(lambda: "waits to be admitted" in status("kvnode@node-3"), "a node that is out")
+    wait_for(lambda: "waiting to join the cluster" in status("kvnode@node-3"), "a node that is out")
     page.run("kvctl join-token --role node")
     page.run("install -D -m 600 NODE.token")
     page.run("systemctl restart kvnode@NODE")

@@ -74,7 +74,7 @@ import Testing
     @Test func termsAreRefusedThatDoNotHoldWhatTheyPromise() {
         let simulation = Self.cluster(seed: 2, nodes: 3, isEmpty: true)
         let refused: [(TableRequest, String)] = [
-            (Self.create(wish: QuorumWish(writes: 1)), "may miss each other"),
+            (Self.create(wish: QuorumWish(writes: 1)), "may not overlap"),
             (Self.create(wish: QuorumWish(writes: 3, reads: 1)), "more than half"),
             (Self.create(wish: QuorumWish(writes: 4)), "from 1 to REPLICAS"),
             (Self.create(partitioning: .range), "HASH table"),

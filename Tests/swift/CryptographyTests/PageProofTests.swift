@@ -49,15 +49,15 @@ struct PageProofTests {
     @Test func isGoodForOnePageAndAMinute() {
         refuses("another page") { try read(proof(), "POST") }
         refuses("another page") { try read(proof(), "GET", "/debug/queues") }
-        refuses("another minute") { try read(proof(at: now - 61)) }
-        refuses("another minute") { try read(proof(at: .max)) }
+        refuses("signature has expired") { try read(proof(at: now - 61)) }
+        refuses("signature has expired") { try read(proof(at: .max)) }
     }
 
     @Test func restsOnACertificateThatHolds() {
         let validity = Int64(now) - 10...Int64(now) + 3_600
         let stranger = Signer(seal: Bytes(repeating: 8, count: 32), number: 1)
-        refuses("another authority") { try read(proof(certificate(stranger, validity))) }
-        refuses("has ended") { try read(proof(certificate(signer, 0...Int64(now) - 1))) }
+        refuses("unknown CA") { try read(proof(certificate(stranger, validity))) }
+        refuses("has expired, or") { try read(proof(certificate(signer, 0...Int64(now) - 1))) }
         var later = state
         later.revocations = [Revocation(identity: anna, through: now * 1_000)]
         refuses("revoked") { try read(proof(), "GET", "/debug/log", later) }
@@ -71,7 +71,7 @@ struct PageProofTests {
         let whole = proof()
         for text in ["", "Bearer x", "Rangekeeper ", "Rangekeeper AAAA", String(whole.dropLast(8))]
         {
-            refuses("no proof") { try read(text) }
+            refuses("invalid signed authorization") { try read(text) }
         }
     }
 }

@@ -152,7 +152,7 @@ struct TLSTests {
         guard harm != "longer" else { return }
         #expect {
             try wire.run()
-        } throws: { "\($0)".contains("the other side ends TLS: bad record mac") }
+        } throws: { "\($0)".contains("the peer sent a TLS alert: bad record mac") }
     }
 
     private func standing(pieceBytes: Int = 700) throws -> Wire {
@@ -177,7 +177,7 @@ struct TLSTests {
         } throws: { ($0 as? DatabaseError)?.code == .malformed }
         #expect(received == [5])
         #expect(throws: DatabaseError.self) { try wire.server.send([1]) }
-        #expect { try wire.run() } throws: { "\($0)".contains("the other side ends TLS") }
+        #expect { try wire.run() } throws: { "\($0)".contains("the peer sent a TLS alert") }
     }
 
     @Test(arguments: [(1, 23), (16_385, 16_429)])

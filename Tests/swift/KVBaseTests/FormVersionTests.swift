@@ -15,8 +15,8 @@ struct FormVersionTests {
         #expect(error?.fault == .newer && error?.code == .invalidRequest)
         #expect(
             error?.message
-                == "/data/file was written by a later version, in version 12 of its form; this is "
-                + "\(Product.version) and knows versions up to 2. Install the later one. "
+                == "/data/file was written by a later version, in format 12; this is "
+                + "\(Product.version), which supports formats up to 2. Install the later version. "
                 + "Nothing was changed.")
     }
 

@@ -96,7 +96,7 @@ private struct Model {
             #expect(try archive.state(at: Revision(UInt64(index))) == model.states[index])
         }
         let error = #expect(throws: DatabaseError.self) { try archive.state(at: Revision(9)) }
-        #expect(error?.message.contains("it leads to 10 to 100") == true)
+        #expect(error?.message.contains("it covers 10 to 100") == true)
     }
 
     @Test(arguments: [4, 5] as [UInt64])
@@ -260,7 +260,7 @@ private struct Model {
         try archive.destination.delete(log.text)
         let error = #expect(throws: DatabaseError.self) { try archive.state(at: .newest) }
         #expect(error?.message.contains("\(damaged) is damaged") == true)
-        #expect(error?.message.contains("it leads to 10 to") == true)
+        #expect(error?.message.contains("it covers 10 to") == true)
         #expect(throws: DatabaseError.self) { try archive.state(asOf: model.states[100].at) }
     }
 

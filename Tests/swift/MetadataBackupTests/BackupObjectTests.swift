@@ -80,7 +80,7 @@ import Testing
         #expect(error?.fault == .newer)
         #expect(
             error?.message.hasPrefix(
-                "backup object \(Self.log.name.text) was written by a later version, in version 2 of its"
+                "backup object \(Self.log.name.text) was written by a later version, in format 2;"
             )
                 == true)
     }
@@ -96,7 +96,7 @@ import Testing
         let error = #expect(throws: DatabaseError.self) {
             try BackupObject(bytes, named: log.name)
         }
-        #expect(error?.message.contains("revision 303 is where 302 should be") == true)
+        #expect(error?.message.contains("found revision 303, expected 302") == true)
     }
 
     @Test func snapshotTellsTheGapThatItCloses() throws {

@@ -121,7 +121,7 @@ import Testing
         let later = #expect(throws: DatabaseError.self) {
             _ = try EtcdHead([3] + bytes.dropFirst())
         }
-        #expect(later?.fault == .newer && later?.message.contains("in version 3") == true)
+        #expect(later?.fault == .newer && later?.message.contains("in format 3") == true)
         let record = MetadataRecord(
             key: [1], value: [], createRevision: Revision(3), modRevision: Revision(4),
             lease: LeaseID(5))

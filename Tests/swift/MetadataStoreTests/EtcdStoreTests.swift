@@ -257,7 +257,7 @@ import Testing
             switch self {
             case .deleted: "was deleted"
             case .older: "went back"
-            case .another: "is another one"
+            case .another: "has diverged"
             }
         }
     }

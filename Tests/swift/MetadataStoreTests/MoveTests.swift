@@ -81,7 +81,7 @@ import Testing
         #expect(throws: DatabaseError.self) {
             try find(move(to: .etcd), configured: .etcd, prefix: "other/")
         }
-        for (name, words) in [("c9", "is none"), ("c2", "is gone")] {
+        for (name, words) in [("c9", "do not include c9"), ("c2", "is gone")] {
             let error = #expect(throws: DatabaseError.self) {
                 try find(move(to: .embedded), configured: .etcd, name: name)
             }
@@ -109,11 +109,12 @@ import Testing
         }
         #expect(
             objection(.etcd, prefix: "other/")
-                == "its settings say etcd.prefix = other/; move there, or change the settings first"
+                == "its settings say etcd.prefix = other/; migrate to that destination, or change the settings first"
         )
         #expect(
             objection(.etcd, ["http://f:1"], prefix: "rk/")?.hasPrefix(
-                "its settings say etcd.endpoints = http://f:1; move there") == true)
+                "its settings say etcd.endpoints = http://f:1; migrate to that destination") == true
+        )
     }
 
     @Test func settingsOfTheOldStoreAreNamed() {

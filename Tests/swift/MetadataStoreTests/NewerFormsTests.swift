@@ -54,8 +54,9 @@ import Testing
             #expect(error?.fault == .newer, "\(name)")
             #expect(
                 error?.message.hasPrefix(
-                    "\(directory.path)/\(name) was written by a later version, in version 7 of its form; "
-                        + "this is \(Product.version) and knows versions up to \(known). ") == true,
+                    "\(directory.path)/\(name) was written by a later version, in format 7; "
+                        + "this is \(Product.version), which supports formats up to \(known). ")
+                    == true,
                 "\(String(describing: error))")
             directory.write(name, whole)
         }

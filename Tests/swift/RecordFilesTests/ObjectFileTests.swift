@@ -52,17 +52,17 @@ import Testing
             "line 2, column 1: the object has no 'value'; it has 'worth'"
         ),
         ("{\"key\":\"a\",\n\"value\":\"1\"", "line 2, column 12: the file ends within an object"),
-        ("{\"key\":\"a\"\"value\":\"1\"}", "line 1, column 11: here a comma or '}' is missing"),
-        ("{\"key\":\"a\",\"value\":\"1\n2\"}", "line 1, column 20: the string that begins here"),
-        ("{\"key\":\"a\",\"value\":nan}", "line 1, column 20: this is no value of JSON"),
+        ("{\"key\":\"a\"\"value\":\"1\"}", "line 1, column 11: expected a comma or '}'"),
+        ("{\"key\":\"a\",\"value\":\"1\n2\"}", "line 1, column 20: the string contains an"),
+        ("{\"key\":\"a\",\"value\":nan}", "line 1, column 20: invalid JSON value"),
         ("{\"key\":\"a\",\"value\":\"\\ud83d\"}", "line 1, column"),
         (
             "{\"key\":\"a\",\"key\":\"b\",\"value\":1}",
             "line 1, column 12: the object has this field twice"
         ),
         ("{\"key\":\"\",\"value\":1}", "line 1, column 8: there is no key"),
-        ("[{\"key\":\"a\",\"value\":\"1\"}\n", "line 2: the list of objects has no end"),
-        ("{\"key\":\"a\",\"value\":\"1\"}\n```", "line 2, column 1: here an object is missing"),
+        ("[{\"key\":\"a\",\"value\":\"1\"}\n", "line 2: unterminated array of objects"),
+        ("{\"key\":\"a\",\"value\":\"1\"}\n```", "line 2, column 1: expected an object"),
     ]
 
     @Test(arguments: problems, [1, 5, 1 << 20])

@@ -169,18 +169,18 @@ import Testing
             "line 1: no row has the columns 'key', 'value'; this one has 'name', 'price'"
         ),
         ("key,value,value\n", "line 1, column 3: this is the second column called 'value'"),
-        ("key,value,;key;value\n", "line 1: the names stand there between several separators"),
+        ("key,value,;key;value\n", "line 1: the header contains several possible separators"),
         ("key,value\na,\"b\nc\n", "line 2, column 2: the quote that opens here is never closed"),
-        ("key,value\na,\"b\"c\n", "line 2, column 2: behind the closing quote comes more"),
-        ("key,value\na, \"b\"\n", "line 2, column 2: a quote behind a space"),
+        ("key,value\na,\"b\"c\n", "line 2, column 2: unexpected text after the closing quote"),
+        ("key,value\na, \"b\"\n", "line 2, column 2: space before an opening quote"),
         (
             "key,value\na,b\n\na,b,c\n",
             "line 4, column 3: the row has 3 fields where the header has 2"
         ),
         ("key,value\na\n", "line 2, column 2: the row has 1 field where the header has 2"),
         ("key,value\n\"a\nb\",1\n,1\n", "line 4, column 1: there is no key"),
-        ("key,value\na,b\0\n", "line 2, column 2: there is a zero byte"),
-        ("key,value\na,\"data:;base64,A\"\n", "line 2, column 2: the value is no base64"),
+        ("key,value\na,b\0\n", "line 2, column 2: the text contains a zero byte"),
+        ("key,value\na,\"data:;base64,A\"\n", "line 2, column 2: the value is not valid base64"),
         ("PK\u{3}\u{4}\u{14}", "line 1: this is a spreadsheet or an archive"),
     ]
 
@@ -196,7 +196,8 @@ import Testing
         let file = Bytes("key,value\na,1\nZo".utf8) + [0xEB, 0x2C, 0x31, 0x0A]
         let error = #expect(throws: FileProblem.self) { try read(file) }
         #expect(
-            error?.description.hasPrefix("line 3, column 1: byte 0xEB of the key is no UTF-8")
+            error?.description.hasPrefix(
+                "line 3, column 1: byte 0xEB of the key is not valid UTF-8")
                 == true)
     }
 }

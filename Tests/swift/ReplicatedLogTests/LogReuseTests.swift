@@ -122,6 +122,6 @@ import Testing
         try loseWrite(ofBatch: 0, in: directory)
         let error = #expect(throws: DatabaseError.self) { try LogHarness(directory) }
         #expect(error?.fault == .damaged)
-        #expect(error?.message.contains("behind it") == true)
+        #expect(error?.message.contains("the later batch") == true)
     }
 }

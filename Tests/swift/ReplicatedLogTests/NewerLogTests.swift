@@ -60,8 +60,8 @@ import Testing
         #expect(error?.fault == .newer && error?.code == .invalidRequest)
         #expect(
             error?.message
-                == "\(directory.path)/\(segment) was written by a later version, in version 2 of its form; "
-                + "this is \(Product.version) and knows versions up to 1. Install the later one. Nothing was changed."
+                == "\(directory.path)/\(segment) was written by a later version, in format 2; "
+                + "this is \(Product.version), which supports formats up to 1. Install the later version. Nothing was changed."
         )
         #expect(directory.files.map { directory.read($0) } == before)
         let opened = #expect(throws: DatabaseError.self) { try LogHarness(directory) }

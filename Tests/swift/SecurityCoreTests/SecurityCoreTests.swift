@@ -48,11 +48,11 @@ struct JoinTokenTests {
         for damaged in [String(text.dropLast()), text + "AAAA", String(other), "RKJ1."] {
             #expect {
                 try JoinToken(damaged, checksum: sum)
-            } throws: { "\($0)".contains("copy it again") }
+            } throws: { "\($0)".contains("copy the whole token again") }
         }
         #expect {
             try JoinToken("password", checksum: sum)
-        } throws: { "\($0)".contains("no join token") }
+        } throws: { "\($0)".contains("invalid join token") }
     }
 }
 

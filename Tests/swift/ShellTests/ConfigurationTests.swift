@@ -144,7 +144,7 @@ private func problems(
             "name=f\n[listen]\nrpc = localhost\n",
             "FILE:3: listen.rpc = \"localhost\": an address is host:port"
         ),
-        ("name=f\n\u{0}\n", "FILE:2: not UTF-8 text; save the file so"),
+        ("name=f\n\u{0}\n", "FILE:2: not UTF-8 text; save the file as UTF-8"),
     ])
     func fileErrorsNameTheirLine(content: String, message: String) throws {
         let found = try #require(problems([], file: content))

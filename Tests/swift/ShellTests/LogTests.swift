@@ -51,7 +51,7 @@ private func written(
         let lines = String(decoding: buffer[..<count], as: UTF8.self).split(separator: "\n")
         try #require(lines.count == 2)
         #expect(lines[0].contains("\"level\":\"warning\""))
-        #expect(lines[0].contains("there is no journal"))
+        #expect(lines[0].contains("journald is not available"))
         #expect(lines[1].contains("\"message\":\"still told\""))
     }
 
@@ -173,7 +173,7 @@ private func written(
         #expect(lines[2].hasSuffix(" info x: often 3"))
         #expect(
             lines[3].hasSuffix(
-                " warning x: more messages of this kind are left out for up to 10 s"
+                " warning x: more messages of this kind are suppressed for up to 10 s"
                     + " example=\"often 4\""))
         #expect(lines[4].hasSuffix(" info x: another"))
     }

@@ -369,7 +369,7 @@ private final class PeerByHand: TCPConnectionDelegate {
         withExtendedLifetime(connection) {}
         #expect(server.received == [1])
         #expect(!hasEnded)
-        #expect(server.closed.first??.message.contains("cut off") == true)
+        #expect(server.closed.first??.message.contains("without a TLS close_notify") == true)
     }
 
     // MARK: Bad input
@@ -393,7 +393,7 @@ private final class PeerByHand: TCPConnectionDelegate {
     @Test func plainTextAtAPortForTLSIsRefused() throws {
         let heard = try send(Bytes("*1\r\n$4\r\nPING\r\n".utf8))
         #expect(heard.server?.code == .refused)
-        #expect(heard.server?.message.contains("only TLS is taken") == true)
+        #expect(heard.server?.message.contains("TLS is required") == true)
         #expect(heard.answer == [])
     }
 
@@ -416,7 +416,7 @@ private final class PeerByHand: TCPConnectionDelegate {
     @Test(arguments: [[], [22], [22, 3, 1, 2, 0, 1, 0]] as [Bytes])
     func whoStopsInTheMiddleIsClosed(_ bytes: Bytes) throws {
         let heard = try send(bytes, timeout: .milliseconds(30))
-        #expect(heard.server?.message == "no TLS handshake in time")
+        #expect(heard.server?.message == "the TLS handshake timed out")
     }
 
     @Test func whoDialsPlainTextHearsThat() throws {
@@ -441,7 +441,7 @@ private final class PeerByHand: TCPConnectionDelegate {
         let connection = try dial(listener)
         connection.handshakeTimeout = .milliseconds(30)
         loop.run()
-        #expect(client.closed.first??.message.contains("does the other side speak TLS") == true)
+        #expect(client.closed.first??.message.contains("does the peer use TLS") == true)
     }
 
     @Test func whoHasNoCertificateYetSaysSo() throws {
@@ -470,7 +470,7 @@ private final class PeerByHand: TCPConnectionDelegate {
         loop.run()
         #expect(server.received == [])
         #expect(client.closed.first??.code == .unauthenticated)
-        #expect(client.closed.first??.message.contains("the other side ends TLS") == true)
+        #expect(client.closed.first??.message.contains("the peer sent a TLS alert") == true)
     }
 
     @Test func whoDialsAStrangerSaysNothing() throws {

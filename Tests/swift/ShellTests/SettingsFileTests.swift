@@ -109,13 +109,13 @@ private func utf16(_ text: String, mark: [UInt8], isLittle: Bool) -> [UInt8] {
         ("data = /disk1\n  spair: true\n", "3: unknown setting \"spair\"; did you mean \"spare\"?"),
         (
             "data = \"/disk1\n",
-            "2: data: a quote that begins a value ends it too; nothing stands behind"
+            "2: data: a quoted value must end with its closing quote"
         ),
         (
             "data = \"/disk1\" /disk2\n",
-            "2: data: a quote that begins a value ends it too; nothing stands behind"
+            "2: data: a quoted value must end with its closing quote"
         ),
-        ("[log\nlevel = info\n", "2: no ] behind ["),
+        ("[log\nlevel = info\n", "2: the section header has no closing ]"),
         (
             "[log]\nlevel = #debug\n",
             "3: log.level = \"#debug\": not one of info, debug; did you mean \"debug\"?"
@@ -128,7 +128,7 @@ private func utf16(_ text: String, mark: [UInt8], isLittle: Bool) -> [UInt8] {
         ("zone\n", "2: neither [section] nor key = value"),
         (
             "listen.rpc = m\u{FF11}:7400\n",
-            "2: listen.rpc = \"m\u{FF11}:7400\": the host holds a character that no host name has"
+            "2: listen.rpc = \"m\u{FF11}:7400\": the host name contains an invalid character"
         ),
     ])
     func whatCannotBeMeantIsRefused(content: String, message: String) throws {

@@ -143,7 +143,7 @@ private final class Controller: RPCConnectionDelegate {
         try withController { address in
             #expect {
                 try ask(address, as: identity)
-            } throws: { "\($0)".contains("certificate of the other side is not accepted") }
+            } throws: { "\($0)".contains("peer's certificate is not accepted") }
         }
     }
 
@@ -166,7 +166,7 @@ private final class Controller: RPCConnectionDelegate {
         try withController { address in
             #expect {
                 try ask(address, as: identity)
-            } throws: { "\($0)".contains("certificate of the other side is not accepted") }
+            } throws: { "\($0)".contains("peer's certificate is not accepted") }
         }
     }
 

@@ -58,7 +58,7 @@ import Testing
             Issue.record("it goes on with half a token")
             return
         }
-        #expect(why.contains("copy it again"))
+        #expect(why.contains("copy the whole token again"))
     }
 
     @Test func itIsRenewedLongBeforeItsEnd() throws {
@@ -177,7 +177,7 @@ import Testing
             .write(former.content, Set(SecurityDirectory.File.allCases))
         var renamed = try read(directory.settings(Identity(.node, "node-2")))
         #expect(renamed.certificate == nil && renamed.state.mode == .require)
-        #expect(renamed.remarks.contains { $0.contains("node node-1, not of node node-2") })
+        #expect(renamed.remarks.contains { $0.contains("node node-1, not to node node-2") })
         guard case .stuck(let why) = renamed.step(at: now) else {
             Issue.record("it joins without a token")
             return

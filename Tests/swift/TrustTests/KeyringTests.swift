@@ -198,7 +198,7 @@ private final class FullAtFirst: Sendable {
         loop.run()
         keyring.close()
         let refusal = keyring.refusal(of: hello, certificate)
-        #expect(refusal?.message.contains("trusted no more") == true)
+        #expect(refusal?.message.contains("no longer trusted") == true)
     }
 
     // MARK: Connections

@@ -10,7 +10,7 @@ public struct KeyRangeSet: Hashable, Sendable {
     public init(_ ranges: [KeyRange] = []) {
         for range in ranges.sorted(by: { compareBytes($0.start, $1.start) < 0 })
         where !range.isEmpty {
-            guard let end = range.end else { preconditionFailure("a range has no end") }
+            guard let end = range.end else { preconditionFailure("a key range has no upper bound") }
             guard let last = bounds.last, compareBytes(range.start, last) <= 0 else {
                 bounds += [range.start, end]
                 continue

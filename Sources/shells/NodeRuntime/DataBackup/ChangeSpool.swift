@@ -69,12 +69,15 @@ final class ChangeSpool: Sendable {
         guard let size = FileSystemSize(at: directory),
             size.freeBytes < DiskSpace.spare(of: size.totalBytes) + UInt64(count)
         else { return }
-        throw DatabaseError(.full, "\(size.freeBytes >> 20) MiB are free, and the data wants them")
+        throw DatabaseError(
+            .full,
+            "the remaining \(size.freeBytes >> 20) MiB of disk space are reserved for table data")
     }
 
     func read(_ number: UInt64) throws(DatabaseError) -> (name: String, bytes: Bytes) {
         guard let name = names.withLock({ $0.byNumber[number] }) else {
-            throw DatabaseError(.storageFailed, "object \(number) is not on disk any more")
+            throw DatabaseError(
+                .storageFailed, "buffered backup object \(number) is no longer on disk")
         }
         return (name, try objects.get(name))
     }

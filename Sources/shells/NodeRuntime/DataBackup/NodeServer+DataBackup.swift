@@ -30,7 +30,7 @@ extension NodeServer {
                 keeper.begin(replica.backedUpGroup, at: replica.store.state.applied)
             }
         } catch {
-            log.warning("there will be no backup", [LogField("reason", error.message)])
+            log.warning("cannot start the data backup", [LogField("reason", error.message)])
         }
     }
 

@@ -15,7 +15,7 @@ extension NodeServer {
             do throws(DatabaseError) {
                 pages = try PageCopies(self, keeper)
             } catch {
-                log.warning("no page can be taken", [LogField("reason", error.message)])
+                log.warning("cannot start the base backup", [LogField("reason", error.message)])
             }
         }
         pages?.goOn()

@@ -110,7 +110,8 @@ final class PageReading: Sendable {
                 return false
             }
             guard let record = StoredRecord(value) else {
-                failure = DatabaseError(.storageFailed, "a record in a page is damaged")
+                failure = DatabaseError(
+                    .storageFailed, "a record read for the base backup is damaged")
                 return false
             }
             take(key, as: &state.last)

@@ -31,6 +31,6 @@ struct BackgroundIOMetrics: Sendable {
             },
             servedBytes: registry.counter(
                 "kvnode_background_served_bytes_total",
-                "Bytes read for copies that their receiver paces.", disk))
+                "Bytes read for copies that are rate-limited by their receiver.", disk))
     }
 }

@@ -69,8 +69,9 @@ struct DataDirectories {
             disk.close()
             throw DatabaseError(
                 .storageFailed,
-                "\(disk.path) holds replicas and does not say whose: they may be the last copies; "
-                    + "move its contents aside, and keep them until kvctl doctor reports a healthy cluster"
+                "\(disk.path) holds replicas but no node identity file: they may be the last"
+                    + " copies; move its contents aside, and keep them until kvctl doctor reports a"
+                    + " healthy cluster"
             )
         }
         if before?.identity.diskCount != known.identity.diskCount {

@@ -24,7 +24,8 @@ extension Disk {
     /// Why tables that are restored wait here, or nil.
     var lackOfSpareRoom: String? {
         guard size.freeBytes < DiskSpace.spare(of: size.totalBytes) else { return nil }
-        return "the disk \(path) has \(size.freeBytes >> 20) MiB free, which clients may need"
+        return
+            "the disk \(path) has \(size.freeBytes >> 20) MiB free, which is reserved for client writes"
     }
 
     /// Why clients may write nothing but deletions here, or nil.
@@ -32,7 +33,7 @@ extension Disk {
         guard space.isFull || probes.obstacle?.fault == .full else { return nil }
         return DatabaseError(
             .full,
-            "the disk \(path) is full (\(size.freeBytes >> 20) MiB free): only deletions are taken until "
-                + "there is room")
+            "the disk \(path) is full (\(size.freeBytes >> 20) MiB free): only deletions are"
+                + " accepted until space is freed")
     }
 }

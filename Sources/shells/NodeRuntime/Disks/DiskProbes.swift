@@ -123,7 +123,7 @@ extension NodeServer {
             }
             if disk.probes.isSlow != wasSlow {
                 log.warning(
-                    wasSlow ? "disk answers in time again" : "disk is slow",
+                    wasSlow ? "disk latency is back to normal" : "disk is slow",
                     [
                         LogField("path", disk.path),
                         LogField("log_ms", disk.probes.logDelay.count / 1_000_000),
@@ -146,7 +146,7 @@ extension NodeServer {
         where replica.disk === disk && replica.isLeader && replica.othersCanLead {
             if age >= DiskProbes.stepDownAfter + grace {
                 log.error(
-                    "gives up a leadership: its disk does not answer",
+                    "giving up leadership: the disk is unresponsive",
                     [
                         LogField("group", replica.group), LogField("path", disk.path),
                         LogField("log_ms", age.count / 1_000_000),

@@ -145,7 +145,7 @@ final class DiskScrub: ScrubPace {
             switch state.outcome {
             case nil: if state.isRunning { word = .running }
             case .whole: word = .passed
-            case .stopped: (word, finding) = (.incomplete, "it was ended before its time")
+            case .stopped: (word, finding) = (.incomplete, "the scrub was interrupted")
             case .damaged(let error, _): (word, finding) = (.damaged, error.message)
             case .unreadable(let error): (word, finding) = (.incomplete, error.message)
             }

@@ -122,7 +122,8 @@ final class FillCopy {
             if kind == .cannotContinue, source == allowed.sources.last,
                 sources.leaderCannotContinue(copiedBytes: plan.pulled.bytes, now: now)
             {
-                return end(.failed(reason: "no replica knows what has changed since it began"))
+                return end(
+                    .failed(reason: "no replica has the changes made since the snapshot began"))
             }
             proceed()
         }

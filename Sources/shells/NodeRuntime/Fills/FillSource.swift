@@ -26,7 +26,7 @@ final class FillSource {
             sentBytes.increment(by: UInt64(writer.byteCount))
             // The files of a store that is given up are dropped whatever views there are.
             if revocation.isRevoked.load(ordering: .sequentiallyConsistent) {
-                throw DatabaseError(.unavailable, "the source has given up its records")
+                throw DatabaseError(.unavailable, "the snapshot source has dropped its records")
             }
             return answer.encoded()
         }

@@ -96,7 +96,10 @@ final class FillTarget {
             order.postponeResync(applied: applied.index, now: replica.node.now)
         {
             finish(at: applied)
-            return discard(because: "it does not fit, and the group needs this replica to commit")
+            return discard(
+                because:
+                    "the snapshot does not fit on the disk, and the group needs this replica to commit"
+            )
         }
         if !hasLoggedStart, allowance != nil {
             hasLoggedStart = true

@@ -35,9 +35,12 @@ final class ResyncProposer {
             try bytes.withRawBytes { (bytes) throws(DatabaseError) in
                 try replica.enqueue(bytes, keyHash: nil, waiter: .noOne)
             }
-            log.notice("replicas may differ after a revival: followers copy the leader", [group])
+            log.notice(
+                "replicas may differ after an unsafe quorum recovery: followers copy the leader",
+                [group])
         } catch {
-            log.info("the resync waits", [group, LogField("reason", error.message)])
+            log.info(
+                "the resync of followers is delayed", [group, LogField("reason", error.message)])
         }
     }
 }

@@ -57,7 +57,7 @@ final class ArchiveReads {
     /// Why nothing comes of the shard's records, or nothing.
     func problem(of shard: ShardID) -> String {
         guard node.settings.dataBackup != nil else {
-            return "node \(node.settings.name), which is to read the records, has no data-backup.to"
+            return "node \(node.settings.name) cannot restore the records: it has no data-backup.to"
         }
         return readers.first { $0.work?.shard == shard }?.work?.problem ?? ""
     }
@@ -185,7 +185,7 @@ final class ArchiveReads {
         if work.problem != error.message {
             work.problem = error.message
             node.log.warning(
-                "a restored shard waits for its records",
+                "the restore of a shard is waiting for the backup",
                 [
                     LogField("shard", work.shard), LogField("group", work.group),
                     LogField("reason", error.message),

@@ -121,7 +121,7 @@ final class ArchivedShard: Sendable {
         do throws(DatabaseError) {
             while state.ahead.count < 2, let next = state.next {
                 guard !isGivenUp.load(ordering: .relaxed) else {
-                    throw DatabaseError(.unavailable, "nobody wants the records any more")
+                    throw DatabaseError(.unavailable, "the read from the backup was cancelled")
                 }
                 guard let chunk = try pack(next, bytesMax: bytesMax) else {
                     state.next = nil

@@ -82,7 +82,8 @@ extension GroupReplica {
         for page in expired {
             node.answer(
                 page.waiter,
-                error: DatabaseError(.unavailable, "the former group of a shard does not answer"))
+                error: DatabaseError(
+                    .unavailable, "the source group of a moving shard does not respond"))
         }
         for place in copies.pages.indices {
             for part in copies.pages[place].parts.indices

@@ -170,7 +170,8 @@ extension GroupReplica {
                 node.answer(
                     waiter,
                     error: DatabaseError(
-                        .unavailable, "the former group of shard \(fetch.shard) does not answer"))
+                        .unavailable,
+                        "the source group of moving shard \(fetch.shard) does not respond"))
             }
         }
         for fetch in copies.fetches.all where now - fetch.asked >= ShardCopies.answerWait {

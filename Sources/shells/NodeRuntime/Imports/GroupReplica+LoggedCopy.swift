@@ -84,7 +84,7 @@ extension GroupReplica {
             ).encoded(for: group, at: node.level)
         } catch {
             node.log.warning(
-                "the copy of a shard waits",
+                "a shard copy is delayed",
                 [
                     LogField("shard", chunk.shard), LogField("group", group),
                     LogField("reason", error.message),

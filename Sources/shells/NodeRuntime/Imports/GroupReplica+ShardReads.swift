@@ -19,7 +19,7 @@ extension GroupReplica {
     func answer(_ request: ShardReadRequest, passesAll: Bool = false) -> ShardRecords {
         do throws(DatabaseError) {
             guard !isFailed, !isInstallingSnapshot else {
-                throw DatabaseError(.unavailable, "replica \(id) is not whole")
+                throw DatabaseError(.unavailable, "replica \(id) is incomplete")
             }
             let held = try store.state.readable(request.shard, request.epoch)
             guard case .fenced = held.phase else {

@@ -94,7 +94,7 @@ final class RangeRefills {
             let bytes = entries.reduce(0) { $0 + $1.byteCount }
             replica.disk.scheduler.charge(.move, bytes: bytes)
         } catch {
-            work.damage = "the backup has a record that is none: \(error.message)"
+            work.damage = "the backup contains an invalid record: \(error.message)"
         }
         works.set(work, for: shard)
         // With the last chunk a reader is free for another shard.
@@ -196,7 +196,7 @@ final class RangeRefills {
                 report.problem = work.damage
             } else if !lacking.isEmpty, node.now - work.movedAt >= Self.silenceMax {
                 report.problem =
-                    "owners in group \(replica.group) do not take the records: replica "
+                    "replicas of group \(replica.group) rejected the restored records: replica "
                     + lacking.map { "\($0)" }.joined(separator: ", ")
             } else {
                 report.problem =

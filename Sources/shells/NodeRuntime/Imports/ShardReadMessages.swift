@@ -137,7 +137,7 @@ struct ShardRecords {
             body.append(flags)
             body.append(contentsOf: value)
             guard body.withUnsafeBytes({ StoredRecord(sequencer, body: $0) != nil }) else {
-                throw DatabaseError(.malformed, "a record with flags \(flags) of a shard")
+                throw DatabaseError(.malformed, "a shard record has invalid flags \(flags)")
             }
             return Record(routedKey: routedKey, sequencer: sequencer, body: body)
         }

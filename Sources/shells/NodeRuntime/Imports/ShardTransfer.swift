@@ -159,7 +159,7 @@ final class ShardTransfer {
 
     private func warn(_ error: DatabaseError) {
         replica.node.log.warning(
-            "the copy of a shard waits",
+            "a shard copy is delayed",
             [
                 LogField("shard", core.shard), LogField("group", replica.group),
                 LogField("reason", error.message),

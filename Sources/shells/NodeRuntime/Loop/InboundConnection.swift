@@ -90,7 +90,7 @@ final class InboundConnection: RPCConnectionDelegate {
                 writer.write(list: disks) { writer, disk in disk.encode(into: &writer) }
             }
         default:
-            throw DatabaseError(.malformed, "\(kind) is not for a node")
+            throw DatabaseError(.malformed, "a node does not accept \(kind) messages")
         }
     }
 
@@ -101,7 +101,7 @@ final class InboundConnection: RPCConnectionDelegate {
         guard case .member(let identity) = connection.speaker else { return }
         guard let own = node.keyring.state.role(of: identity), own >= role else {
             throw DatabaseError(
-                .refused, "\(identity) may not do that: it wants the role \(role.name)")
+                .refused, "permission denied: \(identity) needs the role \(role.name)")
         }
     }
 

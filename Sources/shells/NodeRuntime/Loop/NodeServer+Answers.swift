@@ -84,9 +84,10 @@ extension NodeServer {
 
     func answerNotLeader(_ waiter: Waiter, _ hint: LeaderHint) {
         if waiter.slot == Waiter.commandSlot {
-            finishCommand(waiter, error: DatabaseError(.notLeader, "another replica leads"))
+            finishCommand(waiter, error: DatabaseError(.notLeader, "another replica is the leader"))
         } else if waiter.slot == Waiter.rangeSlot {
-            answerRange(waiter, error: DatabaseError(.notLeader, "the replica takes nothing now"))
+            answerRange(
+                waiter, error: DatabaseError(.notLeader, "the replica is not accepting requests"))
         } else {
             var writer = ByteWriter()
             hint.encode(into: &writer)

@@ -77,7 +77,7 @@ extension NodeServer {
             let token = try reader.readUInt32()
             let operation = try Operation(from: &reader)
             guard !operation.flags.contains(.previousImported) else {
-                throw DatabaseError(.malformed, "a router cannot know what was imported")
+                throw DatabaseError(.malformed, "a router may not send imported records")
             }
             count += 1
             let waiter = Waiter(

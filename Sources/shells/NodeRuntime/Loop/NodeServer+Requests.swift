@@ -27,7 +27,7 @@ extension NodeServer {
                 let operation = try Operation(from: &reader)
                 if let session { return carryOut(operation, waiter, session) }
                 guard take(operation, waiter) else {
-                    throw DatabaseError(.overloaded, "too much is under way; repeat")
+                    throw DatabaseError(.overloaded, "too many requests are in flight; try again")
                 }
             }
         } catch {

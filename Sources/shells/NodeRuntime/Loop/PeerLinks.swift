@@ -96,7 +96,7 @@ extension PeerLink: RPCConnectionDelegate {
     func connection(
         _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
-        throw DatabaseError(.malformed, "\(kind) on an outgoing peer connection")
+        throw DatabaseError(.malformed, "unexpected \(kind) message on an outgoing peer connection")
     }
 
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {

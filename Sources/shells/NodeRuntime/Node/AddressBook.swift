@@ -79,7 +79,7 @@ extension NodeServer {
             updatePeers(book.nodes)
         } catch {
             log.warning(
-                "the address book cannot be read",
+                "cannot read the saved peer addresses",
                 [LogField("path", addressBookPath), LogField("reason", error.message)])
         }
     }

@@ -43,7 +43,9 @@ struct ClusterView {
         if identity.node == admission.node, identity.cluster == admission.cluster { return nil }
         guard identity.node == .none else {
             throw DatabaseError(
-                .fenced, "a controller takes node \(identity.node) for \(admission.node)")
+                .fenced,
+                "node id mismatch: this is node \(identity.node), but the controller registered"
+                    + " it as \(admission.node)")
         }
         var admitted = identity
         (admitted.node, admitted.cluster) = (admission.node, admission.cluster)

@@ -113,9 +113,9 @@ struct NodeIdentity: Hashable {
             guard own.identity.disk == position else {
                 throw DatabaseError(
                     .storageFailed,
-                    "\(directory) was data directory \(own.identity.disk + 1) and is now "
-                        + "\(position + 1): keep the order of data directories; put an empty one in "
-                        + "the place of one that is gone, and a new one behind the others")
+                    "\(directory) was data directory \(own.identity.disk + 1) and is now"
+                        + " \(position + 1): keep the order of data directories; put an empty one in"
+                        + " the place of one that is gone, and a new one after the others")
             }
             guard var first = common else {
                 common = (directory, own)

@@ -41,11 +41,12 @@ extension NodeServer {
         switch result {
         case .failure(let error):
             cluster.levels.written(nil)
-            log.warning("cannot mark the disks", [LogField("reason", error.message)])
+            log.warning(
+                "cannot record the format version on disk", [LogField("reason", error.message)])
         case .success(let written):
             cluster.levels.written(written)
             if level > before {
-                log.notice("the level rises", [LogField("level", level.rawValue)])
+                log.notice("cluster format version raised", [LogField("level", level.rawValue)])
                 // An old router would go on serving from its last map, and enforce no quotas.
                 for session in sessions.all { session.connection.closeIfOlder(than: level) }
                 openCapture()

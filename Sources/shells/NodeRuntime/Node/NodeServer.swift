@@ -175,12 +175,12 @@ final class NodeServer: LoopService {
         }
         for lost in lostDisks {
             log.error(
-                "disk failed: the others go on without it",
+                "disk failed: continuing with the remaining disks",
                 [LogField("path", lost.path), LogField("reason", lost.error.message)],
                 event: .diskFailed)
         }
         openCapture()
-        progress("bringing back the replicas")
+        progress("recovering the replicas")
         try recoverReplicas()
         status.endRecovery()
         keyring.knowsNode = { [unowned self] in cluster.isNode($0, named: $1) }
@@ -334,7 +334,7 @@ final class NodeServer: LoopService {
             guard disk.log.giveUp(group: replica.group, committed: replica.committedElsewhere)
             else { continue }
             log.warning(
-                "gives up the log of a replica that stopped: others have it, and it kept the disk's",
+                "discarding the log of a stopped replica to free disk space: other replicas have it",
                 [LogField("group", replica.group), LogField("path", disk.path)])
         }
     }

@@ -48,8 +48,9 @@ struct RollbackGuard {
     private static func stop(_ replica: GroupReplica) {
         replica.stop(
             because:
-                "its disk was rolled back and lacks acknowledged writes. Only if no other owner "
-                + "has them: remove \(markerPath(replica)) and restart the node to serve the older data"
+                "its disk was rolled back and lacks acknowledged writes. Only if no other"
+                + " replica has them: remove \(markerPath(replica)) and restart the node to serve"
+                + " the older data"
         )
     }
 

@@ -169,7 +169,7 @@ extension GroupReplica {
     /// This replica alone cannot go on. The others of the group may, and so does all else on the disk.
     func stop(because reason: String) {
         node.log.error(
-            "replica stopped: have it replaced",
+            "replica stopped and must be replaced",
             [LogField("group", group), LogField("reason", reason)],
             event: .replicaStopped)
         end(DatabaseError(.unavailable, "the replica of group \(group) stopped: \(reason)"))

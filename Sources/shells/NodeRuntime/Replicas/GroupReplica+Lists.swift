@@ -28,7 +28,10 @@ extension GroupReplica {
         for part in request.parts { parts.append(try store.state.owned(part.shard, part.epoch)) }
         guard !parts.isEmpty, request.limit > 0, request.limit <= Limits.listPageMax,
             request.parts.count <= Limits.initialShardsMax
-        else { throw DatabaseError(.invalidRequest, "list of no shard or with a bad limit") }
+        else {
+            throw DatabaseError(
+                .invalidRequest, "the list request has no shard or an invalid limit")
+        }
         if request.isRoutedCount {
             return try serveCount(operation, request, parts, overlays: overlays, waiter: waiter)
         }
@@ -130,7 +133,8 @@ extension GroupReplica {
             defer { view.release() }
             return Result { () throws(DatabaseError) -> (ListMerge.Outcome, [SegmentScan]) in
                 guard ContinuousClock.now < deadline else {
-                    throw DatabaseError(.unavailable, "too many lists over many shards wait")
+                    throw DatabaseError(
+                        .unavailable, "too many multi-shard list requests are queued")
                 }
                 return try read()
             }

@@ -101,7 +101,8 @@ extension Operation {
         var reader = ByteReader(value)
         let parts = try Transaction(from: &reader)
         guard parts.watched.isEmpty, parts.operations.allSatisfy({ $0.code == .look }) else {
-            throw DatabaseError(.invalidRequest, "a multi-key read may contain only looks")
+            throw DatabaseError(
+                .invalidRequest, "a multi-key read may contain only read operations")
         }
         return parts.operations
     }

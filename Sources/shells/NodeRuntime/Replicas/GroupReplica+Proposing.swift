@@ -27,7 +27,7 @@ extension GroupReplica {
 
     func queueIsFull() -> DatabaseError {
         node.metrics.groupQueueFull.increment()
-        return DatabaseError(.overloaded, "too many bytes wait in group \(group)")
+        return DatabaseError(.overloaded, "the write queue of group \(group) is full")
     }
 
     /// Gives the turn's batches to the core. Their sequencers are issued here, in log order.

@@ -22,7 +22,9 @@ extension GroupReplica {
             node.answer(
                 waiter,
                 error: DatabaseError(
-                    .refused, "the table of shard \(operation.shard) has no leader"))
+                    .refused,
+                    "shard \(operation.shard) belongs to a quorum table, which does not support this request"
+                ))
             return true
         }
         if operation.flags.contains(.stale), !needsDualRead(operation) {

@@ -44,10 +44,11 @@ final class GroupReplica {
     static let orphansKept = Nanoseconds.seconds(1)
     /// The answer to whoever waits for an entry that this leader may not see committed.
     static let leadershipLost = DatabaseError(
-        .unknownOutcome, "the leader changed before the answer")
+        .unknownOutcome, "the leader changed before the request completed")
 
     static func outcomeUnknown(_ error: DatabaseError) -> DatabaseError {
-        DatabaseError(.unknownOutcome, "the replica stopped before the answer: \(error.message)")
+        DatabaseError(
+            .unknownOutcome, "the replica stopped before the request completed: \(error.message)")
     }
 
     // Leader: requests on their way through the log.
@@ -278,7 +279,7 @@ final class GroupReplica {
     /// what was answered is in the engine of whoever led.
     func setAside() {
         committedElsewhere = core.lastPosition.index
-        end(DatabaseError(.unavailable, "group \(group) went on without this replica"))
+        end(DatabaseError(.unavailable, "group \(group) was recovered without this replica"))
     }
 
     func party(_ kind: TransferKind) -> any TransferParty {

@@ -33,7 +33,7 @@ extension NodeServer {
             replica.step(reminders.event(for: replica.id))
             guard let owed = replica.core.owed, owed != before else { continue }
             log.error(
-                "the disk is older than it was: the replica gets what is missing from its peers",
+                "the disk was rolled back: the replica will catch up from its peers",
                 [
                     LogField("group", replica.group), LogField("path", replica.disk.path),
                     LogField("log", replica.core.lastPosition.index),
@@ -107,7 +107,7 @@ extension NodeServer {
             !wasRemoved(recovered.group, recovered.replica)
         else { return }
         log.error(
-            "a replica is gone: the engine was put back from a copy that does not know it",
+            "a replica is missing: the engine was restored from a copy that does not contain it",
             [LogField("group", recovered.group), LogField("path", disk.path)],
             event: .replicaStopped)
         let rest = RemovedReplica(
@@ -128,7 +128,7 @@ extension NodeServer {
         let strays = stores.filter { !known.contains($0) }
         for store in strays {
             log.notice(
-                "clearing what no replica has",
+                "deleting data that belongs to no replica",
                 [LogField("path", disk.path), LogField("store", store)])
         }
         try catalog.clear(strays)
@@ -164,7 +164,7 @@ extension NodeServer {
             obstacle = "its engine is older than its log, and no other replica has the rest"
         case .engineBehind:
             log.error(
-                "the engine is older than the log: the replica gets what is missing from its peers",
+                "the engine is older than the log: the replica will catch up from its peers",
                 [
                     LogField("group", recovered.group), LogField("path", disk.path),
                     LogField("engine", applied.index), LogField("log", restored.last.index),
@@ -177,12 +177,13 @@ extension NodeServer {
         case .logBehind where isAlone && store.ranges == nil:
             // Nobody else has more.
             log.warning(
-                "the log is older than the engine: the replica goes on from the engine",
+                "the log is older than the engine: the replica resumes from the engine's state",
                 [LogField("group", recovered.group), LogField("path", disk.path)])
         case .logBehind:
-            obstacle = "its log is older than its engine: what it has promised is not known"
+            obstacle =
+                "its log is older than its engine: its votes and acknowledgements may be lost"
         case .unreadable(let index):
-            obstacle = "entry \(index) of its log names members in an unknown form"
+            obstacle = "entry \(index) of its log has an unknown membership format"
         }
         if obstacle != nil {
             restored.entries = []

@@ -80,7 +80,7 @@ extension NodeServer {
     ) {
         if let replica = replicas[group], replica.id == id, !replica.isFailed {
             log.warning(
-                "replica set aside: its group went on without it",
+                "replica set aside: its group was recovered without it",
                 [LogField("group", group), LogField("replica", id), LogField("reason", reason)])
             replica.setAside()
             controllers.reportSoon()
@@ -91,7 +91,7 @@ extension NodeServer {
     /// A replica that stopped makes room for its successor on this node.
     func giveWay(_ replica: GroupReplica) {
         guard replica.disk.failure != nil else {
-            return remove(replica.group, replica.id, because: "it is created again", .noOne)
+            return remove(replica.group, replica.id, because: "it is being recreated", .noOne)
         }
         // Should its disk come back after a restart.
         replicas.remove(replica.group)

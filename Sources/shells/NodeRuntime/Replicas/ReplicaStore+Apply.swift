@@ -87,7 +87,7 @@ extension ReplicaStore {
     }
 
     static func movedOn(_ shard: ShardID) -> DatabaseError {
-        DatabaseError(.staleEpoch, "shard \(shard) moved on before the write was applied")
+        DatabaseError(.staleEpoch, "shard \(shard) changed before the write was applied")
     }
 
     /// By which deadlines are judged.

@@ -12,7 +12,7 @@ extension ReplicaStore {
         .tooLarge, "the transaction would read and write more than \(transactionWorkMax) bytes")
     static let answersAreTooLarge = DatabaseError(
         .tooLarge,
-        "the answers to the transaction would have more than \(Limits.atomicBytesMax) bytes")
+        "the responses to the transaction would have more than \(Limits.atomicBytesMax) bytes")
 
     /// Everything that decides whether it takes effect is looked at by every replica, answered there or not.
     func applyTogether(

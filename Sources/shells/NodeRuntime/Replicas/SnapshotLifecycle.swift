@@ -80,7 +80,7 @@ extension GroupReplica {
     ) throws(DatabaseError) {
         // It may have been elected meanwhile: what it sends is of the store that goes.
         for sender in snapshotSenders.values {
-            snapshotEnded(sender, failure: "this replica installs one itself")
+            snapshotEnded(sender, failure: "this replica is itself installing a snapshot")
         }
         fills.willSwitchStore()
         shardTransfers.reset()

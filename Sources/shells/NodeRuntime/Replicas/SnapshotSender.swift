@@ -93,7 +93,8 @@ final class SnapshotSender {
         strainThere = ack.strain
         guard !ack.isRefused else {
             replica.snapshotEnded(
-                self, failure: "the follower has restarted, dropped it or needs none")
+                self,
+                failure: "the follower has restarted, dropped the snapshot or no longer needs it")
             return
         }
         reader.learn(mayAdvance: ack.mayAdvance)
@@ -136,9 +137,9 @@ final class SnapshotSender {
 
     private func repeatOrGiveUp() {
         if replica.node.now - lastHeard > Self.silenceMax {
-            replica.snapshotEnded(self, failure: "the follower does not answer")
+            replica.snapshotEnded(self, failure: "the follower does not respond")
         } else if reader.isSettled, !isRead, position.index < replica.core.compacted.index {
-            replica.snapshotEnded(self, failure: "the follower is slower than the writes")
+            replica.snapshotEnded(self, failure: "the follower cannot keep up with the write rate")
         } else if replica.node.now - lastHeard >= Self.repeatAfter {
             for chunk in unacknowledged { send(chunk) }
             // During a pause. The follower ignores a chunk that is out of sequence, but answers and keeps what it has.

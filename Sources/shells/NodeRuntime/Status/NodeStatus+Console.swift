@@ -43,16 +43,17 @@ private struct NodePage {
     func whole(status: String) -> PlainPage {
         var page: PlainPage
         if let acting {
-            page = PlainPage("\(name) knows no address of the console")
+            page = PlainPage("\(name) does not know the console's address")
             page.paragraph(
                 .text(acting.name ?? "\(acting.address)"),
-                " acts, and has reported no admin address. It needs ", .code("listen.admin"),
+                " is the active controller, but has reported no admin address. It needs ",
+                .code("listen.admin"),
                 " in its settings.")
         } else {
-            page = PlainPage("\(name) reaches no acting controller")
+            page = PlainPage("\(name) cannot reach an active controller")
             let heardAt = known.controllers.compactMap(\.heardAt).max()
             page.paragraph(
-                "It has reached none \(PlainPage.since(heardAt)). That may also be the network between them: see whether other nodes do."
+                "It has reached none \(PlainPage.since(heardAt)). The cause may be the network: check whether other nodes can connect."
             )
         }
         // The time stays at the origin until the logs are replayed.
@@ -63,7 +64,7 @@ private struct NodePage {
         let age = EventLoop.runningNow() - known.time
         if age > Self.silenceMax {
             page.paragraph(
-                .bad("The node stands still: all of this is \(age.count / 1_000_000_000) s old."))
+                .bad("The node is stalled: this page is \(age.count / 1_000_000_000) s old."))
         }
         addClients(to: &page)
         page.paragraph("Its status line: ", .code(status))
@@ -88,7 +89,7 @@ private struct NodePage {
         if stopped > 0 {
             page.paragraph(
                 .bad("Not all clients are served: "),
-                "\(stopped) of its \(NodeStatus.counted(led, "group")) without a leader that it reaches."
+                "\(stopped) of its \(NodeStatus.counted(led, "group")) without a reachable leader."
             )
         } else if led > 0 {
             page.paragraph(
@@ -96,7 +97,7 @@ private struct NodePage {
             )
         } else {
             page.paragraph(
-                "It has no working replica of a group with a leader, and cannot tell whether clients are served."
+                "It has no working replica of a leader-based group, and cannot tell whether clients are served."
             )
         }
         page.paragraph(
@@ -105,7 +106,7 @@ private struct NodePage {
 
     private func addControllers(to page: inout PlainPage) {
         guard !known.controllers.isEmpty else { return }
-        page.heading("Controllers that it tries")
+        page.heading("Known controllers")
         page.table(
             ["address", "seen from here"],
             known.controllers.map { one in
@@ -113,9 +114,9 @@ private struct NodePage {
                     switch one.name {
                     case nil: .bad(one.problem ?? "no connection")
                     case let name? where !one.isRegistered:
-                        "\(name) is connected, and does not act for this node"
-                    case let name? where isHeard(one): "\(name) acts"
-                    case let name?: .bad("\(name) acted, and does not answer any more")
+                        "\(name) is connected, but is not this node's active controller"
+                    case let name? where isHeard(one): "\(name) is active"
+                    case let name?: .bad("\(name) was active, and no longer responds")
                     }
                 return [.link("\(one.address)", to: link(to: Self.path, of: one)), state]
             })

@@ -19,7 +19,9 @@ extension NodeStatus {
     /// One line for `systemctl status`.
     func sentence() -> String {
         let snapshot = read()
-        if let problem = snapshot.admissionProblem { return "waits to be admitted: \(problem)" }
+        if let problem = snapshot.admissionProblem {
+            return "waiting to join the cluster: \(problem)"
+        }
         if let refusal = snapshot.refusal { return "refused by the controllers: \(refusal)" }
         guard snapshot.isAdmitted else {
             return "waiting to be admitted to a cluster: no controller has answered yet"

@@ -13,7 +13,7 @@ extension NodeStatus {
     func registerLoad(in registry: MetricsRegistry) {
         registry.collector(
             "kvnode_group_operations_total", .counter,
-            "Requests taken in by the groups led here, the 64 busiest of them."
+            "Requests received by the 64 busiest groups led by this node."
         ) { [self] in
             read().groups.flatMap { totals in
                 Self.samples(
@@ -33,7 +33,7 @@ extension NodeStatus {
         }
         registry.collector(
             "kvnode_shard_hottest_key_percent", .gauge,
-            "The share of one key in the load of the 16 busiest shards, where it is 10 or more."
+            "Percentage of a shard's load on its hottest key, for the 16 busiest shards, if 10 or more."
         ) { [self] in
             read().load.shards.prefix(Self.shardsMax).filter { $0.hottestPercent > 0 }.map {
                 MetricSample(

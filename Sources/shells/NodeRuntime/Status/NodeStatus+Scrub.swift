@@ -8,7 +8,7 @@ extension NodeStatus {
         let period = Double(period.count) / 1e9
         registry.gauge(
             "kvnode_scrub_period_seconds",
-            "Time between two checks of what is on disk; 0 when none runs automatically."
+            "Interval between scrubs; 0 if automatic scrubs are disabled."
         ) { period }
         func family(
             _ name: String, _ type: MetricsRegistry.FamilyType, _ help: String,
@@ -22,13 +22,13 @@ extension NodeStatus {
         }
         family(
             "kvnode_scrub_last_success_timestamp_seconds", .gauge,
-            "When everything on the disk was last found whole; before the first time, when the disk"
-                + " was first opened."
+            "When the disk last passed a scrub; before the first scrub, when it was first"
+                + " opened."
         ) { Double($0.record.since) }
-        family("kvnode_scrub_bytes_total", .counter, "Bytes read to check them.") {
+        family("kvnode_scrub_bytes_total", .counter, "Bytes read by scrubs.") {
             Double($0.allBytes)
         }
-        family("kvnode_scrub_running", .gauge, "1 while the disk is being checked.") {
+        family("kvnode_scrub_running", .gauge, "1 while the disk is being scrubbed.") {
             $0.isRunning ? 1 : 0
         }
     }

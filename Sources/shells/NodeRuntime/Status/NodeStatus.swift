@@ -182,7 +182,9 @@ final class NodeStatus: Sendable {
     /// Why the node cannot serve, or nil.
     func problem() -> String? {
         let snapshot = read()
-        if let problem = snapshot.admissionProblem { return "waits to be admitted: \(problem)" }
+        if let problem = snapshot.admissionProblem {
+            return "waiting to join the cluster: \(problem)"
+        }
         if let refusal = snapshot.refusal { return "refused by the controllers: \(refusal)" }
         if !snapshot.isAdmitted { return "not admitted to a cluster yet: no controller answered" }
         if !snapshot.lostDisks.isEmpty || snapshot.disks.contains(where: \.isFailed) {
@@ -217,7 +219,7 @@ final class NodeStatus: Sendable {
         }
         registry.gauge(
             "kv_data_backup_lag_seconds",
-            "For how long the oldest change that this node is to store has waited."
+            "Age of the oldest change that this node has yet to back up."
         ) { [self] in
             read().backup.map { backup in
                 Double(backup.duties.map(\.lag.count).max() ?? 0) / 1e9
@@ -225,10 +227,11 @@ final class NodeStatus: Sendable {
         }
         registry.gauge(
             "kv_data_backup_held_bytes",
-            "Changes in memory that are not known to be stored, by this node or another one."
+            "Changes in memory that no node is known to have backed up yet."
         ) { [self] in read().backup.map { Double($0.heldBytes) } }
         registry.gauge(
-            "kv_data_backup_spooled_bytes", "Objects on disk that wait until they can be stored."
+            "kv_data_backup_spooled_bytes",
+            "Backup objects buffered on disk until they can be uploaded."
         ) { [self] in read().backup.map { Double($0.spooledBytes) } }
         registry.gauge(
             "kvnode_retained_log_bytes", "Payload bytes of log entries held in memory."
@@ -245,7 +248,7 @@ final class NodeStatus: Sendable {
     private func registerRecovery(in registry: MetricsRegistry) {
         registry.gauge(
             "kvnode_recovery_progress_ratio",
-            "How much of the logs is replayed at the start; 1 when it is over."
+            "Fraction of the logs replayed at startup; 1 when replay is complete."
         ) { [self] in
             recovery.withLock { recovery in
                 guard recovery.ended == nil else { return 1 }
@@ -265,7 +268,7 @@ final class NodeStatus: Sendable {
     }
 
     private func registerTraffic(in registry: MetricsRegistry) {
-        registry.gauge("kvnode_requests_in_flight", "Requests that wait for their answer.") {
+        registry.gauge("kvnode_requests_in_flight", "Requests awaiting a response.") {
             [self] in Double(read().requestsInFlight)
         }
         registry.gauge(
@@ -326,20 +329,20 @@ final class NodeStatus: Sendable {
                 MetricSample(labels: [MetricLabel("disk", path)], value: isFailed ? 1 : 0)
             }
         }
-        family("kvnode_disk_slow", .gauge, "1 while the data directory takes too long to answer.") {
+        family("kvnode_disk_slow", .gauge, "1 while the data directory's disk is slow.") {
             $0.isSlow ? 1 : 0
         }
         family(
             "kvnode_disk_full", .gauge,
-            "1 while clients may write nothing to the data directory but deletions."
+            "1 while the data directory is full and accepts only deletions."
         ) { $0.isFull ? 1 : 0 }
         family(
             "kvnode_disk_log_delay_seconds", .gauge,
-            "Duration of the newest write of the log, or the age of the one under way."
+            "Duration of the latest log write, or the age of the one in progress."
         ) { Double($0.logDelay.count) / 1e9 }
         family(
             "kvnode_disk_engine_delay_seconds", .gauge,
-            "Duration of the newest read probe of the engines, or the age of the one under way."
+            "Duration of the latest engine read probe, or the age of the one in progress."
         ) { Double($0.engineDelay.count) / 1e9 }
         family("kvnode_disk_size_bytes", .gauge, "Size of the disk's file system.") {
             Double($0.totalBytes)
@@ -365,14 +368,14 @@ final class NodeStatus: Sendable {
         ) { Double($0.log.queuedBytes) }
         family(
             "kvnode_unflushed_bytes", .gauge,
-            "Bytes of the engines that only the log has on disk."
+            "Bytes applied to the engines and not yet checkpointed; durable only in the log."
         ) { Double($0.engines.unflushedBytes) }
         family(
             "kvnode_compaction_pending_bytes", .gauge,
             "Bytes that the LSM engine still has to compact, by its own estimate."
         ) { Double($0.engines.compactionPendingBytes) }
         family(
-            "kvnode_compactions_running", .gauge, "Compactions of the LSM engine under way."
+            "kvnode_compactions_running", .gauge, "LSM compactions in progress."
         ) { Double($0.engines.compactionsRunning) }
         family("kvnode_engine_memory_bytes", .gauge, "Memory of the engines.") {
             Double($0.engines.memoryBytes)
@@ -404,7 +407,7 @@ final class NodeStatus: Sendable {
         }
         family(
             "kvnode_write_stall_seconds_total", .counter,
-            "Time for which an engine held writes back.", by: "reason"
+            "Time spent in engine write stalls.", by: "reason"
         ) { disk in
             WriteStallReason.allCases.map { reason in
                 (reason.name, Double(disk.engines.stallTimes[reason].count) / 1e9)
@@ -412,7 +415,7 @@ final class NodeStatus: Sendable {
         }
         family(
             "kvnode_write_stalled", .gauge,
-            "1 while an engine slows writes down, or takes none.", by: "state"
+            "1 while an engine throttles or stops writes.", by: "state"
         ) { disk in
             [
                 ("slowed", disk.engines.isSlowed ? 1 : 0),
@@ -430,7 +433,7 @@ extension NodeServer {
         if keyring.isReady {
             snapshot.renewalProblem = keyring.problem
         } else {
-            snapshot.admissionProblem = keyring.problem ?? "a controller is being asked"
+            snapshot.admissionProblem = keyring.problem ?? "contacting a controller"
         }
         snapshot.isSpare = cluster.map.nodes[cluster.node]?.isSpare ?? false
         snapshot.time = EventLoop.runningNow()

@@ -74,7 +74,7 @@ final class PullLink {
             now - heard > Self.silenceMax
                 || pulls.values.contains(where: { now - $0.heard > Self.stallMax })
         else { return }
-        close(because: "the source does not answer")
+        close(because: "the source replica does not respond")
     }
 
     func close(because reason: String) {
@@ -102,7 +102,9 @@ extension PullLink: RPCConnectionDelegate {
         let token = try reader.readUInt64()
         guard kind == .pullAnswer, let received = pulls[token]?.byteCount,
             received + body.count <= Self.answerBytesMax
-        else { throw DatabaseError(.malformed, "\(kind) does not match any pull") }
+        else {
+            throw DatabaseError(.malformed, "a \(kind) message matches no pending copy request")
+        }
         heard = loop.now
         pulls[token]?.heard = heard
         pulls[token]?.byteCount += body.count

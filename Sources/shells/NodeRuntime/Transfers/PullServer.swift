@@ -58,7 +58,8 @@ final class PullServer {
             _ = frames.post((number, nil))
         }
         guard connection.pendingBytes < PullRequest.bytesMax else {
-            return finish(.failure(DatabaseError(.overloaded, "earlier answers are still unsent")))
+            return finish(
+                .failure(DatabaseError(.overloaded, "earlier responses are still unsent")))
         }
         read(
             request.query, bytesMax: Int(request.bytesMax), for: asker,
@@ -76,7 +77,8 @@ final class PullServer {
             return completion(.failure(DatabaseError(.unavailable, message)))
         }
         guard openPulls < Self.pullsMax else {
-            return completion(.failure(DatabaseError(.overloaded, "too many pulls are open")))
+            return completion(
+                .failure(DatabaseError(.overloaded, "too many copy requests are pending")))
         }
         let disk = replica.disk
         func fail(_ error: DatabaseError) {

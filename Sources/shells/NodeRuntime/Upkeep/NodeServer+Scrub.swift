@@ -54,7 +54,7 @@ extension NodeServer {
             disk.allEngines, disk.log.scrub, totalBytes: bytes
         ) { _ = mailbox.post((number, nil)) }
         guard starts else { return surveys.forget(number) }
-        log.info("scrub begins", [LogField("path", disk.path), LogField("why", why)])
+        log.info("scrub started", [LogField("path", disk.path), LogField("why", why)])
     }
 
     private func finishScrub(_ disk: Disk) {
@@ -63,7 +63,7 @@ extension NodeServer {
         switch disk.scrub.outcome {
         case nil, .stopped: break
         case .whole:
-            log.info("scrub found everything whole", [path, LogField("bytes", status.doneBytes)])
+            log.info("scrub found no damage", [path, LogField("bytes", status.doneBytes)])
         case .unreadable(let error):
             disk.scrubNotBefore = now + Self.retryAfter
             log.warning(

@@ -90,7 +90,7 @@ struct AccessBook {
     }
 
     static let untold = DatabaseError(
-        .unavailable, "this router does not know yet which users its cluster has: try again")
+        .unavailable, "this router has not loaded the cluster's users yet: try again")
 
     func claim(_ name: String) -> Claim {
         if let user = state.user(named: name) {
@@ -117,19 +117,20 @@ struct AccessBook {
     func account(of certificate: Certificate) throws(DatabaseError) -> Account? {
         guard let identity = certificate.identity else { return nil }
         func refuse(_ why: String) -> DatabaseError {
-            DatabaseError(.unauthenticated, "the certificate of \(identity) is void: \(why)")
+            DatabaseError(
+                .unauthenticated, "the certificate of \(identity) is no longer valid: \(why)")
         }
         guard !state.isRevoked(certificate) else {
             throw refuse("it was revoked")
         }
         guard !formerAuthorities.contains(where: certificate.isSigned) else {
-            throw refuse("its authority is trusted no more")
+            throw refuse("its CA is no longer trusted")
         }
         switch identity.kind {
         case .user where isUntold: throw Self.untold
         case .user:
             guard let account = accounts[identity.name] else {
-                throw refuse("there is no such user, or it is switched off")
+                throw refuse("no such user, or the user is disabled")
             }
             return account
         // Root on a controller's machine, who can make any user.

@@ -75,7 +75,7 @@ extension ClientSession {
     private func go(on successor: Account?) {
         guard let successor else {
             router.log.notice(
-                "client closed: its user is gone, switched off or revoked, or its password was changed",
+                "client closed: its user was dropped, disabled or revoked, or its password was changed",
                 [LogField("user", userName), LogField("address", address)])
             return disconnect()
         }
@@ -209,7 +209,7 @@ extension ClientSession {
     private func noteFormerPassword(_ password: Bytes, _ account: Account) {
         guard !account.isUser, password == router.options.formerPassword else { return }
         router.log.warning(
-            "a client says auth.password with what is a quote or a remark in the settings file",
+            "a client sent auth.password including the quotes or comment around it in the settings file",
             [LogField("address", address)])
     }
 
@@ -230,7 +230,7 @@ extension ClientSession {
 
     /// For plain text, where only TLS is taken.
     static let needsTLS =
-        "this router takes clients over TLS only: redis-cli --tls, rediss://, ssl=True"
+        "this router accepts clients over TLS only: redis-cli --tls, rediss://, ssl=True"
 
     /// Whether nothing that the data path does with that name can be refused.
     func mayReadAndWrite(_ command: ParsedCommand) -> Bool {
@@ -263,7 +263,7 @@ extension ClientSession {
     }
 
     func refuseCommand(_ name: String) {
-        noteRefusal(.rights, "no right to run '\(name)'")
+        noteRefusal(.rights, "no permission to run '\(name)'")
         reply {
             $0.error("NOPERM", "User \(userName) has no permissions to run the '\(name)' command")
         }
@@ -272,11 +272,11 @@ extension ClientSession {
     /// The same for what shows only while a command is carried out: `perhaps` of its `CommandAccess`.
     func checkRights(_ wanted: TableRights, on name: UnsafeRawBufferPointer) -> Bool {
         if isFree || account?.rights.cover(wanted, on: name) ?? false { return true }
-        noteRefusal(.rights, "no right to \(wanted.text)")
+        noteRefusal(.rights, "missing permission \(wanted.text)")
         let key = String(decoding: name.prefix(64), as: UTF8.self)
         reply {
             $0.error(
-                "NOPERM", "No permissions to access a key: '\(key)' wants \(wanted.text)")
+                "NOPERM", "No permissions to access a key: '\(key)' requires \(wanted.text)")
         }
         return false
     }

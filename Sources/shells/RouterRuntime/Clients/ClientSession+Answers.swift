@@ -156,8 +156,8 @@ extension ClientSession {
                 destination,
                 DatabaseError(
                     .wrongKind,
-                    "only plain keys are watched; a record of a table is changed under a condition "
-                        + "with KV.PUT table key value IF sequencer"))
+                    "WATCH supports only plain keys; for compare-and-set on a table record use"
+                        + " KV.PUT table key value IF sequencer"))
         case .rename, .renamenx, .copy: self.answer(destination, Self.tableInTheWay)
         default: self.answer(destination, .wrongKind)
         }
@@ -233,7 +233,8 @@ extension ClientSession {
             }
             return id == .del
                 ? DatabaseError(
-                    .overloaded, "a table of that name was made just now; nothing of it was deleted"
+                    .overloaded,
+                    "a table of that name was created concurrently; nothing was deleted from it"
                 )
                 : Self.tableInTheWay
         default: return error

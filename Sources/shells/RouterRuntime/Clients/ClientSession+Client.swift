@@ -8,14 +8,14 @@ import SecurityCore
 
 extension CommandTable {
     static let clientCommands: [CommandSpec] =
-        container("client", .connection, "about connections") + [
+        container("client", .connection, "inspect and manage client connections") + [
             CommandSpec(
                 name: "client|id", arity: 2, group: .connection, access: .nothing,
-                summary: "the number of this connection"
+                summary: "the id of this connection"
             ) { session, _ in session.reply { $0.integer(Int64(session.serial)) } },
             CommandSpec(
                 name: "client|info", arity: 2, group: .connection, access: .nothing,
-                summary: "this connection"
+                summary: "details of this connection"
             ) { session, _ in session.reply { $0.bulk(session.listEntry + "\n") } },
             CommandSpec(
                 name: "client|list", arity: -2, group: .connection, access: .clients(.viewer),
@@ -36,37 +36,37 @@ extension CommandTable {
             CommandSpec(
                 name: "client|setinfo", arity: 4, group: .connection, access: .nothing,
                 form: "LIB-NAME|LIB-VER text",
-                summary: "say which library asks"
+                summary: "set the client library's name or version"
             ) { $0.setLibrary($1) },
             CommandSpec(
                 name: "client|kill", arity: -3, group: .connection, access: .clients(.operator),
                 form: "[ID id [id ...]] [ADDR address] [LADDR address] [TYPE type] [USER user] "
                     + "[MAXAGE seconds] [SKIPME YES|NO]",
-                summary: "end connections of this router; answers how many"
+                summary: "close connections of this router; returns how many"
             ) { $0.killClients($1) },
             CommandSpec(
                 name: "client|reply", arity: 3, group: .connection, access: .nothing,
                 isBarrier: true,
-                form: "ON|OFF|SKIP", summary: "whether commands are answered"
+                form: "ON|OFF|SKIP", summary: "turn replies on or off"
             ) { $0.chooseReplies($1) },
             CommandSpec(
                 name: "client|no-evict", arity: 3, group: .connection, access: .nothing,
                 form: "ON|OFF",
-                summary: "accepted: no connection is ended for want of memory"
+                summary: "accepted, but has no effect"
             ) { $0.acceptSwitch($1) },
             CommandSpec(
                 name: "client|no-touch", arity: 3, group: .connection, access: .nothing,
                 form: "ON|OFF",
-                summary: "accepted: reads leave no trace"
+                summary: "no effect: access times are not tracked"
             ) { $0.acceptSwitch($1) },
             CommandSpec(
                 name: "client|tracking", arity: -3, group: .connection, access: .nothing,
                 form: "OFF",
-                summary: "there is none: keep no copies in the client"
+                summary: "client-side caching is not supported"
             ) { $0.switchTracking($1) },
             CommandSpec(
                 name: "client|trackinginfo", arity: 2, group: .connection, access: .nothing,
-                summary: "that tracking is off"
+                summary: "reports that tracking is off"
             ) { session, _ in session.reply { Self.writeNoTracking(&$0) } },
             CommandSpec(
                 name: "client|caching", arity: 3, group: .connection, access: .nothing,
@@ -80,16 +80,17 @@ extension CommandTable {
             CommandSpec(
                 name: "client|pause", arity: -3, group: .connection, access: .nothing,
                 form: "milliseconds [WRITE|ALL]",
-                summary: "refused: other routers would go on"
+                summary: "not supported: other routers would keep serving"
             ) { session, _ in
                 session.reply(
                     DatabaseError(
                         .invalidRequest,
-                        "clients are not paused: others write through other routers"))
+                        "CLIENT PAUSE is not supported: clients could still write through other routers"
+                    ))
             },
             CommandSpec(
                 name: "client|unpause", arity: 2, group: .connection, access: .nothing,
-                summary: "accepted: nobody is paused"
+                summary: "no effect: clients are never paused"
             ) { session, _ in session.reply { $0.ok() } },
             CommandSpec(
                 name: "client|unblock", arity: -3, group: .connection, access: .nothing,

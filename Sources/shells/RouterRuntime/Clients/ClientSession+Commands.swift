@@ -123,13 +123,14 @@ extension ClientSession {
         reply(
             DatabaseError(
                 .invalidRequest,
-                "a sequencer is what KV.PUT and KV.GET answer: time-counter-node in hexadecimal"))
+                "invalid sequencer: use one returned by KV.PUT or KV.GET (time-counter-node in hexadecimal)"
+            ))
     }
 
     static let needsSecondLevel = DatabaseError(
         .unavailable,
-        "plain keys, counters, deadlines and transactions are there once every daemon knows them: "
-            + "see kvctl upgrade status")
+        "plain keys, counters, TTLs and transactions require cluster format version 2: see"
+            + " kvctl upgrade status")
 
     func refuseLevel(_ command: ParsedCommand) {
         guard router.knowsLevel || isMapConfirmed else { return confirmMap(command) }

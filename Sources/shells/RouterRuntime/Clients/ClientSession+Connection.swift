@@ -13,7 +13,7 @@ extension CommandTable {
         ) { $0.ping($1) },
         .init(
             name: "echo", arity: 2, group: .connection, access: .nothing, form: "text",
-            summary: "the text"
+            summary: "return the text"
         ) {
             session, command in
             session.reply { $0.bulk(command[1]) }
@@ -27,16 +27,16 @@ extension CommandTable {
         .init(
             name: "auth", arity: -2, group: .connection, access: .nothing, isBarrier: true,
             isOpen: true,
-            form: "[user] password", summary: "say the password"
+            form: "[user] password", summary: "authenticate this connection"
         ) { $0.authenticate($1) },
         .init(
             name: "select", arity: 2, group: .connection, access: .nothing, form: "0",
-            summary: "there is one database"
+            summary: "select a database; only 0 exists"
         ) { $0.select($1) },
         .init(
             id: .quit, name: "quit", arity: -1, group: .connection, access: .nothing,
             isBarrier: true, isOpen: true,
-            summary: "end the connection"
+            summary: "close the connection"
         ) { session, _ in
             session.reply { $0.ok() }
             session.mode = .closing
@@ -44,11 +44,11 @@ extension CommandTable {
         .init(
             id: .reset, name: "reset", arity: 1, group: .connection, access: .nothing,
             isBarrier: true, isOpen: true,
-            summary: "the connection as it was at its start"
+            summary: "reset the connection's state"
         ) { session, _ in session.reset() },
         .init(
             name: "kv.ready", arity: 1, group: .rangekeeper, access: .nothing, isOpen: true,
-            summary: "READY, or an error while this router is of no use; needs no password"
+            summary: "READY, or an error while this router cannot serve requests; needs no password"
         ) { session, _ in session.tellReadiness() },
     ]
 }

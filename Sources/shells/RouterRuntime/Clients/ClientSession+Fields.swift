@@ -46,7 +46,7 @@ extension CommandTable {
     static let fieldCommands: [CommandSpec] = [
         spec(
             .hincrby, arity: 4, [.read, .write], perhaps: .create, form: "table key increment",
-            summary: "add to the number that a record has; answers it"
+            summary: "increment a record's integer value; returns the result"
         ) { session, command in
             session.updateField(command, .hincrby) { (command) throws(DatabaseError) in
                 ValueUpdate(.add(try ValueArguments.integer(command, 3)))
@@ -54,7 +54,7 @@ extension CommandTable {
         },
         spec(
             .hincrbyfloat, arity: 4, [.read, .write], perhaps: .create, form: "table key decimal",
-            summary: "add to a number with a point; answers it"
+            summary: "increment by a decimal number; returns the result"
         ) { session, command in
             session.updateField(command, .hincrbyfloat) { (command) throws(DatabaseError) in
                 ValueUpdate(.addDecimal(try DecimalNumber(increment: command[3], isField: true)))
@@ -63,18 +63,18 @@ extension CommandTable {
         expire(
             .hexpire, isMoment: false, inSeconds: true,
             summary:
-                "have records expire; answers 1 for each, 0 when the condition did not hold, -2 "
-                + "when it is missing, 2 when it expired at once"),
+                "set a TTL on records; returns for each 1, 0 if the condition failed, -2 if it"
+                + " is missing, 2 if it expired at once"),
         expire(.hpexpire, isMoment: false, inSeconds: false, summary: "the same in milliseconds"),
         expire(
             .hexpireat, isMoment: true, inSeconds: true,
-            summary: "have records expire so many seconds after 1970"),
+            summary: "set the expiry time of records, in Unix seconds"),
         expire(
             .hpexpireat, isMoment: true, inSeconds: false,
-            summary: "have records expire so many milliseconds after 1970"),
+            summary: "set the expiry time of records, in Unix milliseconds"),
         spec(
             .hpersist, arity: -5, .write, form: "table FIELDS count key [key ...]",
-            summary: "have records not expire; answers 1 for each that would have, else -1 or -2"
+            summary: "remove the TTL of records; returns 1 for each that had one, else -1 or -2"
         ) { session, command in
             session.updateFields(command, .hpersist) { (command) throws(DatabaseError) in
                 (
@@ -85,7 +85,7 @@ extension CommandTable {
         },
         spec(
             .hgetdel, arity: -5, [.read, .write], form: "table FIELDS count key [key ...]",
-            summary: "the values of keys, which are deleted"
+            summary: "read records and delete them"
         ) { session, command in
             session.updateFields(command, .hgetdel) { (command) throws(DatabaseError) in
                 (
@@ -98,7 +98,7 @@ extension CommandTable {
             .hgetex, arity: -5, [.read, .write],
             form: "table [EX seconds] [PX milliseconds] [EXAT seconds] [PXAT milliseconds] "
                 + "[PERSIST] FIELDS count key [key ...]",
-            summary: "the values of keys, and another deadline for them"
+            summary: "read records and change their TTL"
         ) { session, command in
             session.updateFields(command, .hgetex, ValueArguments.getAndExpireFields)
         },
@@ -107,7 +107,7 @@ extension CommandTable {
             form: "table [FNX|FXX] [EX seconds] [PX milliseconds] [EXAT seconds] "
                 + "[PXAT milliseconds] [KEEPTTL] FIELDS count key value [key value ...]",
             summary:
-                "write records that expire; answers 0 when FNX or FXX did not hold for all, else 1"
+                "write records with a TTL; returns 0 if FNX or FXX failed, else 1"
         ) { $0.setFields($1) },
         deadline(
             .httl,
@@ -115,7 +115,8 @@ extension CommandTable {
         ),
         deadline(.hpttl, summary: "the same in milliseconds"),
         deadline(
-            .hexpiretime, summary: "when records expire, in seconds after 1970, or as HTTL"),
+            .hexpiretime,
+            summary: "the expiry time of records in Unix seconds; -1 and -2 as for HTTL"),
         deadline(.hpexpiretime, summary: "the same in milliseconds"),
     ]
 }

@@ -33,7 +33,7 @@ extension CommandTable {
         .init(
             name: "command|docs", arity: -2, group: .server, access: .nothing,
             form: "[name [name ...]]",
-            summary: "what redis-cli shows of commands"
+            summary: "command documentation, as shown by redis-cli"
         ) { $0.documentCommands($1) },
         .init(
             name: "command|getkeys", arity: -3, group: .server, access: .nothing,
@@ -43,7 +43,7 @@ extension CommandTable {
         .init(
             name: "command|getkeysandflags", arity: -3, group: .server, access: .nothing,
             form: "command [argument [argument ...]]",
-            summary: "the same, with what is done to them"
+            summary: "the keys and tables of a command, with access flags"
         ) { $0.findKeys($1, hasFlags: true) },
         .init(
             name: "command|help", arity: 2, group: .server, access: .nothing, summary: "this text"
@@ -83,7 +83,9 @@ extension ClientSession {
     fileprivate func checkNames(_ command: ParsedCommand) -> Bool {
         let (count, most) = (command.count - 2, CommandTable.specs.count)
         guard count > most else { return true }
-        reply(DatabaseError(.tooLarge, "\(count) names, and there are \(most) commands"))
+        reply(
+            DatabaseError(
+                .tooLarge, "\(count) command names given, but only \(most) commands exist"))
         return false
     }
 

@@ -14,7 +14,7 @@ extension CommandTable {
         .init(
             name: "info", arity: -1, group: .server, access: .allNames,
             form: "[section [section ...]]",
-            summary: "figures of this router"
+            summary: "statistics of this router"
         ) { $0.tellInfo($1) },
         .init(
             name: "time", arity: 1, group: .server, access: .nothing,

@@ -15,18 +15,18 @@ extension CommandTable {
                 name: "slowlog|get", arity: -2, group: .server, access: .role(.viewer),
                 form: "[count]",
                 summary:
-                    "the last ones: number, time, microseconds, command with table and key, client"
+                    "the latest entries: id, time, microseconds, command with table and key, client"
             ) { $0.tellSlowest($1) },
             CommandSpec(
                 name: "slowlog|len", arity: 2, group: .server, access: .nothing,
-                summary: "how many are kept"
+                summary: "the number of slow log entries"
             ) { session, _ in
                 let count = session.router.slowLog.entries.count
                 session.reply { $0.integer(Int64(count)) }
             },
             CommandSpec(
                 name: "slowlog|reset", arity: 2, group: .server, access: .role(.operator),
-                summary: "forget them"
+                summary: "clear the slow log"
             ) { session, _ in
                 session.router.slowLog.clear()
                 session.reply { $0.ok() }
@@ -36,7 +36,7 @@ extension CommandTable {
             CommandSpec(
                 name: "latency|histogram", arity: -2, group: .server, access: .nothing,
                 form: "[kind [kind ...]]",
-                summary: "how many took how long at most: get, put, delete, list, table, other"
+                summary: "cumulative latency histograms: get, put, delete, list, table, other"
             ) { $0.tellDurations($1) },
             CommandSpec(
                 name: "latency|latest", arity: 2, group: .server, access: .nothing,
@@ -62,7 +62,7 @@ extension CommandTable {
             ) { session, _ in session.reply { $0.integer(0) } },
             CommandSpec(
                 name: "latency|doctor", arity: 2, group: .server, access: .nothing,
-                summary: "where to look"
+                summary: "advice on diagnosing latency"
             ) { session, _ in
                 session.reply {
                     $0.bulk(

@@ -186,8 +186,8 @@ extension ClientSession {
                     destination,
                     DatabaseError(
                         .tooLarge,
-                        "the bounds of the list are too long for the nodes of the first release: "
-                            + "see kvctl upgrade status"))
+                        "the bounds of the list are too long for cluster format version 1: see"
+                            + " kvctl upgrade status"))
                 continue
             }
             let route = ClusterMap.Route(table: request.table, location: request.location)
@@ -221,7 +221,7 @@ extension ClientSession {
         if answer.error == .staleEpoch {
             guard let requests = walk!.walk.restart(router.core.map) else {
                 return failWalk(
-                    DatabaseError(.unavailable, "the shards of the table do not settle"))
+                    DatabaseError(.unavailable, "the table's shards keep changing: try again"))
             }
             if requests.isEmpty, router.core.map.tables[ring[destination.slot].table] == nil {
                 let part = Self.part(plan: walk!.walk.plan, source: 0)
@@ -404,8 +404,8 @@ extension ClientSession {
             return failWalk(
                 DatabaseError(
                     .refused,
-                    "more than \(Self.wholeTableRecordsMax) names or "
-                        + "\(Self.wholeTableBytesMax >> 20) MiB match: read page by page, with SCAN"
+                    "more than \(Self.wholeTableRecordsMax) keys or"
+                        + " \(Self.wholeTableBytesMax >> 20) MiB match: read page by page, with SCAN"
                 ))
         }
         if goesOn { return continueWalk(search.query) }
@@ -448,7 +448,7 @@ extension ClientSession {
     }
 
     private static let choiceIsTooLarge = DatabaseError(
-        .tooLarge, "what was chosen has more than \(wholeTableBytesMax >> 20) MiB")
+        .tooLarge, "the selected records exceed \(wholeTableBytesMax >> 20) MiB")
 
     /// The reply of HRANDFIELD for a small hash.
     func writeSample(

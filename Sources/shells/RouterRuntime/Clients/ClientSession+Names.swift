@@ -46,7 +46,7 @@ extension CommandTable {
             isOfSecondLevel: false,
             form: "key [key ...]",
             summary:
-                "delete keys, and drop tables with all their records; answers how many there were"
+                "delete keys, and drop tables with all their records; returns how many existed"
         ) { $0.delete(names: $1) },
         spec(
             .del, "unlink", arity: -2, .names(.write, perhaps: .drop), last: -1,
@@ -61,23 +61,23 @@ extension CommandTable {
         spec(
             .touch, "touch", arity: -2, .names(.read), last: -1, isOfSecondLevel: false,
             form: "key [key ...]",
-            summary: "as EXISTS: reads leave no trace"
+            summary: "as EXISTS: access times are not tracked"
         ) { $0.look($1, .touch, $1.names, .withoutValue) },
         spec(
             .type, "type", arity: 2, .names(.read), isOfSecondLevel: false,
             summary: "string, hash or none"
         ) { $0.look($1, .type, 1..<2, .withoutValue) },
-        expire(.expire, isMoment: false, inSeconds: true, summary: "have a key expire"),
-        expire(.pexpire, isMoment: false, inSeconds: false, summary: "have a key expire"),
+        expire(.expire, isMoment: false, inSeconds: true, summary: "set a key's TTL"),
+        expire(.pexpire, isMoment: false, inSeconds: false, summary: "set a key's TTL"),
         expire(
             .expireat, isMoment: true, inSeconds: true,
-            summary: "have a key expire so many seconds after 1970"),
+            summary: "set a key's expiry time, in Unix seconds"),
         expire(
             .pexpireat, isMoment: true, inSeconds: false,
-            summary: "have a key expire so many milliseconds after 1970"),
+            summary: "set a key's expiry time, in Unix milliseconds"),
         spec(
             .persist, "persist", arity: 2, .names(.write),
-            summary: "have a key not expire; answers 1 when it would have"
+            summary: "remove a key's TTL; returns 1 if it had one"
         ) { session, command in
             // A table never expires.
             if session.router.core.map.clientTable(named: command[1]) != nil {
@@ -94,7 +94,7 @@ extension CommandTable {
         },
         spec(
             .expiretime, "expiretime", arity: 2, .names(.read),
-            summary: "when a key expires, in seconds after 1970, or as TTL"
+            summary: "a key's expiry time in Unix seconds; -1 and -2 as for TTL"
         ) { $0.look($1, .expiretime, 1..<2, .withoutValue) },
         spec(
             .pexpiretime, "pexpiretime", arity: 2, .names(.read),
@@ -104,12 +104,12 @@ extension CommandTable {
         },
         spec(
             .rename, "rename", arity: 3, .pair([.read, .write], .write), last: 2, isBarrier: true,
-            form: "key newkey", summary: "give a value another key"
+            form: "key newkey", summary: "rename a key"
         ) { $0.exchange($1, .rename, [1, 2]) },
         spec(
             .renamenx, "renamenx", arity: 3, .pair([.read, .write], .write), last: 2,
             isBarrier: true,
-            form: "key newkey", summary: "the same, unless that key exists"
+            form: "key newkey", summary: "rename a key, unless the new key exists"
         ) { $0.exchange($1, .renamenx, [1, 2]) },
         spec(
             .copy, "copy", arity: -3, .pair(.read, .write), last: 2, isBarrier: true,

@@ -9,14 +9,14 @@ import ShardCore
 
 extension CommandTable {
     static let objectCommands: [CommandSpec] =
-        container("object", .generic, "how a value is kept") + [
+        container("object", .generic, "inspect how a value is stored") + [
             CommandSpec(
                 id: .objectEncoding, name: "object|encoding", arity: 3, group: .generic,
                 access: .names(.read),
                 keyPosition: 2, form: "key",
                 summary:
-                    "hashtable for a table, listpack for a small hash, else int, embstr or raw; nil when it "
-                    + "is missing"
+                    "hashtable for a table, listpack for an inline hash, else int, embstr or"
+                    + " raw; nil when it is missing"
             ) { $0.look($1, .objectEncoding, 2..<3) },
             CommandSpec(
                 id: .objectRefcount, name: "object|refcount", arity: 3, group: .generic,
@@ -27,15 +27,15 @@ extension CommandTable {
                 id: .objectIdletime, name: "object|idletime", arity: 3, group: .generic,
                 access: .names(.read),
                 keyPosition: 2, form: "key",
-                summary: "0: reads leave no trace, so nothing counts as unused"
+                summary: "always 0: access times are not tracked"
             ) { $0.look($1, .objectIdletime, 2..<3, .withoutValue) },
             CommandSpec(
                 id: .objectFreq, name: "object|freq", arity: 3, group: .generic,
                 access: .names(.read), keyPosition: 2,
-                form: "key", summary: "refused: reads leave no trace"
+                form: "key", summary: "not supported: access frequency is not tracked"
             ) { $0.look($1, .objectFreq, 2..<3, .withoutValue) },
         ]
-        + container("memory", .server, "the room that things take") + [
+        + container("memory", .server, "memory and storage usage") + [
             CommandSpec(
                 id: .memoryUsage, name: "memory|usage", arity: -3, group: .server,
                 access: .names(.read), keyPosition: 2,
@@ -50,7 +50,7 @@ extension CommandTable {
             ) { session, _ in session.tellMemory() },
             CommandSpec(
                 name: "memory|doctor", arity: 2, group: .server, access: .nothing,
-                summary: "where to look"
+                summary: "advice on diagnosing latency"
             ) { session, _ in
                 session.reply {
                     $0.bulk(
@@ -60,13 +60,13 @@ extension CommandTable {
             },
             CommandSpec(
                 name: "memory|malloc-stats", arity: 2, group: .server, access: .nothing,
-                summary: "nothing is kept"
+                summary: "allocator statistics are not collected"
             ) { session, _ in
                 session.reply { $0.bulk("Stats not supported for the current allocator") }
             },
             CommandSpec(
                 name: "memory|purge", arity: 2, group: .server, access: .nothing,
-                summary: "accepted: nothing is kept"
+                summary: "accepted, but has no effect"
             ) { session, _ in session.reply { $0.ok() } },
         ]
 }

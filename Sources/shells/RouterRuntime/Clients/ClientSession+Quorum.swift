@@ -14,7 +14,7 @@ extension ClientSession {
         _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ destination: Destination
     ) {
         do throws(DatabaseError) {
-            guard expected == nil else { throw Self.needsLeader("a write with a condition") }
+            guard expected == nil else { throw Self.needsLeader("a conditional write") }
             let keepsConflicts = keepsConflicts(route)
             switch code {
             case .get, .look: submit(.read, route, key, destination)
@@ -24,10 +24,10 @@ extension ClientSession {
             case .delete where keepsConflicts:
                 throw DatabaseError(
                     .refused,
-                    "the table keeps values that did not know of each other: KV.DEL table key CONTEXT"
-                        + " context deletes those that KV.GET answered with the context")
+                    "the table keeps conflicting values: delete them with KV.DEL table key"
+                        + " CONTEXT context, using the context from KV.GET")
             case .delete: submit(.write(nil), route, key, destination)
-            default: throw Self.needsLeader("a change that depends on what is there, or expires,")
+            default: throw Self.needsLeader("a conditional write, counter or TTL")
             }
         } catch {
             answer(destination, error)
@@ -52,7 +52,7 @@ extension ClientSession {
         guard let key = router.core.map.tables[route.table]?.partitioning.routedKey(command[2]),
             context.isOf(key, in: route.table)
         else {
-            return reply(DatabaseError(.invalidRequest, "the context is that of another key"))
+            return reply(DatabaseError(.invalidRequest, "the context belongs to another key"))
         }
         let slot = openSlot(value == nil ? .kvDel : .kvPut)
         submit(
@@ -64,7 +64,7 @@ extension ClientSession {
     static func needsLeader(_ what: String) -> DatabaseError {
         DatabaseError(
             .refused,
-            "\(what) needs a leader, and this table has none (CONSISTENCY QUORUM)")
+            "\(what) is not supported on a quorum table (CONSISTENCY QUORUM)")
     }
 
     // MARK: Contexts
@@ -74,7 +74,10 @@ extension ClientSession {
         if let context = KeyCursor.key(of: text)?.withUnsafeBytes({ ReadContext($0) }) {
             return context
         }
-        reply(DatabaseError(.invalidRequest, "a context is what KV.GET answers behind the values"))
+        reply(
+            DatabaseError(
+                .invalidRequest, "invalid context: use the one that KV.GET returns after the values"
+            ))
         return nil
     }
 
@@ -92,7 +95,8 @@ extension ClientSession {
 
     static let knowsNoAge = DatabaseError(
         .refused,
-        "reads of this table may miss writes (SLOPPY or WEAK), and nobody knows how old they are")
+        "reads of this table may miss writes (SLOPPY or WEAK), so their staleness cannot be bounded"
+    )
 
     static let takesNoContext = DatabaseError(
         .invalidRequest, "CONTEXT is for tables with CONFLICTS KEEP")

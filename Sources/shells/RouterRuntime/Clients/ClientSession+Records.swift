@@ -120,7 +120,7 @@ extension ClientSession {
     static let tellsLevel: UInt32 = 1
 
     static let levelsAreNotThere = DatabaseError(
-        .unavailable, "this needs level 4 of the cluster: see kvctl upgrade status")
+        .unavailable, "this feature requires cluster format version 4: see kvctl upgrade status")
 
     func delete(_ command: ParsedCommand) {
         guard command.count >= 3 else { return refuseArity("hdel") }
@@ -300,7 +300,7 @@ extension ClientSession {
                 destination,
                 DatabaseError(
                     .tooLarge,
-                    "a name of \(key.count) bytes; it may have at most \(Limits.keyBytesMax)"))
+                    "a key of \(key.count) bytes; it may have at most \(Limits.keyBytesMax)"))
         }
         guard case nil = collecting else {
             if router.quotas.hasQuotas {

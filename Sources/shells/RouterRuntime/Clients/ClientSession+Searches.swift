@@ -27,13 +27,13 @@ extension CommandTable {
         .init(
             id: .randomkey, name: "randomkey", arity: 1, group: .generic, access: .allNames,
             isBarrier: true,
-            summary: "the name of some key or table, or nil"
+            summary: "a random key or table name, or nil"
         ) { $0.search($1, .randomkey) },
         .init(
             id: .hrandfield, name: "hrandfield", arity: -2, group: .hash, access: .names(.read),
             keyPosition: 1,
             isBarrier: true, form: "table [count [WITHVALUES]]",
-            summary: "some key of a table; with a negative count some may come more than once"
+            summary: "random keys of a table; a negative count allows repeats"
         ) { $0.chooseFields($1) },
     ]
 }
@@ -98,7 +98,7 @@ extension ClientSession {
         guard count >= -Int64(Self.wholeTableRecordsMax) else {
             return reply(
                 DatabaseError(
-                    .tooLarge, "at most \(Self.wholeTableRecordsMax) keys are answered at once"))
+                    .tooLarge, "at most \(Self.wholeTableRecordsMax) keys are returned at once"))
         }
         let name = command[1]
         let table = router.core.map.clientTable(named: name)

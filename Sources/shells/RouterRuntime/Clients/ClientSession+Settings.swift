@@ -6,7 +6,7 @@ import RouterCore
 
 extension CommandTable {
     static let settingsCommands: [CommandSpec] =
-        container("config", .server, "settings that clients ask for") + [
+        container("config", .server, "read the router's configuration") + [
             CommandSpec(
                 name: "config|get", arity: -3, group: .server, access: .nothing,
                 form: "pattern [pattern ...]",
@@ -23,12 +23,12 @@ extension CommandTable {
             ) { session, _ in session.refuseSettings() },
             CommandSpec(
                 name: "config|resetstat", arity: 2, group: .server, access: .nothing,
-                summary: "refused: other readers of the counters would take it for a restart"
+                summary: "not supported: monitoring would mistake it for a restart"
             ) { session, _ in
                 session.reply(
                     DatabaseError(
                         .invalidRequest,
-                        "counters are not reset: others read them too, and take differences"))
+                        "counters are not reset: monitoring systems compute rates from them"))
             },
         ]
 }

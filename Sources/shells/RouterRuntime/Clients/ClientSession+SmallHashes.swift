@@ -145,8 +145,8 @@ extension ClientSession {
         reply(
             DatabaseError(
                 .tooLarge,
-                "a command on a hash that is no table has at most \(Limits.valueBytesMax) bytes: "
-                    + "name fewer fields at once"))
+                "a command on an inline hash is limited to \(Limits.valueBytesMax) bytes: send"
+                    + " fewer fields at once"))
     }
 
     // MARK: Answers
@@ -328,7 +328,7 @@ extension ClientSession {
     /// How long to wait before looking again whether a table has appeared.
     static let tablePatience = Nanoseconds.milliseconds(5)
     static let tableIsNotThere = DatabaseError(
-        .unavailable, "the hash is becoming a table, which is not there yet")
+        .unavailable, "the hash is being converted to a table, which is not ready yet")
 
     /// Has the command at hand run alone: nothing more is taken until it is answered.
     func holdClient() {

@@ -46,7 +46,7 @@ extension CommandTable {
         ) { $0.look($1, .strlen) },
         spec(
             .getrange, "getrange", arity: 4, .read, form: "key first last",
-            summary: "a part of the value; negative places count from its end"
+            summary: "a substring of the value; negative offsets count from its end"
         ) { $0.getRange($1) },
         spec(
             .getrange, "substr", arity: 4, .read, form: "key first last",
@@ -88,48 +88,48 @@ extension CommandTable {
         },
         update(
             .getset, "getset", arity: 3, [.read, .write], form: "key value",
-            summary: "write a value; answers the one before"
+            summary: "write a value; returns the previous one"
         ) { ValueUpdate(.set($0[2]), nil, .answersValue) },
         spec(
             .getex, "getex", arity: -2, [.read, .write],
             form: "key [EX seconds] [PX milliseconds] [EXAT seconds] [PXAT milliseconds] [PERSIST]",
-            summary: "the value, and another deadline for it"
+            summary: "read a value and change its TTL"
         ) { $0.getAndExpire($1) },
         update(
             .getdel, "getdel", arity: 2, [.read, .write], form: "key",
-            summary: "the value, which is deleted"
+            summary: "read a value and delete it"
         ) { _ in ValueUpdate(.remove, nil, .answersValue) },
         update(
             .append, "append", arity: 3, .write, form: "key value",
-            summary: "lengthen the value; answers its bytes"
+            summary: "append to the value; returns its new length"
         ) { ValueUpdate(.append($0[2])) },
         update(
             .setrange, "setrange", arity: 4, .write, form: "key offset value",
-            summary: "overwrite a part of the value; answers its bytes",
+            summary: "overwrite a part of the value; returns its new length",
             ValueArguments.overwrite),
         update(
             .incr, "incr", arity: 2, [.read, .write], form: "key",
-            summary: "add 1 to a number; answers it"
+            summary: "increment by 1; returns the result"
         ) {
             _ in
             ValueUpdate(.add(1))
         },
         update(
             .decr, "decr", arity: 2, [.read, .write], form: "key",
-            summary: "take 1 from a number; answers it"
+            summary: "decrement by 1; returns the result"
         ) { _ in ValueUpdate(.add(-1)) },
         update(
             .incrby, "incrby", arity: 3, [.read, .write], form: "key increment",
-            summary: "add to a number; answers it"
+            summary: "increment by an integer; returns the result"
         ) { (command) throws(DatabaseError) in
             ValueUpdate(.add(try ValueArguments.integer(command, 2)))
         },
         update(
             .decrby, "decrby", arity: 3, [.read, .write], form: "key decrement",
-            summary: "take from a number; answers it", ValueArguments.decrement),
+            summary: "decrement by an integer; returns the result", ValueArguments.decrement),
         update(
             .incrbyfloat, "incrbyfloat", arity: 3, [.read, .write], form: "key decimal",
-            summary: "add to a number with a point; answers it"
+            summary: "increment by a decimal number; returns the result"
         ) { (command) throws(DatabaseError) in
             ValueUpdate(.addDecimal(try DecimalNumber(increment: command[2], isField: false)))
         },

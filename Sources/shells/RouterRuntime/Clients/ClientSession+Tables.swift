@@ -182,7 +182,7 @@ extension ClientSession {
         splits.sort { compareBytes($0, $1) < 0 }
         guard splits.first?.isEmpty != true,
             zip(splits, splits.dropFirst()).allSatisfy({ $0 != $1 })
-        else { return refuse("split keys are different and not empty") }
+        else { return refuse("split keys must be distinct and not empty") }
         func refuseSize(_ message: String) { reply(DatabaseError(.tooLarge, message)) }
         guard splits.count < Limits.initialShardsMax else {
             return refuseSize(
@@ -195,7 +195,7 @@ extension ClientSession {
         let splitBytes = splits.reduce(0) { $0 + $1.count }
         guard splitBytes <= Limits.splitBytesMax else {
             return refuseSize(
-                "split keys of \(splitBytes) bytes together, at most \(Limits.splitBytesMax) are taken"
+                "the split keys total \(splitBytes) bytes; at most \(Limits.splitBytesMax) are allowed"
             )
         }
         // A controller that does not know the form would end the connection over it.
@@ -215,7 +215,7 @@ extension ClientSession {
     }
 
     private static let quorumTablesAreNotThere = DatabaseError(
-        .unavailable, "this needs level 5 of the cluster: see kvctl upgrade status")
+        .unavailable, "this feature requires cluster format version 5: see kvctl upgrade status")
 
     // MARK: Dropping
 

@@ -24,7 +24,7 @@ extension CommandTable {
             CommandSpec(
                 name: "wait", arity: 3, group: .generic, access: .nothing, isBarrier: true,
                 form: "replicas milliseconds",
-                summary: "how many further replicas have all that was written, at least"
+                summary: "the minimum number of other replicas that have all earlier writes"
             ) { session, command in
                 guard session.checkWait(command) else { return }
                 let count = session.replicasBeyondOne
@@ -33,7 +33,7 @@ extension CommandTable {
             CommandSpec(
                 name: "waitaof", arity: 4, group: .generic, access: .nothing, isBarrier: true,
                 form: "local replicas milliseconds",
-                summary: "the same, of those on whose disks it is: one, and further ones"
+                summary: "as WAIT, for writes on disk: the local count and the replica count"
             ) { session, command in
                 guard session.checkWait(command) else { return }
                 let count = session.replicasBeyondOne

@@ -17,7 +17,7 @@ extension CommandTable {
     static let transactionCommands: [CommandSpec] = [
         .init(
             id: .multi, name: "multi", arity: 1, group: .transactions, access: .nothing,
-            summary: "keep the commands that follow for EXEC"
+            summary: "start a transaction: queue commands until EXEC"
         ) { session, _ in
             session.transaction = QueuedTransaction()
             session.reply { $0.ok() }
@@ -25,11 +25,11 @@ extension CommandTable {
         .init(
             id: .exec, name: "exec", arity: 1, group: .transactions, access: .nothing,
             isBarrier: true,
-            summary: "carry out at once what came since MULTI"
+            summary: "run the queued commands atomically"
         ) { $0.executeTransaction($1) },
         .init(
             id: .discard, name: "discard", arity: 1, group: .transactions, access: .nothing,
-            summary: "forget what came since MULTI"
+            summary: "discard the queued commands"
         ) { session, _ in
             guard session.transaction != nil else {
                 return session.reply(DatabaseError(.invalidRequest, "DISCARD without MULTI"))
@@ -41,11 +41,11 @@ extension CommandTable {
             id: .watch, name: "watch", arity: -2, group: .transactions, access: .names(.read),
             keyPosition: 1,
             lastKeyPosition: -1, isOfSecondLevel: true, isBarrier: true, form: "key [key ...]",
-            summary: "have EXEC do nothing if one of the keys changes before"
+            summary: "abort the next EXEC if one of the keys changes"
         ) { $0.watch($1) },
         .init(
             name: "unwatch", arity: 1, group: .transactions, access: .nothing,
-            summary: "forget what WATCH named"
+            summary: "stop watching all keys"
         ) { session, _ in
             // Within a transaction EXEC does it.
             if session.transaction == nil { session.forgetTransaction() }
@@ -165,16 +165,16 @@ extension ClientSession {
     static func isRefusedWithin(_ spec: CommandSpec) -> DatabaseError {
         DatabaseError(
             .refused,
-            "\(spec.name.uppercased()) is not carried out within a transaction: "
-                + "send it before MULTI or after EXEC")
+            "\(spec.name.uppercased()) is not allowed within a transaction: send it before"
+                + " MULTI or after EXEC")
     }
 
     static let lacksTableOfNames = DatabaseError(
-        .unavailable, "the map lacks the table of names; nothing was applied")
+        .unavailable, "the cluster map lacks the internal table of plain keys; nothing was applied")
 
     static let keepsTables = DatabaseError(
         .refused,
-        "no table is dropped within a transaction: send DEL before MULTI or after EXEC")
+        "a table cannot be dropped within a transaction: send DEL before MULTI or after EXEC")
 
     private static let tooMuchAtOnce = DatabaseError(
         .tooLarge,
@@ -306,10 +306,10 @@ extension ClientSession {
                 destination,
                 DatabaseError(
                     .refused,
-                    "\(describe(first)) and \(describe(second)) lie in different groups, which do "
-                        + "nothing at once. Keys that are alike up to a first } stay together, as "
-                        + "{cart:7}:a and {cart:7}:b; or send the commands without MULTI "
-                        + "(redis-py: pipeline(transaction=False))"))
+                    "\(describe(first)) and \(describe(second)) are in different groups, and a"
+                        + " transaction cannot span groups. Keys with the same prefix up to the first"
+                        + " } stay together, as {cart:7}:a and {cart:7}:b; or send the commands"
+                        + " without MULTI (redis-py: pipeline(transaction=False))"))
         case .leaderless(let place):
             return answer(
                 destination,
@@ -343,7 +343,7 @@ extension ClientSession {
             let parts = try answer.parts()
             guard parts.count == gathered.count else {
                 throw DatabaseError(
-                    .malformed, "\(parts.count) answers to \(gathered.count) requests")
+                    .malformed, "received \(parts.count) responses to \(gathered.count) requests")
             }
             transactionDidEnd(parts)
         } catch {

@@ -7,7 +7,7 @@ import SecurityCore
 
 extension CommandTable {
     static let userCommands: [CommandSpec] =
-        container("acl", .server, "users, and what they may do") + [
+        container("acl", .server, "users and their permissions") + [
             CommandSpec(
                 name: "acl|whoami", arity: 2, group: .server, access: .nothing,
                 summary: "the user of this connection"
@@ -27,7 +27,7 @@ extension CommandTable {
             },
             CommandSpec(
                 name: "acl|list", arity: 2, group: .server, access: .clients(.viewer),
-                summary: "users with what they may do, without passwords"
+                summary: "users with their permissions, without passwords"
             ) { session, _ in
                 let users = session.knownUsers
                 session.reply { writer in
@@ -37,7 +37,7 @@ extension CommandTable {
             },
             CommandSpec(
                 name: "acl|getuser", arity: 3, group: .server, access: .clients(.viewer),
-                form: "user", summary: "what a user may do, or nil"
+                form: "user", summary: "a user's permissions, or nil"
             ) { $0.describeUser($1) },
             CommandSpec(
                 name: "acl|cat", arity: -2, group: .server, access: .nothing, form: "[category]",
@@ -47,7 +47,7 @@ extension CommandTable {
         + [("setuser", "user [rule [rule ...]]"), ("deluser", "user [user ...]")].map {
             CommandSpec(
                 name: "acl|\($0.0)", arity: -3, group: .server, access: .nothing, form: $0.1,
-                summary: "refused: kvctl user makes and drops the users of all routers"
+                summary: "not supported: manage users with kvctl user"
             ) { session, _ in
                 session.reply(
                     DatabaseError(

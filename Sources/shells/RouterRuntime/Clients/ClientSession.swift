@@ -303,7 +303,8 @@ final class ClientSession {
             return giveUp(
                 DatabaseError(
                     .unavailable,
-                    "what the command goes by changes again and again; nothing was applied"))
+                    "the keys or tables of the command keep changing concurrently; nothing was applied"
+                ))
         }
         goOn()
     }
@@ -448,7 +449,8 @@ final class ClientSession {
         else { return nil }
         return DatabaseError(
             .deadlineExceeded,
-            "its time went by behind other commands of its connection; nothing was applied")
+            "the command timed out while queued behind others on its connection; nothing was applied"
+        )
     }
 
     /// The same for a command that would ask a controller.

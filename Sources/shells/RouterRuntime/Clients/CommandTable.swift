@@ -125,11 +125,11 @@ enum CommandTable {
             id: .hset, name: "hset", arity: -4, group: .hash,
             access: .names(.write, perhaps: .create), keyPosition: 1,
             form: "table key value [key value ...]",
-            summary: "write records; answers how many are new"),
+            summary: "write records; returns how many are new"),
         .init(
             id: .hmset, name: "hmset", arity: -4, group: .hash,
             access: .names(.write, perhaps: .create), keyPosition: 1,
-            form: "table key value [key value ...]", summary: "write records; answers OK"),
+            form: "table key value [key value ...]", summary: "write records; returns OK"),
         .init(
             id: .hsetnx, name: "hsetnx", arity: 4, group: .hash,
             access: .names(.write, perhaps: .create), keyPosition: 1,
@@ -146,7 +146,7 @@ enum CommandTable {
         .init(
             id: .hdel, name: "hdel", arity: -3, group: .hash, access: .names(.write),
             keyPosition: 1,
-            form: "table key [key ...]", summary: "delete records; answers how many there were"),
+            form: "table key [key ...]", summary: "delete records; returns how many existed"),
         .init(
             id: .hexists, name: "hexists", arity: 3, group: .hash, access: .names(.read),
             keyPosition: 1,
@@ -163,7 +163,9 @@ enum CommandTable {
             keyPosition: 1,
             form:
                 "table key value [IF sequencer|ABSENT] [ACKS LEADER|MAJORITY|ALL] [CONTEXT context]",
-            summary: "write; answers the sequencer, and with ACKS who has the record"),
+            summary:
+                "write a record, with IF as a compare-and-set; returns the sequencer, and with ACKS"
+                + " the acknowledgement level"),
         .init(
             id: .kvGet, name: "kv.get", arity: -3, group: .rangekeeper, access: .names(.read),
             keyPosition: 1,
@@ -175,7 +177,7 @@ enum CommandTable {
             id: .kvDel, name: "kv.del", arity: -3, group: .rangekeeper, access: .names(.write),
             keyPosition: 1,
             form: "table key [IF sequencer] [CONTEXT context]",
-            summary: "delete; answers 1 when there was a record"),
+            summary: "delete a record; returns 1 if it existed"),
         .init(
             id: .hlen, name: "hlen", arity: 2, group: .hash, access: .names(.read), keyPosition: 1,
             isBarrier: true,

@@ -30,7 +30,7 @@ extension ListWalk.Query {
             } else if command.argument(place, is: "CURSOR") {
                 if command[place + 1].count > 0 {
                     guard let key = KeyCursor.key(of: command[place + 1]) else {
-                        throw invalid("a cursor is what the page before answered")
+                        throw invalid("invalid cursor: use the one returned with the previous page")
                     }
                     from = key
                     isFromExclusive = true

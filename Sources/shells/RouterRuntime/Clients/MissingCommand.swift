@@ -19,8 +19,8 @@ enum MissingCommand {
                 + "BZPOPMAX BZMPOP ZRANDMEMBER ZUNION ZINTER ZDIFF ZUNIONSTORE ZINTERSTORE ZDIFFSTORE "
                 + "ZINTERCARD ZSCAN GEOADD GEODIST GEOHASH GEOPOS GEOSEARCH GEOSEARCHSTORE GEORADIUS "
                 + "GEORADIUSBYMEMBER",
-            "there are no sorted sets: a table is sorted by key, so begin keys with the score, in as "
-                + "many digits each (HSET, KV.LIST)"
+            "there are no sorted sets: a table is sorted by key, so begin keys with the score,"
+                + " padded to a fixed width (HSET, KV.LIST)"
         ),
         (
             "XADD XLEN XRANGE XREVRANGE XREAD XREADGROUP XDEL XTRIM XACK XGROUP XCLAIM XAUTOCLAIM "
@@ -30,8 +30,8 @@ enum MissingCommand {
         ),
         (
             "EVAL EVALSHA EVAL_RO EVALSHA_RO SCRIPT FUNCTION FCALL FCALL_RO",
-            "there are no scripts: WATCH, MULTI and EXEC, or KV.PUT with IF, change what was read "
-                + "before, unless others did"
+            "there are no scripts: for compare-and-set use WATCH, MULTI and EXEC, or KV.PUT"
+                + " with IF"
         ),
         (
             "PUBLISH SUBSCRIBE PSUBSCRIBE UNSUBSCRIBE PUNSUBSCRIBE PUBSUB SPUBLISH SSUBSCRIBE "
@@ -46,7 +46,7 @@ enum MissingCommand {
         ("PFADD PFCOUNT PFMERGE", "there is no HyperLogLog: HSET and HLEN count distinct fields"),
         (
             "FLUSHALL FLUSHDB SWAPDB",
-            "nothing deletes all names at once: DEL takes those that SCAN finds"
+            "deleting all keys at once is not supported: use SCAN and DEL"
         ),
     ]
 
@@ -60,6 +60,6 @@ enum MissingCommand {
 
     static func advice(for name: String) -> String {
         adviceByName[name.uppercased()]
-            ?? "COMMAND LIST names those that there are, KV.HELP explains Rangekeeper's own"
+            ?? "COMMAND LIST lists the supported commands, KV.HELP explains Rangekeeper's own"
     }
 }

@@ -104,7 +104,7 @@ extension RouterLoop {
         if !keyring.isReady {
             problems.append(
                 RouterSnapshot.waitsForAdmission
-                    + (keyring.problem ?? "a controller is being asked"))
+                    + (keyring.problem ?? "contacting a controller"))
         }
         if core.map.revision == .none {
             problems.append(
@@ -120,8 +120,8 @@ extension RouterLoop {
                 guard 2 * reached <= group.placements.count else { continue }
                 groupsUnroutable += 1
                 problems.append(
-                    "\(reached) of \(group.placements.count) nodes of group \(group.id) answer, "
-                        + "which has no leader")
+                    "only \(reached) of \(group.placements.count) nodes of group \(group.id)"
+                        + " (quorum tables) respond")
                 continue
             }
             if !reachesLeader(of: group.id) {
@@ -140,7 +140,8 @@ extension RouterLoop {
                 problems.append("no answer from \(name), which leads group \(group.id)")
             } else if isCutOff(from: group) {
                 problems.append(
-                    "most nodes of group \(group.id) do not answer, and no controller that acts")
+                    "most nodes of group \(group.id) do not answer, and no active controller is reachable"
+                )
             } else {
                 groupsUnroutable -= 1
             }

@@ -23,7 +23,7 @@ enum RouterMetrics {
         [OperationClass.get, .put, .delete, .list].map { operation in
             registry.histogram(
                 "kvrouter_upstream_duration_seconds",
-                "Time from accepting a request to a node's answer, retries included.",
+                "Time from accepting a request to a node's response, retries included.",
                 MetricLabel("op", operation.name))
         }
     }
@@ -41,7 +41,7 @@ enum RouterMetrics {
 
     private static func registerCommands(_ registry: MetricsRegistry, _ status: RouterStatus) {
         registry.collector(
-            "kvrouter_requests_total", .counter, "Client commands answered, by how they ended."
+            "kvrouter_requests_total", .counter, "Client commands completed, by outcome."
         ) {
             let statistics = status.current.statistics
             var samples: [MetricSample] = []
@@ -59,7 +59,7 @@ enum RouterMetrics {
         }
         registry.collector(
             "kvrouter_requests_shed_total", .counter,
-            "Requests refused: too much unanswered in this router, or by one node."
+            "Requests refused because too many were in flight in this router or to one node."
         ) {
             let core = status.current.core
             return [("router_full", core.refusedFull), ("node_full", core.refusedNodeFull)].map {
@@ -88,7 +88,7 @@ enum RouterMetrics {
         ) { Double(status.current.core.frames) }
         registry.counter(
             "kvrouter_turns_total",
-            "Turns of the loop that sent requests or replies; commands per turn is the quotient."
+            "Event loop iterations that sent requests or replies."
         ) { Double(status.current.statistics.busyTurns) }
         registry.gauge(
             "kvrouter_requests_in_flight", "Requests sent or held and not answered."
@@ -179,8 +179,8 @@ enum RouterMetrics {
         ) { Double(status.current.groupsUnroutable) }
         registry.collector(
             "kvrouter_level_answers_total", .counter,
-            "Requests answered at another level than the default: reads by any replica (stale), writes that"
-                + " the leader alone had, and writes that all replicas had."
+            "Requests served at a non-default consistency level: stale reads, and writes"
+                + " acknowledged by the leader alone or by all replicas."
         ) {
             let core = status.current.core
             return [
@@ -190,18 +190,18 @@ enum RouterMetrics {
         }
         registry.counter(
             "kvrouter_unconfirmed_writes_total",
-            "Writes answered when the leader alone had them, which no majority confirmed: they may be lost."
+            "Writes acknowledged by the leader alone and never confirmed by a majority: they may be lost."
         ) { Double(status.current.core.writesUnconfirmed) }
         registry.counter(
             "kvrouter_late_responses_total",
-            "Answers of nodes that came after the client had got another answer."
+            "Node responses that arrived after the client had already received a reply."
         ) { Double(status.current.core.lateResponses) }
     }
 
     private static func registerQuorum(_ registry: MetricsRegistry, _ status: RouterStatus) {
         registry.collector(
             "kvrouter_quorum_operations_total", .counter,
-            "Requests on tables without a leader: reads, writes, and pages of lists."
+            "Requests on quorum tables: reads, writes and list pages."
         ) {
             let quorum = status.current.quorum
             return [("read", quorum.reads), ("write", quorum.writes), ("list", quorum.pages)].map {
@@ -210,7 +210,7 @@ enum RouterMetrics {
         }
         registry.collector(
             "kvrouter_quorum_requests_total", .counter,
-            "Requests for replicas of tables without a leader: sent, or not, for want of a connection."
+            "Requests to replicas of quorum tables: sent, or skipped for lack of a connection."
         ) {
             let quorum = status.current.quorum
             return [("sent", quorum.requests), ("unsent", quorum.unsent)].map {
@@ -219,7 +219,7 @@ enum RouterMetrics {
         }
         registry.counter(
             "kvrouter_quorum_unfinished_writes_total",
-            "Writes that were answered, and that not all owners are known to have: comparison brings them there."
+            "Acknowledged quorum table writes that not all replicas confirmed; anti-entropy repairs them."
         ) { Double(status.current.quorum.unfinished) }
     }
 
@@ -247,10 +247,10 @@ enum RouterMetrics {
             status.current.controllerIsConnected ? 1 : 0
         }
         registry.counter(
-            "kvrouter_handshakes_total", "TLS handshakes of clients that were done."
+            "kvrouter_handshakes_total", "Completed client TLS handshakes."
         ) { Double(status.current.statistics.handshakes) }
         registry.collector(
-            "kvrouter_logins_total", .counter, "Successful logins of clients, by kind of proof."
+            "kvrouter_logins_total", .counter, "Successful client logins, by authentication method."
         ) {
             let statistics = status.current.statistics
             return [
@@ -260,7 +260,7 @@ enum RouterMetrics {
         }
         registry.collector(
             "kvrouter_access_refused_total", .counter,
-            "Clients or commands refused because a proof or a right was missing."
+            "Clients or commands refused for lack of authentication or permission."
         ) {
             let statistics = status.current.statistics
             return AccessRefusal.allCases.map {
@@ -270,7 +270,7 @@ enum RouterMetrics {
         }
         registry.counter(
             "kvrouter_clients_refused_total",
-            "Connections refused: above clients.max, or for want of open files."
+            "Connections refused because of clients.max or the open file limit."
         ) {
             Double(status.current.statistics.refusedClients)
         }

@@ -118,7 +118,7 @@ struct RouterSnapshot: Sendable {
     }
 
     /// What the problem begins with of a router that lacks a certificate.
-    static let waitsForAdmission = "waits to be admitted: "
+    static let waitsForAdmission = "waiting to join the cluster: "
 
     /// One line for `systemctl status`.
     var sentence: String {
