@@ -54,6 +54,20 @@ private final class GrayCluster {
         }
     }
 
+    /// Runs for `period` seconds, which begin with a stall of these nodes' disks. The other nodes write just before
+    /// it, and then every so many milliseconds.
+    func stall(
+        _ nodes: [UInt32], milliseconds length: Int = 800, period: Int = 8,
+        othersWriteEvery interval: Int = 200
+    ) {
+        run(seconds: period) { time in
+            for node: UInt32 in 1...4 {
+                let isStalled = nodes.contains(node) && time <= length
+                logDelay[node] = UInt64(isStalled ? time : 2 + time / interval % 2)
+            }
+        }
+    }
+
     func freeze(_ nodes: [UInt32]) {
         silent = nodes
         run(seconds: 1)
@@ -308,6 +322,73 @@ private final class GrayCluster {
         let cluster = try GrayCluster(isDetecting: false)
         cluster.run(seconds: 5) { cluster.logDelay = [1: UInt64($0), 2: 400, 3: 400] }
         #expect(cluster.leaders == [1, 2], cluster.log)
+    }
+
+    @Test(arguments: [nil, 2, 6_000] as [UInt64?])
+    func aHungReadOnTheOnlyNodeWithReplicasStandsOut(spareDelay: UInt64?) {
+        let nodes = Self.nodes(delays: [6_000] + (spareDelay.map { [$0] } ?? []), holders: 1)
+        #expect(!nodes.isOutlier(NodeID(1), delay: .seconds(2), now: .origin))
+        #expect(
+            nodes.isOutlier(NodeID(1), delay: .seconds(6), now: .origin) == (spareDelay != 6_000))
+    }
+
+    @Test(arguments: [(333, true), (667, false)])
+    func aLargeClusterIsSampledAcrossRacks(stalled: Int, isOutlier: Bool) {
+        let nodes = Self.nodes(delays: (0..<1_000).map { $0 < stalled ? 2_000 : 2 }, holders: 1_000)
+        #expect(nodes.isOutlier(NodeID(1), delay: .seconds(2), now: .origin) == isOutlier)
+    }
+
+    /// Nodes whose reads take so many milliseconds. The first `holders` of them have a replica.
+    private static func nodes(delays: [UInt64], holders: Int) -> Nodes {
+        var nodes = Nodes()
+        for (index, delay) in delays.enumerated() {
+            let id = NodeID(UInt32(index + 1))
+            nodes.add(
+                Node(
+                    id: id, name: "node-\(id)", rpcAddress: "host:1", adminAddress: "host:2",
+                    zone: "", isSpare: index >= holders, diskCount: 1), now: .origin)
+            if index < holders { nodes.place(GroupID(1), on: id) }
+            let disk = DiskReport(
+                path: "/disk", state: delay > 500 ? .slow : .healthy, totalBytes: 1, freeBytes: 1,
+                dataBytes: 0, engineDelay: .milliseconds(delay))
+            let heartbeat = NodeHeartbeat(
+                node: id, incarnation: 1, sequence: 1, mapRevision: .none, loopDelay: .zero,
+                disks: [disk], replicas: [], shards: [])
+            nodes.update(id) {
+                $0.hasReported = true
+                $0.delays.add(heartbeat, silence: .zero, now: .origin)
+            }
+        }
+        return nodes
+    }
+
+    // MARK: Short stalls that recur
+
+    @Test(arguments: [600, 1_400], [4, 60])
+    func theThirdShortStallOfOneDiskMovesItsLeaders(length: Int, period: Int) throws {
+        let cluster = try GrayCluster()
+        for _ in 0..<3 {
+            #expect(cluster.leaders == [1], cluster.log)
+            cluster.stall([1], milliseconds: length, period: period)
+        }
+        #expect(cluster.leaders == [1, 2], cluster.log)
+        #expect(cluster.hasDecided("stalled 3 times in 5m (peer median: 0)"), cluster.log)
+    }
+
+    @Test(arguments: ["rare", "shared", "missed by idle peers", "in turn", "detection off"])
+    func otherShortStallsTriggerNothing(kind: String) throws {
+        let cluster = try GrayCluster(isDetecting: kind != "detection off")
+        let before = cluster.decisions
+        for round: UInt32 in 0..<(kind == "rare" ? 3 : 12) {
+            switch kind {
+            case "rare": cluster.stall([1], period: 160)
+            case "shared": cluster.stall([1, 2, 3])
+            case "missed by idle peers": cluster.stall([1], othersWriteEvery: 1_000)
+            case "in turn": cluster.stall([1 + round % 3])
+            default: cluster.stall([1])
+            }
+        }
+        #expect(cluster.leaders == [1] && cluster.decisions == before, cluster.log)
     }
 
     // MARK: Slow nodes as the last choice

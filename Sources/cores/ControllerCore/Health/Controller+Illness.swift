@@ -33,6 +33,7 @@ extension Controller {
             // A failed disk is another matter: its replicas are gone.
             guard disk.state != .failed else { return nil }
             let before = index < node.diskIllnesses.count ? node.diskIllnesses[index] : nil
+            let stalls = judgeStall(ofDisk: index, on: node, now: now)
             var standsOut: Bool {
                 (before != nil || node.delays.isConfirmed(disk, index: index))
                     && nodes.isOutlier(id, delay: DelayHistory.delay(of: disk), now: now)
@@ -47,7 +48,8 @@ extension Controller {
                         + "the log and \(milliseconds(disk.engineDelay)) for a read"
                 }
             var illness = Illness.after(
-                before, overLimit: reason, relative: symptoms.disk(index), wellAfter: wellAfter,
+                before, overLimit: reason, relative: symptoms.disk(index) ?? stalls,
+                wellAfter: wellAfter,
                 now: now)
             if reason != nil { illness?.isFull = disk.state == .full }
             return illness

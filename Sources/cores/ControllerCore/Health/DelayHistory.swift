@@ -8,7 +8,7 @@ struct DelayHistory: Sendable {
     /// Nodes report a disk as slow above this.
     private static let slowDisk = Nanoseconds.milliseconds(500)
     /// An idle node probes its disks once a second, so it reports any stall that lasts this long.
-    private static let visibleStall = Nanoseconds.milliseconds(1_500)
+    static let visibleStall = Nanoseconds.milliseconds(1_500)
     /// An idle node repeats its last measurement. After this long it cannot be that of a single shorter stall.
     private static let confirmationTime = Nanoseconds.seconds(2)
     /// Good reports for less than this do not end a slow period.
@@ -21,6 +21,8 @@ struct DelayHistory: Sendable {
     private var windowStart = Instant.origin
     /// By index of the disk.
     private var slowPeriods: [(first: Instant, last: Instant)?] = []
+    /// By index of the disk.
+    var stalls: [StallHistory] = []
 
     /// The longest delay of the last one to two windows. Nodes do not recover from a stall at the same moment.
     var peak: Nanoseconds { max(peaks.previous, peaks.current) }
@@ -31,9 +33,11 @@ struct DelayHistory: Sendable {
         peaks.current = max(peaks.current, Self.pause(max(heartbeat.loopDelay, silence)))
         if slowPeriods.count != heartbeat.disks.count {
             slowPeriods = heartbeat.disks.map { _ in nil }
+            stalls = heartbeat.disks.map { _ in StallHistory() }
         }
         for (index, disk) in heartbeat.disks.enumerated() {
             peaks.current = max(peaks.current, Self.delay(of: disk))
+            stalls[index].add(disk, now: now)
             if disk.state == .slow {
                 slowPeriods[index] = (slowPeriods[index]?.first ?? now, now)
             } else if let period = slowPeriods[index], now - period.last >= Self.gapMax {
@@ -54,6 +58,16 @@ struct DelayHistory: Sendable {
             || slowTime(ofDisk: index) >= Self.confirmationTime
     }
 
+    /// Whether this node wrote its log without delay during another node's stall.
+    func wasUnaffected(by stall: StallHistory.Stall) -> Bool {
+        peak < Self.similar(to: stall.length) && stalls.contains { $0.hasWritten(during: stall) }
+    }
+
+    /// The shortest delay that may have the same cause. A stall can reach another node a second later.
+    fileprivate static func similar(to delay: Nanoseconds) -> Nanoseconds {
+        max(.milliseconds(100), Nanoseconds(delay.count / 10))
+    }
+
     static func delay(of disk: DiskReport) -> Nanoseconds {
         guard disk.state != .failed else { return .zero }
         return max(disk.logDelay, disk.engineDelay, disk.state == .slow ? slowDisk : .zero)
@@ -65,22 +79,37 @@ struct DelayHistory: Sendable {
 }
 
 extension Nodes {
-    /// Whether fewer than half of the other nodes have a delay like this one. Spares are no measure, because they are
-    /// idle, nor are nodes that are ill already. False if there is no other node to ask.
-    func isOutlier(_ id: NodeID, delay: Nanoseconds, now: Instant) -> Bool {
-        // The stall may have reached another node a second later.
-        let similar = max(.milliseconds(100), Nanoseconds(delay.count / 10))
-        var (others, well, delayed) = (0, 0, 0)
-        for pulse in pulses.elements where pulse.node != id && !pulse.isDown {
-            guard let peak = pulse.peakDelay else { continue }
-            others += 1
-            if pulse.isSlow { continue }
-            if max(peak, DelayHistory.pause(now - pulse.lastHeard)) >= similar {
-                delayed += 1
-            } else {
-                well += 1
-            }
+    /// In a shared stall every heartbeat asks for a comparison, so its cost must not grow with the cluster.
+    private static let comparedMax = 32
+    /// A delay that counts even without another node that holds replicas.
+    private static let hangMin = Nanoseconds.seconds(5)
+
+    /// Spread over all ids at irregular distances, because racks are often numbered in blocks or in rotation.
+    private var sampledHolders: [NodeID] {
+        let (count, size) = (replicaHolders.count, min(replicaHolders.count, Self.comparedMax))
+        return (0..<size).map { (step: Int) in
+            let offset = step % (count / size)
+            return replicaHolders[step * count / size + offset]
         }
-        return others > 0 && (delayed == 0 || delayed < well)
+    }
+
+    /// Whether fewer than half of the other nodes have a delay like this one. Degraded nodes are left out. Nodes
+    /// without replicas are idle, so they are compared only if there are no others.
+    func isOutlier(_ id: NodeID, delay: Nanoseconds, now: Instant) -> Bool {
+        func isOther(_ pulse: Pulse) -> Bool { pulse.node != id && !pulse.isDown }
+        var others = sampledHolders.compactMap { pulses[$0] }.filter(isOther)
+        if others.isEmpty {
+            guard delay >= Self.hangMin, replicaHolders.contains(id) else { return false }
+            others = pulses.elements.prefix(Self.comparedMax).filter(isOther)
+        }
+        // A new controller waits for a second report.
+        guard others.isEmpty || others.contains(where: { $0.peakDelay != nil }) else {
+            return false
+        }
+        let peaks = others.filter { !$0.isSlow }.compactMap { pulse in
+            pulse.peakDelay.map { max($0, DelayHistory.pause(now - pulse.lastHeard)) }
+        }
+        let delayed = peaks.count { $0 >= DelayHistory.similar(to: delay) }
+        return delayed == 0 || 2 * delayed < peaks.count
     }
 }

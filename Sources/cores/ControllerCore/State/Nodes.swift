@@ -172,7 +172,7 @@ struct Pulse: Sendable {
     var isUnfitLeader: Bool
     var failedAt: Instant?
     var isSlow: Bool
-    /// Nil unless it holds replicas and has reported on its current connection.
+    /// Nil unless it has reported on its current connection.
     var peakDelay: Nanoseconds?
 
     fileprivate init(_ status: NodeStatus) {
@@ -184,7 +184,7 @@ struct Pulse: Sendable {
             status.leaders > 0 && status.isLive && (status.isIll || status.probation.isActive)
         failedAt = status.probation.failedAt
         isSlow = status.isSlow
-        peakDelay = status.hasReported && status.replicas > 0 ? status.delays.peak : nil
+        peakDelay = status.hasReported ? status.delays.peak : nil
     }
 }
 
@@ -194,6 +194,8 @@ public struct Nodes: RecordKeeper, Sendable {
     public private(set) var records = SortedRecords<NodeID, NodeStatus>()
     /// Of all nodes, beside their records: a walk over those copies each of them.
     private(set) var pulses = SortedRecords<NodeID, Pulse>()
+    /// The nodes that hold a replica, sorted.
+    private(set) var replicaHolders: [NodeID] = []
     /// For look-up only.
     private var connections: [ConnectionID: NodeID] = [:]
     private(set) var admissions: [Admission] = []
@@ -228,6 +230,7 @@ public struct Nodes: RecordKeeper, Sendable {
     mutating func remove(_ id: NodeID) -> NodeStatus? {
         let node = records.remove(id)
         pulses.remove(id)
+        replicaHolders.removeAll { $0 == id }
         if let connection = node?.connection { connections[connection] = nil }
         return node
     }
@@ -301,11 +304,13 @@ public struct Nodes: RecordKeeper, Sendable {
     // MARK: What groups have here. For `Groups`, which keeps it in step with their records.
 
     mutating func place(_ group: GroupID, on id: NodeID) {
+        if records[id]?.replicas == 0 { replicaHolders.insert(inOrder: id) }
         update(id) { $0.groups.insert(inOrder: group) }
     }
 
     mutating func take(_ group: GroupID, off id: NodeID) {
         update(id) { $0.groups.removeAll { $0 == group } }
+        if records[id]?.replicas == 0 { replicaHolders.removeAll { $0 == id } }
     }
 
     mutating func count(leaders change: Int, on id: NodeID) {

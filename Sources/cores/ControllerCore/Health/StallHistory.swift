@@ -1,0 +1,101 @@
+// Finds disks that stall briefly but repeatedly.
+//
+// An idle node writes once a second and can miss a short stall of shared storage, so the absence of a report proves
+// nothing. A stall counts against a disk only if a peer completed a write while it lasted.
+
+import KVBase
+import ShardCore
+
+/// The recent stalls and log writes of one disk.
+struct StallHistory: Sendable {
+    struct Stall: Sendable {
+        let start: Instant
+        var length: Nanoseconds
+        fileprivate var isOver = false
+    }
+
+    static let window = Nanoseconds.seconds(300)
+    private static let isolatedMin = 3
+    /// The time that peers get to report the same stall.
+    private static let reportTime = Nanoseconds.seconds(1)
+    /// A write that began this close to the end of a shared stall would hardly have been delayed.
+    private static let endMargin = Nanoseconds.milliseconds(200)
+    /// Covers a short stall and the wait until it is judged.
+    private static let writeRetention = Nanoseconds.seconds(4)
+
+    private var pending: Stall?
+    private var judged: [(at: Instant, isIsolated: Bool)] = []
+    private var lastReport: (at: Instant, logDelay: Nanoseconds, isSlow: Bool)?
+    /// The intervals between heartbeats in which the log was written.
+    private var writes: [(from: Instant, to: Instant)] = []
+    /// The stall that is to be judged with the latest heartbeat.
+    private(set) var due: Stall?
+
+    mutating func add(_ disk: DiskReport, now: Instant) {
+        // The duration is in nanoseconds, so it changes with practically every write.
+        if let last = lastReport, last.logDelay != disk.logDelay {
+            writes.removeAll { now - $0.to > Self.writeRetention }
+            writes.append((last.at, now))
+        }
+        // Only the first slow report dates a stall. Later ones may repeat the duration of a finished write.
+        let isOnset = disk.state == .slow && lastReport?.isSlow == false
+        lastReport = (now, disk.logDelay, disk.state == .slow)
+        due = nil
+        let delay = DelayHistory.delay(of: disk)
+        if var stall = pending {
+            if disk.state != .slow { stall.isOver = true }
+            if !stall.isOver { stall.length = max(stall.length, delay) }
+            pending = stall
+            guard stall.isOver else { return }
+            // A longer stall degrades the disk by itself.
+            if stall.length < DelayHistory.visibleStall {
+                guard now - stall.start >= stall.length + Self.reportTime else { return }
+                due = stall
+            }
+            pending = nil
+        } else if isOnset {
+            pending = Stall(start: .origin + (now - .origin - delay), length: delay)
+        }
+    }
+
+    func hasWritten(during stall: Stall) -> Bool {
+        writes.contains {
+            $0.from >= stall.start && $0.to + Self.endMargin <= stall.start + stall.length
+        }
+    }
+
+    mutating func record(isIsolated: Bool, now: Instant) {
+        judged.removeAll { now - $0.at > Self.window }
+        judged.append((now, isIsolated))
+    }
+
+    /// The stalls within the window, shared ones included.
+    func count(now: Instant) -> Int { judged.count { now - $0.at <= Self.window } }
+
+    /// Call after `record`. Busy disks may all stall now and then, each at its own time.
+    func standsOut(peerCount: Int) -> Bool {
+        judged.count(where: \.isIsolated) >= Self.isolatedMin + 2 * peerCount
+    }
+}
+
+extension Controller {
+    /// Records the disk's latest stall once it is due. Returns the symptom if that stall is one too many.
+    mutating func judgeStall(ofDisk index: Int, on node: NodeStatus, now: Instant) -> String? {
+        guard settings.detectsGrayFailures, index < node.delays.stalls.count,
+            let stall = node.delays.stalls[index].due
+        else { return nil }
+        let id = node.record.id
+        let peers = peers(of: node).compactMap { nodes[$0]?.delays }
+        let isIsolated =
+            peers.contains { $0.wasUnaffected(by: stall) }
+            && nodes.isOutlier(id, delay: stall.length, now: now)
+        var history = node.delays.stalls[index]
+        history.record(isIsolated: isIsolated, now: now)
+        nodes.update(id) { $0.delays.stalls[index] = history }
+        let counts = peers.map { UInt64($0.stalls.map { $0.count(now: now) }.max() ?? 0) }
+        let usual = Int(counts.upperMedian ?? 0)
+        guard isIsolated, history.standsOut(peerCount: usual) else { return nil }
+        return "its disk \(node.disks[index].path) stalled \(history.count(now: now)) times in "
+            + "\(RuntimeSetting.written(StallHistory.window)) (peer median: \(usual))"
+    }
+}
