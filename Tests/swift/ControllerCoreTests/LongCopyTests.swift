@@ -16,6 +16,7 @@ private final class CopyBench {
     var follower: (match: UInt64, copied: UInt64?)?
     var learner: (match: UInt64, copied: UInt64?) = (0, 0)
     var shortage: SpaceShortage?
+    var slowDisks: Set<UInt32> = []
     private let nodes: ClosedRange<UInt32>
 
     init(spares: UInt32 = 1, level: Level = .sixth, replaces: Bool = true) throws {
@@ -46,7 +47,8 @@ private final class CopyBench {
             change()
             bench.now = bench.now + .milliseconds(500)
             for node in nodes where !silent.contains(node) {
-                effects += bench.obey(bench.beat(UInt64(node), node: node, reports(of: node)))
+                effects += bench.obey(
+                    bench.beat(UInt64(node), node: node, reports(of: node), disks: disks(of: node)))
             }
             effects += bench.obey(bench.step(.tick))
         }
@@ -54,6 +56,13 @@ private final class CopyBench {
     }
 
     func copy(for seconds: Int) { pass(seconds) { learner.copied? += 1 << 20 } }
+
+    private func disks(of node: UInt32) -> [DiskReport] {
+        let disk = DiskReport(
+            path: "/disk", state: .slow, totalBytes: 1 << 40, freeBytes: 1 << 40, dataBytes: 0,
+            logDelay: .milliseconds(600))
+        return slowDisks.contains(node) ? [disk] : []
+    }
 
     private func reports(of node: UInt32) -> [ReplicaReport] {
         var report = ControllerBench.report(
@@ -135,6 +144,46 @@ private final class CopyBench {
         #expect(cluster.step == .catchingUp && cluster.operation?.record.new.node == NodeID(4))
         cluster.pass(10)
         #expect(cluster.operation?.record.new.node == NodeID(5))
+    }
+
+    @Test func aRebootingTargetIsNotGivenUpEarlyForADegradedSpare() throws {
+        let cluster = try CopyBench(spares: 2)
+        cluster.slowDisks = [5]
+        cluster.copy(for: 10)
+        cluster.silent = [4]
+        cluster.pass(55)
+        #expect(cluster.step == .catchingUp && cluster.operation?.record.new.node == NodeID(4))
+        cluster.pass(20)
+        #expect(cluster.operation?.record.new.node == NodeID(5))
+    }
+
+    @Test(arguments: [false, true])
+    func repairOfASlowReplicaRetargetsOnlyToAHealthySpare(isHealthy: Bool) throws {
+        let cluster = try CopyBench(spares: 2, replaces: false)
+        cluster.ask(.configure(name: "repair", value: "auto"))
+        cluster.ask(.configure(name: "repair.lost.max", value: "100"))
+        cluster.slowDisks = [3, 5]
+        cluster.pass(40)
+        try #require(cluster.operation?.record.new.node == NodeID(4))
+        if isHealthy { cluster.slowDisks = [3] }
+        cluster.copy(for: 12)
+        cluster.silent = [4]
+        cluster.pass(80)
+        let log: Comment = "\(cluster.bench.store.durable.decisions.map(\.text))"
+        #expect(cluster.operation?.record.new.node == NodeID(isHealthy ? 5 : 4), log)
+        #expect(isHealthy || cluster.step == .failed, log)
+    }
+
+    @Test func passingDiskStallsDoNotResetTheLagOfAFollower() throws {
+        let cluster = try CopyBench(replaces: false)
+        cluster.follower = (10, nil)
+        var beat = 0
+        cluster.pass(70) {
+            cluster.last += 10
+            cluster.slowDisks = beat % 20 < 3 ? [3] : []
+            beat += 1
+        }
+        #expect(cluster.bench.controller.lagging.map(\.node) == [NodeID(3)])
     }
 
     @Test func aCopyThatDoesNotFitIsReported() throws {
