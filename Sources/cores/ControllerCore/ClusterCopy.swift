@@ -173,6 +173,9 @@ extension Controller {
             let id = node.record.id
             let own = told[id] ?? ([], [], [])
             let led = node.groups.filter { groups[$0]?.leader.node == id }
+            let transactional = own.loads.compactMap { shards[$0.shard]?.table }.filter {
+                loads.transactionalTables.contains($0, now: now)
+            }
             return ClusterCopy.Member(
                 registration: NodeRegistration(
                     node: id, cluster: cluster, incarnation: node.incarnation,
@@ -184,7 +187,8 @@ extension Controller {
                     mapRevision: node.mapRevision, loopDelay: node.loopDelay, disks: node.disks,
                     replicas: reports(of: node), shards: own.sizes,
                     load: LoadReport(
-                        groups: led.compactMap { loads.groups[$0] }, shards: own.loads),
+                        groups: led.compactMap { loads.groups[$0] }, shards: own.loads,
+                        transactionalTables: transactional),
                     copies: own.copies, marked: node.marked,
                     silentFollowers: node.silentFollowers))
         }

@@ -21,11 +21,13 @@ struct Traffic: FleetTraffic {
     private var shardsOf: [GroupID: [ShardID]] = [:]
     /// Made anew when something of a group has changed.
     private var tales: [GroupID: Tale] = [:]
+    private let transactionalTables: Set<TableID>
     private(set) var requests = Growth()
     private(set) var data = Growth()
 
     /// `reports`: what the leaders told, with the requests of whole groups, of which not all shards were named.
     init(_ shards: some Sequence<Shard>, _ reports: [NodeHeartbeat]) {
+        transactionalTables = Set(reports.flatMap { $0.load?.transactionalTables ?? [] })
         for shard in shards {
             self.shards.set(shard, for: shard.id)
             demands.set(ShardDemand(table: shard.table), for: shard.id)
@@ -162,8 +164,13 @@ struct Traffic: FleetTraffic {
 
     mutating func load(of node: NodeID, leading groups: [GroupID]) -> LoadReport? {
         let tales = groups.map { tale(of: $0) }
-        return LoadReport(
+        var report = LoadReport(
             groups: tales.map(\.load), shards: Self.busiest(tales.flatMap(\.busiest)))
+        if !transactionalTables.isEmpty {
+            report.transactionalTables = report.shards.compactMap { shards[$0.shard]?.table }
+                .filter { transactionalTables.contains($0) }
+        }
+        return report
     }
 
     /// Sizes that were not told since they changed.

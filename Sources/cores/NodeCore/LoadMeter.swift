@@ -160,6 +160,8 @@ public struct LoadMeter: Sendable {
     private var windowStart: Instant
     private var previousLength = window
     private var reportsCosts = true
+    /// The controller remembers them for longer. Repeating them informs its successor.
+    private var transactionalTables = RecentTables(retention: .seconds(600))
     /// Samples that were left out because the key is too long.
     public private(set) var keysSkipped: UInt64 = 0
 
@@ -220,6 +222,28 @@ public struct LoadMeter: Sendable {
         for (shard, key) in reads.samples {
             if let place = place(of: shard, group) { key.withUnsafeBytes { sample(place, $0) } }
         }
+    }
+
+    /// Notes the tables of a transaction that names several records, and therefore needs them in one group.
+    public mutating func noteTables(
+        of transaction: Transaction, now: Instant, tableOf: (ShardID) -> TableID?
+    ) {
+        let watched = transaction.watched.lazy.map { (shard: $0.shard, key: $0.key) }
+        let accessed = transaction.operations.lazy.map { (shard: $0.shard, key: $0.key) }
+        guard let first = accessed.first ?? watched.first else { return }
+        func differs(_ record: (shard: ShardID, key: UnsafeRawBufferPointer)) -> Bool {
+            record.shard != first.shard || !record.key.elementsEqual(first.key)
+        }
+        guard accessed.dropFirst().contains(where: differs) || watched.contains(where: differs)
+        else { return }
+        var previous = ShardID.none
+        func insert(_ shard: ShardID) {
+            guard shard != previous, let table = tableOf(shard) else { return }
+            previous = shard
+            transactionalTables.insert(table, now: now)
+        }
+        for record in accessed { insert(record.shard) }
+        for record in watched { insert(record.shard) }
     }
 
     /// Counts one page of a list as a read of each of its shards. In a RANGE table it falls on the key
@@ -435,7 +459,9 @@ public struct LoadMeter: Sendable {
         for slot in slots { payloads[slot.group, default: Payload()].add(payload(slot, now)) }
         return LoadReport(
             groups: groups.map { load($0, payloads[$0.group] ?? Payload(), newcomers, now) },
-            shards: busy.map { load($0.place, $0.owned, now) }, heat: heat)
+            shards: busy.map { load($0.place, $0.owned, now) }, heat: heat,
+            transactionalTables: transactionalTables.latest(
+                LoadReport.transactionalTablesMax, now: now))
     }
 
     /// With what shards that came a moment ago had before.

@@ -68,6 +68,7 @@ public struct LoadReport: Hashable, Sendable {
     public static let heatMax = 1_024
     /// The spreads of this many of the costliest shards have `KeySpread.fineParts` parts.
     public static let fineSpreadsMax = 8
+    public static let transactionalTablesMax = 1_024
 
     public var groups: [GroupLoad]
     /// Costliest first; shards without a request are left out.
@@ -77,14 +78,19 @@ public struct LoadReport: Hashable, Sendable {
     public var heat: [ShardHeat]
     /// Nil below level 6.
     public var vitals: NodeVitals?
+    /// Tables that recently served a transaction over several records. Reported below format version 6 too, because
+    /// balancing does not wait for an upgrade to be finalized.
+    public var transactionalTables: [TableID] = []
 
     public init(
-        groups: [GroupLoad], shards: [ShardLoad], heat: [ShardHeat] = [], vitals: NodeVitals? = nil
+        groups: [GroupLoad], shards: [ShardLoad], heat: [ShardHeat] = [], vitals: NodeVitals? = nil,
+        transactionalTables: [TableID] = []
     ) {
         self.groups = groups
         self.shards = shards
         self.heat = heat
         self.vitals = vitals
+        self.transactionalTables = transactionalTables
     }
 
     /// Whether the report holds more than a reader can derive from the request counts.
@@ -92,22 +98,28 @@ public struct LoadReport: Hashable, Sendable {
         func isDerived(_ cost: LoadCost, _ reads: UInt32, _ writes: UInt32) -> Bool {
             cost == LoadCost(reads: UInt64(reads), writes: UInt64(writes))
         }
-        return vitals != nil || !groups.allSatisfy { isDerived($0.cost, $0.reads, $0.writes) }
+        return vitals != nil || !transactionalTables.isEmpty
+            || !groups.allSatisfy { isDerived($0.cost, $0.reads, $0.writes) }
             || !shards.allSatisfy { isDerived($0.cost, $0.reads, $0.writes) }
     }
 
-    /// The fields of level 6, at the end of the heartbeat: a cost for each group and shard, then the vitals.
+    /// The fields of level 6, at the end of the heartbeat: a cost for each group and shard, the vitals, and the
+    /// transactional tables.
     func encodeCosts(into writer: inout ByteWriter) {
         for group in groups { group.cost.encode(into: &writer) }
         for shard in shards { shard.cost.encode(into: &writer) }
         writer.write(vitals != nil)
         vitals?.encode(into: &writer)
+        writer.write(list: transactionalTables) { writer, table in writer.write(table) }
     }
 
     mutating func readCosts(from reader: inout ByteReader) throws(DatabaseError) {
         for index in groups.indices { groups[index].cost = try LoadCost(from: &reader) }
         for index in shards.indices { shards[index].cost = try LoadCost(from: &reader) }
         vitals = try reader.readBool() ? try NodeVitals(from: &reader) : nil
+        transactionalTables = try reader.readList(elementBytesMin: 4) {
+            (reader) throws(DatabaseError) in try reader.read()
+        }
     }
 
     func encode(into writer: inout ByteWriter) {

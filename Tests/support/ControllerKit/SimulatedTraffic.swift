@@ -20,6 +20,7 @@ struct SimulatedTraffic {
     var isWriting = false
     /// What every node reports.
     var vitals: NodeVitals?
+    var transactionalTables: [TableID] = []
     /// Whether a complete copy reports the bytes of these keys, rather than those of its chunks.
     var sizesCopies = false
 
@@ -115,7 +116,8 @@ struct SimulatedTraffic {
     func load(of node: ClusterSimulation.SimNode, _ states: [GroupID: SimulatedGroup])
         -> LoadReport
     {
-        var report = LoadReport(groups: [], shards: [], vitals: vitals)
+        var report = LoadReport(
+            groups: [], shards: [], vitals: vitals, transactionalTables: transactionalTables)
         for group in node.leads.keys.sorted() {
             let loads = Self.serving(states[group]).map { load(of: $0) }
             let rate = loads.reduce(0) { $0 + $1.operations }

@@ -53,6 +53,12 @@ import Testing
         #expect(try decoded(encoded(sent)) == sent)
     }
 
+    @Test func transactionalTablesAreSentWithoutCostsOrVitals() throws {
+        var sent = heartbeat(cost: nil, vitals: nil)
+        sent.load?.transactionalTables = [TableID(3), TableID(9)]
+        #expect(try decoded(encoded(sent)) == sent)
+    }
+
     @Test func vitalsAreDecodedWithBounds() throws {
         let bytes = encoded(
             heartbeat(cost: nil, vitals: NodeVitals(window: Nanoseconds(.max), stalled: .max)))

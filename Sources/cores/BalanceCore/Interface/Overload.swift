@@ -9,6 +9,8 @@ public enum Obstacle: Hashable, Sendable {
     case sequentialKeys(ShardID)
     /// `_keys` is kept together.
     case keyspace(ShardID)
+    /// The shard's table is kept together because it serves transactions over several records.
+    case transactions(ShardID)
     /// The shard changed recently, or an operator stopped work on it.
     case held(ShardID)
     /// No cut is known that divides the shard's load.

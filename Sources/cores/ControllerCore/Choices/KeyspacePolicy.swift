@@ -1,4 +1,5 @@
-// What rules may do with `_keys`, the table of all strings and inline hashes.
+// Which tables rules keep in one group: `_keys`, the table of all strings and inline hashes, and tables that serve
+// transactions.
 
 import BalanceCore
 import KVBase
@@ -13,6 +14,7 @@ public struct KeyspacePolicy {
     private let table: TableID?
     private let isSplitAllowed: Bool
     private let all: Shards
+    fileprivate var isTransactional: (TableID) -> Bool = { _ in false }
 
     fileprivate init(table: TableID?, isSplitAllowed: Bool, shards: Shards) {
         self.table = table
@@ -23,15 +25,26 @@ public struct KeyspacePolicy {
     /// The shards of `_keys`. Walks over all shards of the cluster.
     public var shards: [Shard] { table == nil ? [] : all.elements.filter { $0.table == table } }
 
-    func allowsSplit(of shard: Shard) -> Bool { isSplitAllowed || shard.table != table }
+    func allowsSplit(of shard: Shard) -> Bool { !keepsTogether(shard.table) }
+
+    func obstacle(toSplitOf shard: Shard) -> Obstacle? {
+        guard keepsTogether(shard.table) else { return nil }
+        return shard.table == table ? .keyspace(shard.id) : .transactions(shard.id)
+    }
 
     func allowsMove(of shard: Shard) -> Bool { allowsSplit(of: shard) || !hasSibling(shard) }
 
-    func allows(_ work: ShardWork) -> Bool { isSplitAllowed || !separatesKeys(work) }
+    /// Why a rule may not do this, or nil.
+    func objection(to work: ShardWork) -> String? {
+        guard keepsTogether(work.table), separatesKeys(work) else { return nil }
+        return work.table == table
+            ? Self.reason
+            : "the table of shard \(work.shard) is kept together because it serves multi-record transactions"
+    }
 
     /// What stops working if an operator carries out the plan.
     public func warning(for plan: ShardPlan) -> String? {
-        guard separatesKeys(plan.work) else { return nil }
+        guard plan.work.table == table, separatesKeys(plan.work) else { return nil }
         return
             "MULTI/EXEC (which many clients use for pipelines), WATCH, RENAME and MSETNX will fail for "
             + (plan.moves
@@ -40,8 +53,12 @@ public struct KeyspacePolicy {
             + "; MSET, MGET and DEL are atomic only within one shard"
     }
 
+    private func keepsTogether(_ id: TableID) -> Bool {
+        id == table ? !isSplitAllowed : isTransactional(id)
+    }
+
     private func separatesKeys(_ work: ShardWork) -> Bool {
-        work.table == table && (work.cut != nil || all[work.moving].map(hasSibling) == true)
+        work.cut != nil || all[work.moving].map(hasSibling) == true
     }
 
     private func hasSibling(_ shard: Shard) -> Bool {
@@ -49,6 +66,18 @@ public struct KeyspacePolicy {
             && all.elements.contains {
                 $0.table == shard.table && $0.group == shard.group && $0.id != shard.id
             }
+    }
+}
+
+extension ClusterView {
+    /// Also keeps tables together that serve transactions. Rules that enforce a limit (`split.rate`, `split.bytes`)
+    /// use `keyspace` instead.
+    var balancingKeyspace: KeyspacePolicy {
+        var policy = keyspace
+        policy.isTransactional = { [tables = loads.transactionalTables, now] in
+            tables.contains($0, now: now)
+        }
+        return policy
     }
 }
 

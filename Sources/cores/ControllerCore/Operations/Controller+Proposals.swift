@@ -53,7 +53,11 @@ extension Controller {
         if let work = record.work {
             guard let shard = shards[work.shard] else { return "shard \(work.shard) is gone" }
             guard shard.epoch == work.epoch else { return "shard \(work.shard) has changed" }
-            guard keyspace.allows(work) else { return KeyspacePolicy.reason }
+            let enforcesRate =
+                rule == .hotShard && runtime.explicit(.splitRate) != nil
+                && !rules.loadBalance.hasProposed(record)
+            let policy = enforcesRate || rule == .largeShard ? keyspace : balancingKeyspace
+            if let reason = policy.objection(to: work) { return reason }
             if let running = operations.working(on: work.shard) {
                 return "operation \(running.record.id) works on shard \(work.shard)"
             }

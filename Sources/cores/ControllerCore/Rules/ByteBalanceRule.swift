@@ -101,7 +101,7 @@ extension ClusterView {
             guard let bytes = shards.reports[shard.id]?.bytes else { continue }
             let rest = max(full - min(bytes, full), least + bytes)
             guard rest + runtime[.splitBytes] / 8 <= full, best.map({ rest < $0.rest }) ?? true,
-                isAllowed(shard), keyspace.allowsMove(of: shard),
+                isAllowed(shard), balancingKeyspace.allowsMove(of: shard),
                 veto(.shard(shard.id, to: gap.emptiest.group)) == nil
             else { continue }
             best = (rest, bytes, shard)

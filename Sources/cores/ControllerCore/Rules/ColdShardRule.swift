@@ -131,8 +131,8 @@ struct ColdShardRule: Rule {
                 throw DatabaseError(.refused, veto)
             }
             let plan = try cluster.plan(mergeOf: seam.lower, now: cluster.now)
-            guard cluster.keyspace.allows(plan.work) else {
-                throw DatabaseError(.refused, KeyspacePolicy.reason)
+            if let objection = cluster.balancingKeyspace.objection(to: plan.work) {
+                throw DatabaseError(.refused, objection)
             }
             return Proposal(action: .shards(plan), origin: .coldShards, reason: text)
         } catch {

@@ -26,7 +26,7 @@ extension Controller {
                 }
                 return group.leader.node == node
                     || owned.contains { $0.group == group.record.id }
-            })
+            }, transactionalTables: load.transactionalTables)
         loads.take(own, of: node, now: now) { shard in
             let leader = shards[shard].flatMap { groups[$0.group]?.leader.node }
             return leader != nil && leader != node

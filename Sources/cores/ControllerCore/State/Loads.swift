@@ -19,6 +19,8 @@ public struct Loads: Sendable {
     public private(set) var groups = SortedRecords<GroupID, GroupLoad>()
     /// Of those that have any.
     public private(set) var shards = SortedRecords<ShardID, ShardLoad>()
+    /// Tables that served a transaction over several records.
+    private(set) var transactionalTables = RecentTables(retention: .seconds(3_600))
     private var reports = SortedRecords<NodeID, Report>()
     /// What the loads of groups without a leader add up from.
     private var owners = SortedRecords<GroupID, OwnerLoads>()
@@ -54,6 +56,7 @@ public struct Loads: Sendable {
         _ report: LoadReport, of node: NodeID, now: Instant, isElsewhere: (ShardID) -> Bool
     ) {
         for load in report.groups { groups.set(load, for: load.group) }
+        for table in report.transactionalTables { transactionalTables.insert(table, now: now) }
         let named = report.shards.map(\.shard)
         let old = estimates.filter { now - $0.at >= Self.patience }.map(\.shard)
         for shard in shards(namedBy: node) + old

@@ -54,6 +54,11 @@ extension Obstacle {
                 "shard \(shard) belongs to _keys, which is kept together",
                 "see what splitting it would cost: kvctl runbook RK054"
             )
+        case .transactions(let shard):
+            (
+                "the table of shard \(shard) is kept together because it serves multi-record transactions",
+                "if its clients can do without MULTI/EXEC, remove that and run kvctl split; otherwise \(limit)"
+            )
         case .held(let shard):
             (
                 "shard \(shard) changed recently, or an operator stopped work on it",

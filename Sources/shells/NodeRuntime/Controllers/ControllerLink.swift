@@ -61,10 +61,14 @@ final class ControllerLink {
         }
         sequence += 1
         let isFirst = toldThrough == ShardID.none
-        let heartbeat = node.heartbeat(
+        var heartbeat = node.heartbeat(
             sequence: sequence, shards: takeReports(), withLoad: loadNumber != node.loadNumber,
             isFirst: isFirst)
         loadNumber = node.loadNumber
+        // An older controller would take the padding before this field for a backup report.
+        if (connection.peer?.levels.highest ?? 0) < Level.sixth.rawValue {
+            heartbeat.load?.transactionalTables = []
+        }
         connection.send(.nodeHeartbeat) { heartbeat.encode(into: &$0) }
     }
 

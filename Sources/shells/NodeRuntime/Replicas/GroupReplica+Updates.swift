@@ -21,6 +21,7 @@ extension GroupReplica {
         try checkLevel()
         var reader = ByteReader(operation.value)
         let transaction = try Transaction(from: &reader)
+        node.load.noteTables(of: transaction, now: node.now) { store.state.shards[$0]?.shard.table }
         // Records that there is no time to look up count as the worst that they can be.
         let end = node.now + NodeServer.engineShare
         if try holds(operation, transaction, waiter, lookingUntil: end) { return true }

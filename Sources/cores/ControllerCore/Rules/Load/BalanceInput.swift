@@ -152,12 +152,11 @@ struct BalanceInput {
 extension BalanceInput: ShardSource {
     func shards(in group: GroupID) -> [LoadedShard] {
         guard let record = cluster.groups[group]?.record, record.isLed else { return [] }
-        let (all, loads, keyspace) = (cluster.shards, cluster.loads, cluster.keyspace)
+        let (all, loads, keyspace) = (cluster.shards, cluster.loads, cluster.balancingKeyspace)
         let own = loads.shards(knownOn: record.placements.map(\.node)).compactMap { all[$0] }.filter
         { $0.group == group }
         let isClaimed = requested == nil && cluster.rules.groupRate.claims(group, in: cluster)
-        // Finding idle shards of `_keys` takes a walk over all shards, which is left to the step's plan.
-        let inseparable = own.count { !keyspace.allowsSplit(of: $0) }
+        let outdated = outdatedLeader(of: group)
         // A shard that is not counted yet must not seem free to move.
         let averageBytes = cluster.bytesToCopy(of: group) / UInt64(max(1, all.count(in: group)))
         return own.compactMap { shard in
@@ -178,14 +177,29 @@ extension BalanceInput: ShardSource {
             if host.holds(loaded.load) {
                 (loaded.moveObstacle, loaded.splitObstacle) = (.sharedHost, .sharedHost)
             }
-            if !keyspace.allowsSplit(of: shard) {
-                loaded.splitObstacle = .keyspace(id)
-                if inseparable > 1 { loaded.moveObstacle = .keyspace(id) }
+            if let obstacle = keyspace.obstacle(toSplitOf: shard) {
+                loaded.splitObstacle = obstacle
+                // Finding the table's idle shards takes a walk over all shards, which is left to the step's plan.
+                if own.count(where: { $0.table == shard.table }) > 1 {
+                    loaded.moveObstacle = obstacle
+                }
+            } else if let outdated {
+                loaded.splitObstacle = outdated
+                if shard.range != .all { loaded.moveObstacle = outdated }
             }
             if isClaimed || scope < .everything { loaded.splitObstacle = .splitRate }
             if isClaimed || scope < .wholeShards { loaded.moveObstacle = .splitRate }
             return loaded
         }
+    }
+
+    /// Nodes of format versions 2 to 5 serve transactions without reporting them.
+    private func outdatedLeader(of group: GroupID) -> Obstacle? {
+        guard let leader = cluster.serving(group), let levels = cluster.nodes[leader]?.levels,
+            (Level.second.rawValue..<Level.sixth.rawValue).contains(levels.highest)
+        else { return nil }
+        return .refused(
+            "\(cluster.name(leader)) must be upgraded to report which tables serve transactions")
     }
 
     func keys(of id: ShardID) -> KeyProfile {

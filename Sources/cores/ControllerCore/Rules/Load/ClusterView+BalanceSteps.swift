@@ -50,8 +50,8 @@ extension ClusterView {
             }
             planned = try plan(split: request, now: now)
         }
-        guard keyspace.allows(planned.work) else {
-            throw DatabaseError(.refused, KeyspacePolicy.reason)
+        if let objection = balancingKeyspace.objection(to: planned.work) {
+            throw DatabaseError(.refused, objection)
         }
         planned.grounds =
             planned.moves
