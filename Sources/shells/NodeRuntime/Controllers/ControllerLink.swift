@@ -186,7 +186,7 @@ extension ControllerLink: RPCConnectionDelegate {
                 watch(connection, from: .none)
             }
         default:
-            throw DatabaseError(.malformed, "\(kind) from a controller")
+            throw DatabaseError(.malformed, "unexpected \(kind) message from a controller")
         }
     }
 

@@ -74,7 +74,8 @@ extension GroupReplica {
         guard node.level < .second else { return }
         throw DatabaseError(
             .unavailable,
-            "this needs level 2 of the cluster, in force is \(node.level.rawValue): see kvctl upgrade status"
+            "this feature requires format version 2, but the cluster is at"
+                + " \(node.level.rawValue): see kvctl upgrade status"
         )
     }
 
