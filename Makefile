@@ -77,6 +77,10 @@ check: deps-build ## build and run one module's tests, incrementally and unoptim
 	$(CHECK) $(if $(findstring --filter,$(ARGS)),,RANGEKEEPER_SKIP_SIMULATIONS=1) \
 	    $(SWIFT) test --skip-build --disable-xctest $(CHECK_FLAGS) $(ARGS)
 
+.PHONY: golden
+golden: ## rewrite Tests/golden after a change of wording; review the diff
+	RANGEKEEPER_UPDATE_GOLDEN=1 $(MAKE) test-swift ARGS="--filter GoldenTests"
+
 .PHONY: check-docs
 check-docs: .build/venv ## check links, tables, metrics and limits in the docs, without a build
 	$(PYTEST) -q -m docs $$(grep -l 'mark\.docs' Tests/integration/test_*.py)

@@ -64,10 +64,18 @@ public enum StorageFault: UInt8, Hashable, Sendable {
 
 /// An operating error: a code, a sentence for a person, and the cause where one is known.
 public struct DatabaseError: Error, Hashable, Sendable, CustomStringConvertible {
+    /// Distinguishes errors that share a code, where a new code would break older peers.
+    public enum Reason: Hashable, Sendable {
+        /// A frame was corrupted in transit.
+        case checksumMismatch
+    }
+
     public var code: ErrorCode
     public var message: String
     /// Of errors that a disk or a file is the reason of. Stays in the process.
     public var fault: StorageFault?
+    /// Stays in the process.
+    public var reason: Reason?
 
     public init(_ code: ErrorCode, _ message: String) {
         self.code = code

@@ -24,7 +24,8 @@ extension Controller {
     /// `groups`: all, where it is about more than one. `cause`: what `Decision` has there, unless it is the command under
     /// way. `ago`: how long ago it happened. `check`: stored as fields, or below level 6 as part of the text.
     mutating func decide(
-        _ text: String, kind: Decision.Kind = .decision, nodes: [NodeID] = [],
+        _ text: String, event: ClusterEvent = .plain(.other),
+        kind: Decision.Kind = .decision, nodes: [NodeID] = [],
         group: GroupID = .none, groups: [GroupID] = [], operation: OperationID = .none,
         shard: ShardID = .none, table: String? = nil, cause: UInt64 = 0, ago: Nanoseconds = .zero,
         check: DecisionCheck? = nil, now: Instant, into effects: inout ControllerEffects
@@ -41,9 +42,25 @@ extension Controller {
             decision.table = table ?? tableName(shard, operation)
             decision.cause = cause == 0 ? log.command : cause
         }
-        if level >= .sixth { decision.check = check } else { decision.text = fullText }
+        if level >= .sixth {
+            decision.storedEvent = event
+            decision.check = check
+        } else {
+            decision.text = fullText
+        }
         if let check { log.count(check) }
         log.add(decision)
+    }
+
+    /// Logs an event with its own text, followed by `detail`.
+    mutating func decide(
+        _ event: ClusterEvent, detail: String = "", kind: Decision.Kind = .decision,
+        nodes: [NodeID] = [], groups: [GroupID] = [], now: Instant,
+        into effects: inout ControllerEffects
+    ) {
+        decide(
+            event.text(at: level) + detail, event: event, kind: kind, nodes: nodes, groups: groups,
+            now: now, into: &effects)
     }
 
     /// A node may lead thousands.

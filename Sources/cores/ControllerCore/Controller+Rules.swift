@@ -50,7 +50,8 @@ extension Controller: ClusterView {
             sayOnce(origin, subject, reason, nodes: nodes, now: now, into: &effects)
         case .note(let nodes, let group):
             decide(
-                reason, nodes: nodes, group: group, check: proposal.check, now: now, into: &effects)
+                reason, event: .plain(.ruleNotice), nodes: nodes, group: group,
+                check: proposal.check, now: now, into: &effects)
         case _ where mode == .off: break
         case .shards(let plan):
             start(
@@ -113,7 +114,9 @@ extension Controller: ClusterView {
         case .node(let id): nodes = [id]
         case .cluster: break
         }
-        decide(text, nodes: nodes, group: group, shard: shard, now: now, into: &effects)
+        decide(
+            text, event: .plain(.ruleNotice), nodes: nodes, group: group, shard: shard, now: now,
+            into: &effects)
     }
 
     // MARK: Text

@@ -72,10 +72,13 @@ extension Controller {
         }
         for operation in operations.open { operations.rest(operation.record.id, now: now) }
         for procedure in tables.procedures.elements { tables.wake(procedure.table.id) }
-        for objection in ignoredSettings { decide(objection, now: now, into: &effects) }
+        for objection in ignoredSettings {
+            decide(objection, event: .plain(.settingIgnored), now: now, into: &effects)
+        }
         effects.append(.acting(term))
         decide(
-            "acts in term \(term) for cluster \(hex(cluster)): \(settings.name)", kind: .daemon,
+            "acts in term \(term) for cluster \(hex(cluster)): \(settings.name)",
+            event: .plain(.controllerActive), kind: .daemon,
             now: now, into: &effects)
     }
 

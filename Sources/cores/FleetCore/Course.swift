@@ -25,17 +25,19 @@ public struct Course: Hashable, Sendable, Codable {
         let nodes = controller.nodes.elements.filter { names.contains($0.record.name) }
         left = nodes.reduce(0) { $0 + $1.replicas }
         let missed = decisions.first { decision in
-            names.contains { name in
-                // One that a controller has never heard is down at once.
-                decision.text.hasPrefix("\(name) is suspect: ")
-                    || decision.text.hasPrefix("\(name) is down: ")
+            switch decision.event {
+            // A node that the controller has never heard from is down without being suspect first.
+            case .nodeSuspect(let name, _), .nodeDown(let name, _): names.contains(name)
+            default: false
             }
         }
         guard let missed = missed?.at else { return }
         missedAt = missed
         let led = decisions.last { decision in
-            decision.kind == .leaders && decision.at >= missed
-                && names.contains { decision.text.contains(" instead of \($0) (") }
+            guard decision.kind == .leaders, decision.at >= missed,
+                case .leadersChanged(let from, let reason) = decision.event
+            else { return false }
+            return names.contains(from) && !reason.isEmpty
         }
         ledAfter = led.map { $0.at - missed }
         let replacements = operations.filter { record in

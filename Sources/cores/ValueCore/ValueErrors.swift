@@ -13,17 +13,14 @@ extension DatabaseError {
     /// One was to become a table.
     static let noHash = DatabaseError(.tableNotFound, "there is no hash of that name")
 
-    private static let tableWords = "the name is that of table "
-
     /// For whoever knows tables: `table` reads the id.
     public static func isTable(_ table: TableID) -> DatabaseError {
-        DatabaseError(.isTable, tableWords + "\(table)")
+        DatabaseError(.isTable, LegacyText.isTablePrefix + "\(table)")
     }
 
     /// The table that has the name which a value was to have.
     public var table: TableID? {
-        guard code == .isTable, message.hasPrefix(Self.tableWords) else { return nil }
-        return UInt32(message.dropFirst(Self.tableWords.count)).map { TableID($0) }
+        code == .isTable ? LegacyText.tableID(inIsTable: message).map { TableID($0) } : nil
     }
 
     /// `isField`: fields of tables and hashes have words of their own.

@@ -381,7 +381,7 @@ extension RPCConnection: TCPConnectionDelegate {
                 try consumeInput()
             }
         } catch {
-            if Frame.isChecksumMismatch(error) { transport.checksumFailures += 1 }
+            if error.reason == .checksumMismatch { transport.checksumFailures += 1 }
             refuse(error)
         }
     }

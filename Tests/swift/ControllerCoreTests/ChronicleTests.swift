@@ -42,9 +42,8 @@ import Testing
         Self.beat(bench, for: .milliseconds(400))
         let told = try #require(Self.told(bench, .leaders).first)
         #expect(
-            told.text
-                == "node-2 leads group 1 instead of node-1 (its connection broke); nobody served it "
-                + "for up to 140 ms")
+            told.event == .leadersChanged(from: "node-1", reason: "its connection broke"))
+        #expect(told.text.hasPrefix("node-2 leads group 1 ") && told.text.hasSuffix("up to 140 ms"))
         #expect(told.group == GroupID(1) && told.groups == [GroupID(1)])
         #expect(told.nodes == [NodeID(1), NodeID(2)])
         // When it happened, not when it was told.
@@ -52,7 +51,9 @@ import Testing
         Self.beat(bench, for: .seconds(3))
         #expect(Self.told(bench, .leaders).count == 1)
         // What befell the node is told of its groups too.
-        let suspect = bench.store.durable.decisions.first { $0.text.contains("is suspect") }
+        let suspect = bench.store.durable.decisions.first {
+            $0.event == .nodeSuspect(node: "node-1", reason: "its connection broke")
+        }
         #expect(suspect?.groups == [GroupID(1)] && suspect?.kind == .daemon)
     }
 
@@ -166,7 +167,7 @@ import Testing
         #expect(news(0, [router("router-1", "1")], isSettling: true) == [])
         #expect(
             news(10, [router("router-1", "1"), router("shop", "1")]) == [
-                "router shop has come and runs 1"
+                "router shop connected and runs 1"
             ])
         // Two of one name: as long as one is there, it is.
         let two = [
@@ -175,11 +176,11 @@ import Testing
         #expect(news(20, two) == [])
         #expect(
             news(30, [router("router-1", "1", isUp: false), router("shop", "1")]) == [
-                "router-1 is gone"
+                "router-1 disconnected"
             ])
         #expect(
             news(40, [router("router-1", "2"), router("shop", "2")]) == [
-                "router-1 has come and runs 2 now, was 1", "router shop runs 2 now, was 1",
+                "router-1 connected and runs 2 now, was 1", "router shop runs 2 now, was 1",
             ])
     }
 
@@ -205,7 +206,7 @@ import Testing
         find(30, 15)
         find(35, 20)
         let found = try #require(Self.told(bench, .finding).first)
-        #expect(found.text == "RK020: x is down, no heartbeat for 5 s")
+        #expect(found.event == .finding(code: "RK020", message: "x is down, no heartbeat for 5 s"))
         #expect(Self.told(bench, .finding).count == 1, "figures are no news")
         // The next controller knows what was told.
         var next = FindingChanges(bench.store.durable.decisions)
@@ -213,12 +214,13 @@ import Testing
         #expect(next.news(of: [], next: 9, now: later) == [])
         #expect(
             next.news(of: [], next: 9, now: later + .seconds(10)) == [
-                .over(found.text, told: found.number)
+                .over(found.event, told: found.number)
             ])
         find(40, nil)
         find(51, nil)
         let over = try #require(Self.told(bench, .relief).first)
-        #expect(over.cause == found.number && over.text == "over: \(found.text)")
+        #expect(over.cause == found.number && over.event == .plain(.resolved))
+        #expect(over.text.hasSuffix(found.text))
         var third = FindingChanges(bench.store.durable.decisions)
         #expect(third.news(of: [], next: 9, now: later + .seconds(60)) == [])
     }
@@ -246,7 +248,7 @@ import Testing
             _ = find("node-\(node) is down for 5 s", for: seconds) + find(nil, for: 15)
         }
         for text in ["node-13 is down for 5 s", "node-1 is down for 9 s"] {
-            #expect(find(text, for: 15) == [.found("RK020: \(text)")])
+            #expect(find(text, for: 15) == [.found(.finding(code: "RK020", message: text))])
             _ = find(nil, for: 15)
         }
     }
@@ -275,7 +277,7 @@ import Testing
         send(true)
         let told = try #require(Self.told(bench, .alert).first)
         #expect(Self.told(bench, .alert).count == 1)
-        #expect(told.text == "KVNodeDown (instance a:1): a is down")
+        #expect(told.event == .alert(name: "KVNodeDown (instance a:1)", summary: "a is down"))
         // Another controller goes on.
         let again = Alert(name: "KVNodeDown (instance a:1)", summary: "a is down", isFiring: true)
         var next = AlertChanges(bench.store.durable.decisions)
@@ -283,7 +285,7 @@ import Testing
         send(false)
         #expect(Self.told(bench, .relief).map(\.cause) == [told.number])
         next = AlertChanges(bench.store.durable.decisions)
-        #expect(next.news(of: [again], next: 9) == [.found(told.text)])
+        #expect(next.news(of: [again], next: 9) == [.found(told.event)])
     }
 
     // MARK: Records

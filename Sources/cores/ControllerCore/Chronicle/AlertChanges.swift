@@ -27,9 +27,7 @@ struct AlertChanges: Sendable {
         for decision in decisions {
             switch decision.kind {
             case .alert:
-                if let end = decision.text.firstRange(of: ": ") {
-                    told[String(decision.text[..<end.lowerBound])] = decision.number
-                }
+                if case .alert(let name, _) = decision.event { told[name] = decision.number }
             case .relief:
                 if let known = told.first(where: { $0.value == decision.cause }) {
                     told[known.key] = nil
@@ -44,14 +42,14 @@ struct AlertChanges: Sendable {
     mutating func news(of alerts: [Alert], next: UInt64) -> [FindingChanges.News] {
         var news: [FindingChanges.News] = []
         for alert in alerts {
-            // The next controller takes what stands before the first ": " for the name; labels may have one too.
+            // Below level 6 the stored name ends at the first ": ", which labels may contain too.
             let name = alert.name.replacing(": ", with: ":\u{A0}")
-            let text = "\(name): \(alert.summary)"
+            let event = ClusterEvent.alert(name: name, summary: alert.summary)
             if alert.isFiring, told[name] == nil, told.count < Self.countMax {
                 told[name] = next + UInt64(news.count)
-                news.append(.found(text))
+                news.append(.found(event))
             } else if !alert.isFiring, let number = told.removeValue(forKey: name) {
-                news.append(.over(text, told: number))
+                news.append(.over(event, told: number))
             }
         }
         return news

@@ -43,15 +43,18 @@ extension Controller {
         for list in lists {
             let groups = list.map(\.group).sorted()
             let nodes = Set(list.flatMap { [$0.from, $0.to] }).filter { $0 != .none }.sorted()
+            let from = list[0].from
+            let event = ClusterEvent.leadersChanged(
+                from: from == .none || from == list[0].to ? "" : name(from), reason: list[0].reason)
             decide(
-                words(for: list), kind: .leaders, nodes: nodes,
+                words(for: list, event), event: event, kind: .leaders, nodes: nodes,
                 group: groups.count == 1 ? groups[0] : .none, groups: groups, ago: ago, now: now,
                 into: &effects)
         }
     }
 
     /// Of changes that have the same leader before, and the same reason.
-    private func words(for changes: [LeaderChange]) -> String {
+    private func words(for changes: [LeaderChange], _ event: ClusterEvent) -> String {
         let from = changes[0].from
         let isSame = changes[0].to == from
         let leaders = Set(changes.map(\.to)).sorted()
@@ -60,14 +63,14 @@ extension Controller {
             return "\(name(node)) leads \(Self.named(groups))"
         }.joined(separator: ", ")
         if leaders.count > Self.namesMax {
-            text += " and \(leaders.count - Self.namesMax) more nodes others"
+            text += " and \(leaders.count - Self.namesMax) more nodes lead other groups"
         }
-        if isSame { text += " again" } else if from != .none { text += " instead of \(name(from))" }
-        if !changes[0].reason.isEmpty { text += " (\(changes[0].reason))" }
+        if isSame { text += " again" }
+        text += event.text(at: level)
         let gap = changes.map(\.gap).max() ?? .zero
         guard gap >= .milliseconds(1) else { return text }
         let time = "\(Self.counted(gap.count / 1_000_000)) ms"
-        return text + "; nobody served \(changes.count == 1 ? "it" : "them") for "
+        return text + "; unavailable for "
             + (from == .none ? "\(time) or longer" : "up to \(time)")
     }
 
@@ -90,6 +93,7 @@ extension Controller {
         decide(
             news.prefix(Self.namesMax).joined(separator: "; ")
                 + (news.count > Self.namesMax ? "; and \(news.count - Self.namesMax) more" : ""),
+            event: .plain(.daemonsChanged),
             kind: .daemon, now: now, into: &effects)
     }
 
@@ -115,9 +119,11 @@ extension Controller {
     ) {
         for one in news {
             switch one {
-            case .found(let text): decide(text, kind: kind, now: now, into: &effects)
-            case .over(let text, let told):
-                decide("over: \(text)", kind: .relief, cause: told, now: now, into: &effects)
+            case .found(let event): decide(event, kind: kind, now: now, into: &effects)
+            case .over(let event, let told):
+                decide(
+                    "resolved: \(event.text(at: level))", event: .plain(.resolved), kind: .relief,
+                    cause: told, now: now, into: &effects)
             }
         }
     }

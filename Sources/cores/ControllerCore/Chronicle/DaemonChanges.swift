@@ -58,12 +58,12 @@ struct DaemonChanges: Sendable {
     ) -> String {
         let kind = "\(key.kind)"
         let name = key.name.hasPrefix(kind) ? key.name : "\(kind) \(key.name)"
-        guard isUp else { return "\(name) is gone" }
+        guard isUp else { return "\(name) disconnected" }
         let isOther = !before.version.isEmpty && version != before.version
         let runs =
             version.isEmpty
             ? "" : "runs \(version)" + (isOther ? " now, was \(before.version)" : "")
         return before.isUp
-            ? "\(name) \(runs)" : "\(name) has come" + (runs.isEmpty ? "" : " and \(runs)")
+            ? "\(name) \(runs)" : "\(name) connected" + (runs.isEmpty ? "" : " and \(runs)")
     }
 }

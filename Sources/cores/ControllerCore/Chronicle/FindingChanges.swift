@@ -16,15 +16,15 @@ public struct Finding: Hashable, Sendable {
 
 struct FindingChanges: Sendable {
     enum News: Hashable, Sendable {
-        case found(String)
-        /// The text of the finding, and the decision that told of it.
-        case over(String, told: UInt64)
+        case found(ClusterEvent)
+        /// The finding, and the entry that reported it.
+        case over(ClusterEvent, told: UInt64)
     }
 
     private struct Known: Sendable {
         /// Code and text without figures, which change all the time.
         var words: String
-        var code: Substring
+        var code: String
         var text: String
         /// Whether it is there, and since when that is so.
         var isThere = true
@@ -51,9 +51,10 @@ struct FindingChanges: Sendable {
         let over = Set(decisions.filter { $0.kind == .relief }.map(\.cause))
         for decision in decisions where decision.kind == .finding && !over.contains(decision.number)
         {
+            guard case .finding(let code, let text) = decision.event else { continue }
             var one = Known(
-                words: Refusals.words(of: decision.text), code: decision.text.prefix { $0 != ":" },
-                text: decision.text, since: .origin)
+                words: Refusals.words(of: "\(code) \(text)"), code: code, text: text, since: .origin
+            )
             one.told = decision.number
             known.append(one)
         }
@@ -64,7 +65,7 @@ struct FindingChanges: Sendable {
     mutating func news(of findings: [Finding], next: UInt64, now: Instant) -> [News] {
         // For look-up only.
         var places: [String: Int] = [:]
-        var counts: [Substring: (open: Int, all: Int)] = [:]
+        var counts: [String: (open: Int, all: Int)] = [:]
         for (place, one) in known.enumerated() {
             places[one.words] = place
             counts[one.code, default: (0, 0)].all += 1
@@ -72,18 +73,18 @@ struct FindingChanges: Sendable {
         }
         var found: Set<Int> = []
         for finding in findings {
-            let text = "\(finding.code): \(finding.text)"
-            let words = Refusals.words(of: text)
-            let (open, all) = counts[finding.code[...]] ?? (0, 0)
+            let text = finding.text
+            let words = Refusals.words(of: "\(finding.code) \(text)")
+            let (open, all) = counts[finding.code] ?? (0, 0)
             if let place = places[words] {
                 found.insert(place)
                 // It has come again, with other figures.
                 if !known[place].isThere, known[place].told == 0 { known[place].text = text }
             } else if open < Self.countMax, all < Self.rememberedMax {
                 places[words] = known.count
-                counts[finding.code[...]] = (open + 1, all + 1)
+                counts[finding.code] = (open + 1, all + 1)
                 found.insert(known.count)
-                known.append(Known(words: words, code: finding.code[...], text: text, since: now))
+                known.append(Known(words: words, code: finding.code, text: text, since: now))
             }
         }
         var news: [News] = []
@@ -99,7 +100,8 @@ struct FindingChanges: Sendable {
             known[place].told = isThere ? next + UInt64(news.count) : 0
             if !isThere { known[place].wasOver = true }
             known[place].pace.told(now)
-            news.append(isThere ? .found(one.text) : .over(one.text, told: one.told))
+            let event = ClusterEvent.finding(code: one.code, message: one.text)
+            news.append(isThere ? .found(event) : .over(event, told: one.told))
         }
         known.removeAll {
             !$0.isThere && $0.told == 0 && (!$0.wasOver || now - $0.since >= Self.memory)

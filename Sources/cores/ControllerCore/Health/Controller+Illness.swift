@@ -67,7 +67,8 @@ extension Controller {
             let isRelapse = node.recoveredAt.map { now - $0 < Self.relapseMax } ?? false
             nodes.update(id) { $0.relapses = isRelapse ? $0.relapses + 1 : 0 }
             decide(
-                "\(node.record.name) is ill: \(isIll.reason)", nodes: [id], now: now,
+                "\(node.record.name) is ill: \(isIll.reason)", event: .plain(.nodeDegraded),
+                nodes: [id], now: now,
                 into: &effects)
             evacuate(into: &effects)
         } else if isIll == nil, let wasIll {
@@ -78,7 +79,8 @@ extension Controller {
             decide(
                 "\(node.record.name) is well again: good reports for "
                     + "\(milliseconds(wellAfter)), after it was ill for "
-                    + "\(milliseconds(now - wasIll.since))", nodes: [id], now: now,
+                    + "\(milliseconds(now - wasIll.since))", event: .plain(.nodeHealthy),
+                nodes: [id], now: now,
                 into: &effects)
         }
     }

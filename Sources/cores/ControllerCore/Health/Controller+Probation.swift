@@ -51,7 +51,9 @@ extension Controller {
                     + "after \(probation.summary)"
             case .ended: "the probation of \(node.record.name) has ended: no further failure"
             }
-        decide(text, nodes: [id], now: now, into: &effects)
+        decide(
+            text, event: .plain(probation.isActive ? .probationStarted : .probationEnded),
+            nodes: [id], now: now, into: &effects)
     }
 
     /// Also forgets the node's failures: the operator has removed their cause.
@@ -65,6 +67,7 @@ extension Controller {
         nodes.update(node.record.id) { $0.probation = Probation() }
         decide(
             "the probation of \(name) has ended: \(OperationRecord.operatorReason)",
+            event: .plain(.probationEnded),
             nodes: [node.record.id], now: now, into: &effects)
         store(
             transaction(saving: Probation(), of: node.record.id),

@@ -40,7 +40,7 @@ extension Controller {
             let setting = RuntimeSetting.holdAfterCancel
             decide(
                 "\(rule.rawValue) leaves this alone for \(setting.write(runtime[setting])): the "
-                    + "operator stopped operation \(id)",
+                    + "operator stopped operation \(id)", event: .plain(.ruleNotice),
                 nodes: [record.old.node].filter { $0 != .none },
                 group: record.group, operation: id, now: now, into: &effects)
         }
@@ -65,7 +65,7 @@ extension Controller {
             record.step = .retracting
             decide(
                 "operation \(id) is being cancelled: takes \(name(record.new.node)) out of group "
-                    + "\(record.group) again",
+                    + "\(record.group) again", event: .plain(.operationAborting),
                 nodes: [record.new.node], group: record.group, operation: id, now: now,
                 into: &effects)
             save(OperationChange(record: record), now: now, into: &effects)

@@ -173,6 +173,7 @@ extension Controller {
             if !status.isDisputed {
                 decide(
                     "group \(record.group) keeps its former copy of shard \(record.shard): \(text)",
+                    event: .plain(.retainedCopy),
                     group: record.group, operation: id, shard: shard.id, now: now, into: &effects)
             }
             let again = now + .seconds(60)
@@ -235,6 +236,7 @@ extension Controller {
         transaction.changes.append(.delete(key: StoreKey.former(record.operation)))
         decide(
             "the former copy of shard \(record.shard) in group \(record.group) \(what)",
+            event: .plain(.retainedCopy),
             group: record.group, operation: record.operation, shard: record.shard, now: now,
             into: &effects)
         store(transaction, then: .nothing, into: &effects)

@@ -181,7 +181,8 @@ extension Controller {
         var transaction = MetadataTransaction()
         transaction.changes.append(.delete(key: StoreKey.held(id)))
         decide(
-            "\(name) may hold replicas again: \(OperationRecord.operatorReason)", nodes: [id],
+            "\(name) may hold replicas again: \(OperationRecord.operatorReason)",
+            event: .plain(.nodeUndrained), nodes: [id],
             now: now,
             into: &effects)
         store(

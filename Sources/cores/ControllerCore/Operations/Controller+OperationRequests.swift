@@ -75,7 +75,9 @@ extension Controller {
             }
         } catch {
             outbox.answer(request, .failure(error))
-            decide("refused \(body.words): \(error.message)", now: now, into: &effects)
+            decide(
+                "refused \(body.words): \(error.message)", event: .plain(.refused), now: now,
+                into: &effects)
         }
     }
 

@@ -17,6 +17,7 @@ extension Controller {
         operations.begin(change.record, for: request, now: now)
         decide(
             "operation \(change.record.id) \(decision), because \(change.record.reason)",
+            event: .plain(change.record.step == .proposed ? .operationProposed : .operationStarted),
             nodes: [change.record.old.node, change.record.new.node].filter { $0 != .none },
             group: change.record.group, operation: change.record.id,
             shard: change.record.work?.shard ?? .none, now: now, into: &effects)
@@ -49,16 +50,20 @@ extension Controller {
         store(transaction, then: .operation(change), into: &effects)
     }
 
-    /// Ends an operation.
+    /// Ends an operation. `event`: what it changed, if that has a type of its own.
     mutating func finish(
-        _ change: OperationChange, as step: OperationRecord.Step, _ outcome: String, now: Instant,
-        into effects: inout ControllerEffects
+        _ change: OperationChange, as step: OperationRecord.Step, _ outcome: String,
+        event: ClusterEvent? = nil, now: Instant, into effects: inout ControllerEffects
     ) {
         var change = change
         change.record.step = step
         change.record.outcome = outcome
+        let end: ClusterEvent.Plain =
+            step == .done
+            ? .operationDone : step == .failed ? .operationFailed : .operationCancelled
         decide(
             "operation \(change.record.id) \(step.predicate): \(outcome)",
+            event: event ?? .plain(end),
             nodes: [change.record.old.node, change.record.new.node].filter { $0 != .none },
             group: change.record.group, operation: change.record.id,
             shard: change.record.work?.shard ?? .none, now: now, into: &effects)

@@ -37,6 +37,7 @@ extension Controller {
                     outbox.answer(request, .failure(obstacle))
                     decide(
                         "refused cancel of operation \(id): \(obstacle.message)",
+                        event: .plain(.refused),
                         operation: id, now: now, into: &effects)
                 }
                 operations.update(id) { $0.cancellations = [] }

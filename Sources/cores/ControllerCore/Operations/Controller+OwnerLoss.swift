@@ -126,9 +126,10 @@ extension Controller {
             plan.left.sorted { $0.replica < $1.replica },
             others: next.others.filter { !plan.left.contains($0) && !plan.lost.contains($0) })
         let lost = plan.lost.map(\.replica)
+        let event = ClusterEvent.quorumRecovered(
+            group: record.group, left: plan.left.count, wanted: group.wanted, isQuorumTable: true)
         let outcome =
-            "group \(record.group) goes on with \(plan.left.count) of \(group.wanted) owners, without "
-            + "\(names(plan.lost)); repair adds the others"
+            "\(event.text(at: level)), without \(names(plan.lost)); repair adds the others"
         finish(
             OperationChange(
                 record: record, group: next,
@@ -139,7 +140,7 @@ extension Controller {
                         group: record.group, replica: place.replica, node: place.node,
                         reason: "operation \(record.id): \(outcome)",
                         end: LogEnd(term: .none, index: .none))
-                }), as: .done, outcome, now: now, into: &effects)
+                }), as: .done, outcome, event: event, now: now, into: &effects)
     }
 
     /// Whether nothing can be had of a replica: its node is gone, or has it no more.

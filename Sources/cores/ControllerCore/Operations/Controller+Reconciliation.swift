@@ -86,6 +86,7 @@ extension Controller {
             let name = tables[shard.table]?.name ?? ""
             decide(
                 "operation \(record.id): table \(name) may lack records: no group has all of shard \(shard.id)",
+                event: .plain(.operationProgress),
                 group: shard.group, operation: record.id, shard: shard.id, now: now, into: &effects)
             guard record.outcome.utf8.count < Self.outcomeBytesMax else { continue }
             record.outcome +=
@@ -153,7 +154,8 @@ extension Controller {
             guard [.wrongKind, .tableExists, .isTable].contains(error.code) else { return }
             decide(
                 "operation \(id): a value has the name of table \(tables[table]?.name ?? "\(table)") again; it is "
-                    + "hidden until the table is dropped", operation: id, now: now, into: &effects)
+                    + "hidden until the table is dropped", event: .plain(.operationProgress),
+                operation: id, now: now, into: &effects)
         }
         operations.update(id) { status in
             status.reconciliation?.claimed.insert(table)
@@ -247,6 +249,7 @@ extension Controller {
                 decide(
                     "operation \(record.id): the keys from '\(keyText(part.range.start, of: part.table))' on are "
                         + "shard \(part.id) in group \(part.group), which has the newest records of them",
+                    event: .plain(.operationProgress),
                     group: part.group, operation: record.id, shard: part.id, now: now,
                     into: &effects)
             }

@@ -15,14 +15,15 @@ extension Controller {
         next.place(
             voters(of: group, after: record).sorted { $0.replica < $1.replica },
             others: next.others.filter { $0.replica != record.new.replica })
-        let origin =
-            record.old.node == record.new.node
-            ? "again, with a new replica" : "from \(name(record.old.node))"
+        let isAdded = record.kind == .addReplica
+        let event: ClusterEvent =
+            isAdded
+            ? .replicaAdded(group: record.group, node: name(record.new.node))
+            : .replicaReplaced(
+                group: record.group, from: name(record.old.node), to: name(record.new.node))
         let outcome =
-            (record.kind == .addReplica
-                ? "group \(record.group) has a replica on \(name(record.new.node)) now, "
-                    + "\(next.group.placements.count) of \(group.wanted)"
-                : "\(name(record.new.node)) has taken over group \(record.group) \(origin)")
+            event.text(at: level)
+            + (isAdded ? ", \(next.group.placements.count) of \(group.wanted)" : "")
             + (record.isCancelled ? "; the cancellation came too late" : "")
         finish(
             OperationChange(
@@ -36,7 +37,7 @@ extension Controller {
                             group: record.group, replica: record.old.replica,
                             node: record.old.node,
                             reason: "operation \(record.id): \(outcome), because \(record.reason)")
-                    ]), as: .done, outcome, now: now, into: &effects)
+                    ]), as: .done, outcome, event: event, now: now, into: &effects)
     }
 
     /// Stops before the swap.
@@ -53,7 +54,7 @@ extension Controller {
         }
         record.step = .retracting
         decide(
-            "operation \(record.id) gives up: \(reason)",
+            "operation \(record.id) gives up: \(reason)", event: .plain(.operationAborting),
             nodes: [record.old.node].filter { $0 != .none },
             group: record.group, operation: record.id, now: now, into: &effects)
         save(OperationChange(record: record), now: now, into: &effects)
@@ -70,7 +71,8 @@ extension Controller {
         if record.step == .creating { return retracted(record, now: now, into: &effects) }
         record.step = .retracting
         decide(
-            "operation \(record.id) looks for another node: \(reason)", nodes: [record.new.node],
+            "operation \(record.id) looks for another node: \(reason)",
+            event: .plain(.operationProgress), nodes: [record.new.node],
             group: record.group, operation: record.id, now: now, into: &effects)
         save(OperationChange(record: record), now: now, into: &effects)
     }
@@ -108,6 +110,7 @@ extension Controller {
             groups.forget(newcomer: record.new.replica)
             decide(
                 "operation \(record.id): \(record.outcome); \(describe(plan))",
+                event: .plain(.operationProgress),
                 nodes: [record.new.node, plan.node], group: record.group, operation: record.id,
                 now: now, into: &effects)
             save(

@@ -51,6 +51,7 @@ extension Controller {
         operations.update(id) { $0.requests.append(request) }
         decide(
             "operation \(id) is applied by the operator: \(describe(plan))",
+            event: .plain(.operationStarted),
             nodes: [plan.old.node, plan.node].filter { $0 != .none }, group: plan.group,
             operation: id, now: now, into: &effects)
         save(

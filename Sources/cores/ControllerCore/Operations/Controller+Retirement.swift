@@ -86,6 +86,7 @@ extension Controller {
         }
         decide(
             "what group \(id) went on without may be deleted: \(OperationRecord.operatorReason)",
+            event: .plain(.retainedCopy),
             nodes: replicas.map(\.node), group: id, now: now, into: &effects)
         store(transaction, then: .letGo(replicas, request), into: &effects)
     }
@@ -132,6 +133,7 @@ extension Controller {
         transaction.changes.append(.delete(key: StoreKey.retired(id)))
         decide(
             "\(name(replica.node)) has deleted its retired replica \(id) of group \(replica.group)",
+            event: .plain(.retainedCopy),
             nodes: [replica.node], group: replica.group, now: now, into: &effects)
         store(transaction, then: .nothing, into: &effects)
     }

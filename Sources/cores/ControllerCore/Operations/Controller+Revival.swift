@@ -165,8 +165,10 @@ extension Controller {
             var next = GroupRecord(group: group.record, wanted: group.wanted)
             next.group.placements = kept
             next.createdMask = UInt8(truncatingIfNeeded: (1 << kept.count) - 1)
+            let event = ClusterEvent.quorumRecovered(
+                group: record.group, left: kept.count, wanted: group.wanted, isQuorumTable: false)
             var outcome =
-                "group \(record.group) goes on with \(kept.count) of \(group.wanted) replicas, led by "
+                "\(event.text(at: level)), led by "
                 + "\(name(group.leader.node)); repair adds the others"
             if level >= .fifth {
                 guard let next = reconcile(behind: record, now: now, into: &effects) else { return }
@@ -184,7 +186,7 @@ extension Controller {
             }
             return finish(
                 OperationChange(record: record, group: next, retired: retired), as: .done,
-                outcome, now: now, into: &effects)
+                outcome, event: event, now: now, into: &effects)
         }
         if let node = awaitedNode(of: group) {
             return operations.note("\(name(node)) may come back", of: record.id)

@@ -63,6 +63,7 @@ extension Controller {
             record.outcome = ""
             decide(
                 "operation \(record.id) is being cancelled: asks group \(work.target) to decline",
+                event: .plain(.operationAborting),
                 group: work.source, operation: record.id, shard: work.moving, now: now,
                 into: &effects)
             save(OperationChange(record: record), now: now, into: &effects)
@@ -133,7 +134,7 @@ extension Controller {
         record.isPaused = wish
         decide(
             "operation \(id) is \(wish ? "paused" : "resumed") while \(record.step.words) by the "
-                + "operator",
+                + "operator", event: .plain(wish ? .operationPaused : .operationResumed),
             group: record.group, operation: id, shard: record.work?.shard ?? .none, now: now,
             into: &effects)
         save(OperationChange(record: record), now: now, into: &effects)

@@ -59,10 +59,11 @@ extension Controller {
             var change = OperationChange(record: record)
             change.record.step = .copying
             change.shards = [taken(shard, by: work.target)]
+            let event = ClusterEvent.shardHandedOver(
+                shard: shard.id, from: work.source, to: work.target, epoch: shard.epoch.next(),
+                isRollback: work.isTurned)
             decide(
-                "operation \(record.id): group \(work.target) has taken shard \(shard.id) over from "
-                    + "group \(work.source) with epoch \(shard.epoch.next()) and copies it"
-                    + (work.isTurned ? " back" : ""),
+                "operation \(record.id): \(event.text(at: level))", event: event,
                 group: work.target, operation: record.id, shard: shard.id, now: now,
                 into: &effects)
             save(change, now: now, into: &effects)
@@ -163,6 +164,7 @@ extension Controller {
             "operation \(record.id): group \(work.target) owns shard \(shard.id) with epoch "
                 + "\(owned.epoch), \(record.outcome)"
                 + (isLate ? "; the cancellation came too late" : ""),
+            event: .plain(.operationProgress),
             group: work.target, operation: record.id, shard: shard.id, now: now, into: &effects)
         if work.isTurned {
             return finish(
@@ -253,7 +255,7 @@ extension Controller {
         change.shards = changed
         decide(
             "operation \(record.id) turns round: shard \(work.moving) goes from group \(work.target) "
-                + "back to group \(work.source)",
+                + "back to group \(work.source)", event: .plain(.operationAborting),
             group: work.source, operation: record.id, shard: work.moving, now: now,
             into: &effects)
         save(change, now: now, into: &effects)
@@ -277,7 +279,8 @@ extension Controller {
             record.isCancelled = true
             record.outcome = "group \(work.target) refused the shard: \(error.message)"
             decide(
-                "operation \(record.id) gives up: \(record.outcome)", group: work.target,
+                "operation \(record.id) gives up: \(record.outcome)",
+                event: .plain(.operationAborting), group: work.target,
                 operation: record.id, shard: shard.id, now: now, into: &effects)
             save(OperationChange(record: record), now: now, into: &effects)
         case (.declining, .first) where error.code == .refused:

@@ -32,6 +32,7 @@ extension Controller {
             if let request { outbox.answer(request, .failure(error)) }
             return decide(
                 "refused \(plan.kind) of shard \(plan.shard.id): \(error.message)",
+                event: .plain(.refused),
                 shard: plan.shard.id, now: now, into: &effects)
         }
         if isProposal {
@@ -156,7 +157,8 @@ extension Controller {
         }
         operations.update(id) { $0.requests.append(request) }
         decide(
-            "operation \(id) is applied by the operator", group: record.group, operation: id,
+            "operation \(id) is applied by the operator", event: .plain(.operationStarted),
+            group: record.group, operation: id,
             shard: work.shard, now: now, into: &effects)
         save(change, now: now, into: &effects)
     }
@@ -281,22 +283,26 @@ extension Controller {
         upper.range.start = cut
         var change = OperationChange(record: record)
         change.shards = [lower, upper]
-        let done =
-            "shard \(shard.id) was cut at \(keyText(cut, of: work.table)): shard \(upper.id) has the "
-            + "keys from there on"
+        let event = ClusterEvent.shardSplit(
+            shard: shard.id, upper: upper.id, key: keyText(cut, of: work.table))
+        let done = event.text(at: level)
         if record.isCancelled {
+            let stopped =
+                level >= .sixth
+                ? "stopped by the operator after the split: " : LegacyEvents.cancelledSplit
             return finish(
-                change, as: .cancelled, "stopped by the operator; the cut stays: \(done)",
+                change, as: .cancelled, stopped + done, event: event,
                 now: now, into: &effects)
         }
         guard work.moving != .none else {
-            return finish(change, as: .done, done, now: now, into: &effects)
+            return finish(change, as: .done, done, event: event, now: now, into: &effects)
         }
         change.record.step = operations.isHeldBack(record) ? .forming : .switching
         if serving(work.target) == nil { change.record.step = .forming }
         change.record.outcome = done
         decide(
-            "operation \(record.id): \(done)", group: shard.group, operation: record.id,
+            "operation \(record.id): \(done)", event: event, group: shard.group,
+            operation: record.id,
             shard: shard.id, now: now, into: &effects)
         save(change, now: now, into: &effects)
     }
@@ -324,10 +330,11 @@ extension Controller {
         var change = OperationChange(record: status.record)
         change.shards = [whole]
         change.removedShards = [right]
+        let event = ClusterEvent.shardsMerged(
+            shard: left.id, upper: right.id, key: keyText(right.range.start, of: work.table))
         finish(
             change, as: .done,
-            "shard \(left.id) has taken in shard \(right.id); "
-                + adviceToUndoMerge(at: right.range.start, of: work.table), now: now,
-            into: &effects)
+            "\(event.text(at: level)); " + adviceToUndoMerge(at: right.range.start, of: work.table),
+            event: event, now: now, into: &effects)
     }
 }

@@ -497,9 +497,17 @@ extension Controller {
                 "the table was dropped before it appeared", now: now, into: &effects)
         }
         guard !tables.isActive(table.id) else {
+            let event = ClusterEvent.tableRestored(table: table.name)
+            let text = event.text(at: level)
+            // Logged now, because the table stays even if the operation is cancelled. Below level 6 the
+            // operation's last entry stands for the event.
+            if level >= .sixth {
+                decide(
+                    "operation \(record.id): \(text)", event: event, operation: record.id, now: now,
+                    into: &effects)
+            }
             return advance(
-                record, to: .writing, "table \(table.name) is there: \(record.outcome)", now: now,
-                into: &effects)
+                record, to: .writing, "\(text): \(record.outcome)", now: now, into: &effects)
         }
         guard tables.procedures[table.id] == nil, tables.lingering.table(named: table.name) == nil
         else { return }
@@ -605,7 +613,8 @@ extension Controller {
         record.step = .declining
         record.outcome = outcome
         decide(
-            "operation \(record.id) gives up: \(outcome)", operation: record.id, now: now,
+            "operation \(record.id) gives up: \(outcome)", event: .plain(.operationAborting),
+            operation: record.id, now: now,
             into: &effects)
         save(OperationChange(record: record), now: now, into: &effects)
     }

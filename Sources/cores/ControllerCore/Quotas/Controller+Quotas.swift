@@ -55,7 +55,7 @@ extension Controller {
             text = "the operator removed the quota of \(change.subject)"
         }
         let table = change.subject.kind == .table ? change.subject.name : nil
-        decide(text, table: table, now: now, into: &effects)
+        decide(text, event: .plain(.quotaChanged), table: table, now: now, into: &effects)
         store(transaction, then: .quotas(quotas.accepted, request), into: &effects)
     }
 }

@@ -45,6 +45,15 @@ public struct Decision: Hashable, Sendable {
     /// From level 6 on. The start of a round has the prediction; a later entry with the same id has the verdict.
     public var check: DecisionCheck?
 
+    /// From level 6 on.
+    var storedEvent: ClusterEvent?
+
+    /// What happened. For an older entry it is decoded from the text on each access.
+    public var event: ClusterEvent { storedEvent ?? LegacyEvents.event(of: self) ?? .plain(.other) }
+
+    /// Set in the stored kind if an event follows the cause.
+    private static let eventFlag: UInt8 = 0x80
+
     /// The text with the check.
     public var fullText: String { check?.appended(to: text) ?? text }
 
@@ -74,11 +83,12 @@ public struct Decision: Hashable, Sendable {
         writer.write(operation)
         writer.write(shard)
         writer.write(text)
-        guard saysMore || check != nil else { return }
-        writer.write(kind.rawValue)
+        guard saysMore || check != nil || storedEvent != nil else { return }
+        writer.write(kind.rawValue | (storedEvent == nil ? 0 : Self.eventFlag))
         writer.write(list: groups) { writer, group in writer.write(group) }
         writer.write(table)
         writer.write(cause)
+        if let storedEvent { EventRecord(storedEvent).encode(into: &writer) }
         check?.encode(into: &writer)
     }
 
@@ -93,12 +103,17 @@ public struct Decision: Hashable, Sendable {
         shard = try reader.read()
         text = try reader.readString()
         guard !reader.isAtEnd else { return }
-        kind = try reader.readEnum()
+        let tag = try reader.readUInt8()
+        guard let kind = Kind(rawValue: tag & ~Self.eventFlag) else {
+            throw DatabaseError(.malformed, "decision \(number) has the unknown kind \(tag)")
+        }
+        self.kind = kind
         groups = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
             try reader.read()
         }
         table = try reader.readString()
         cause = try reader.readUInt64()
+        if tag & Self.eventFlag != 0 { storedEvent = try EventRecord(from: &reader).event() }
         if !reader.isAtEnd { check = try DecisionCheck(from: &reader) }
     }
 }

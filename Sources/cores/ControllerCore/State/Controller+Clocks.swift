@@ -20,6 +20,7 @@ extension Controller {
                 isAhead
                     ? "the clock of \(node.record.name) is ahead: others lead in its place"
                     : "the clock of \(node.record.name) is not ahead any more",
+                event: .plain(isAhead ? .clockAhead : .clockCorrected),
                 nodes: [id], now: now, into: &effects)
         }
     }

@@ -39,8 +39,8 @@ extension Controller {
         let after = setting.write(configured[setting])
         if after != before {
             decide(
-                "\(name) is \(after)\(text == nil ? ", the default" : "") now, was \(before): set by "
-                    + "the operator", now: now, into: &effects)
+                .settingChanged(name: name, from: before, to: after, isDefault: text == nil),
+                now: now, into: &effects)
         }
         store(transaction, then: .configured(configured, request), into: &effects)
     }

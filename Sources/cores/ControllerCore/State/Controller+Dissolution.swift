@@ -54,6 +54,7 @@ extension Controller {
         decide(
             reason + "; \(left) \(group.record.engine) group\(left == 1 ? "" : "s") of "
                 + "\(group.wanted) replicas \(left == 1 ? "is" : "are") left",
+            event: .plain(.groupDissolved),
             nodes: replicas.map(\.node), group: id, now: now, into: &effects)
         store(
             transaction, then: .dissolved(id, replicas, leader: group.leader.node), into: &effects)

@@ -25,6 +25,7 @@ extension Controller {
             decide(
                 "\(name(node)) lacks entries of group \(report.group) that it had, as after its disk "
                     + "was put back from a copy: it does not lead until it has them again",
+                event: .plain(.replicaLostEntries),
                 kind: .daemon, nodes: [node], groups: [report.group], now: now, into: &effects)
         }
         let leads = report.role == .leader && report.state == .active

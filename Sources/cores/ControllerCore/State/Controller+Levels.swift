@@ -84,7 +84,9 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         isRiseOnItsWay = true
-        if let text = words(for: next) { decide(text, now: now, into: &effects) }
+        if let text = words(for: next) {
+            decide(text, event: .plain(.upgradeProgress), now: now, into: &effects)
+        }
         var transaction = MetadataTransaction()
         transaction.changes = rise.changes(to: next, version: settings.version)
         if next.level >= .third, level < .third {

@@ -48,9 +48,9 @@ extension Controller {
         var transaction = MetadataTransaction()
         putMaintenances(into: &transaction, now: now)
         decide(
-            "\(name) is in maintenance for \(RuntimeSetting.written(time)): "
-                + "\(OperationRecord.operatorReason); "
-                + "leaders that leave: \(node.leaders)", nodes: [id], now: now, into: &effects)
+            .maintenanceStarted(node: name, duration: RuntimeSetting.written(time)),
+            detail: ": \(OperationRecord.operatorReason); leaders to transfer: \(node.leaders)",
+            nodes: [id], now: now, into: &effects)
         store(transaction, then: .nodeChanged(.maintenance, request), into: &effects)
     }
 
@@ -126,7 +126,7 @@ extension Controller {
         var transaction = MetadataTransaction()
         transaction.changes.append(.delete(key: StoreKey.maintenance(id)))
         decide(
-            "the maintenance of \(node.record.name) has ended: \(reason)", nodes: [id], now: now,
+            .maintenanceEnded(node: node.record.name, reason: reason), nodes: [id], now: now,
             into: &effects)
         // Whatever is decided from now on is stored behind this.
         nodes.update(id) { $0.maintenanceEnd = nil }

@@ -35,8 +35,8 @@ extension Controller {
             transaction.put(StoreKey.weight(id)) { $0.write(weight) }
         }
         decide(
-            "the weight of \(name) is \(weight) now, was \(node.weight): set by the operator"
-                + (weight == 0 ? obstacleToEmpty(node, now: now).map { "; \($0)" } ?? "" : ""),
+            .weightChanged(node: name, from: node.weight, to: weight),
+            detail: weight == 0 ? obstacleToEmpty(node, now: now).map { "; \($0)" } ?? "" : "",
             nodes: [id], now: now, into: &effects)
         store(transaction, then: .nodeChanged(.weight(id, weight), request), into: &effects)
     }
@@ -86,8 +86,8 @@ extension Controller {
         // From now on nobody counts on it; a later decision is stored behind this.
         nodes.update(id) { $0.record.isSpare = isSpare }
         decide(
-            "\(name) is \(isSpare ? "a spare" : "no spare any more"): "
-                + OperationRecord.operatorReason,
+            "\(name) is \(isSpare ? "a spare" : "no longer a spare"): "
+                + OperationRecord.operatorReason, event: .plain(.spareChanged),
             nodes: [id], now: now, into: &effects)
         store(transaction, then: .nodeChanged(.pool(record), request), into: &effects)
     }
@@ -147,7 +147,8 @@ extension Controller {
         transaction.changes += voided
         nodes.update(id) { ($0.isHeld, $0.maintenanceEnd, $0.isBeingRemoved) = (true, nil, true) }
         decide(
-            "\(name) (node \(id)) is forgotten: \(reason)"
+            .nodeRemoved(node: name, id: id),
+            detail: ": \(reason)"
                 + (left.isEmpty
                     ? ""
                     : "; not deleted from its disks: \(plural(left.count, "replaced replica"))"),

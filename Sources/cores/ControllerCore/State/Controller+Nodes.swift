@@ -24,9 +24,9 @@ extension Controller {
         if node.health != .up {
             let silence = now - node.lastHeard
             decide(
-                "\(node.record.name) sends heartbeats again"
-                    + (silence < settings.nodeSuspectAfter
-                        ? "" : ", after \(Self.counted(silence.count / 1_000_000)) ms"),
+                .nodeUp(node: node.record.name),
+                detail: silence < settings.nodeSuspectAfter
+                    ? "" : ", after \(Self.counted(silence.count / 1_000_000)) ms",
                 kind: .daemon, nodes: [id], now: now, into: &effects)
             nodes.update(id) { $0.unsettledAt = now }
         }
@@ -130,8 +130,8 @@ extension Controller {
                 }
                 nodes.update(id) { $0.unsettledAt = now }
                 decide(
-                    "\(node.record.name) is down: no heartbeat for "
-                        + "\(silence.count / 1_000_000) ms", kind: .daemon, nodes: [id], now: now,
+                    .nodeDown(node: node.record.name, silenceMs: silence.count / 1_000_000),
+                    kind: .daemon, nodes: [id], now: now,
                     into: &effects)
             }
         }
@@ -151,7 +151,7 @@ extension Controller {
         }
         nodes.update(id) { $0.unsettledAt = now }
         decide(
-            "\(node.record.name) is suspect: \(reason)", kind: .daemon, nodes: [id],
+            .nodeSuspect(node: node.record.name, reason: reason), kind: .daemon, nodes: [id],
             groups: node.groups.filter { groups[$0]?.leader.node == id }, now: now, into: &effects)
         for group in node.groups {
             guard let status = groups[group] else { continue }

@@ -62,6 +62,7 @@ extension Controller {
                     + (admission.isNew
                         ? "a wiped node took its name over as node \(admission.record.id)"
                         : "node \(admission.record.id) returned with its data directories"),
+                event: .plain(.nodeRenamed),
                 nodes: [old.id, admission.record.id], now: now, into: &effects)
             forgetFormerNodes(of: admission.record.name, but: old.id, now: now, into: &effects)
         }
@@ -97,31 +98,30 @@ extension Controller {
                 NodeAdmission(
                     node: id, cluster: cluster, controllerTerm: term,
                     reminders: reminders(for: before))))
+        let event = ClusterEvent.nodeAdmitted(
+            node: admission.record.name, id: id, address: admission.record.rpcAddress,
+            isNew: admission.isNew)
         let text =
-            "admitted \(admission.isNew ? "new node" : "node") \(id) \(admission.record.name) "
-            + "at \(admission.record.rpcAddress)" + (admission.record.isSpare ? " as a spare" : "")
+            event.text(at: level) + (admission.record.isSpare ? " as a spare" : "")
             + (before.version.isEmpty || before.version == admission.version
                 ? "" : "; it runs \(admission.version) now, was \(before.version)")
         // After a change of controllers all of them come: that is news only of those that were lost.
         let isBack = before.incarnation == 0 ? isToldLost(before) : isRestart
         if admission.isNew || before.health == .down || isBack {
-            decide(text, kind: .daemon, nodes: [id], now: now, into: &effects)
+            decide(text, event: event, kind: .daemon, nodes: [id], now: now, into: &effects)
         } else {
             effects.append(.decided(text))
         }
     }
 
-    /// Whether the last that the log says of its heartbeats is that they stay away. Below level 3 it has only the words.
+    /// Whether the node's last liveness event reports missing heartbeats.
     private func isToldLost(_ node: NodeStatus) -> Bool {
-        let (id, name) = (node.record.id, node.record.name)
         for decision in log.decisions.reversed()
-        where decision.nodes.count == 1 && decision.nodes[0] == id {
-            let text = decision.text
-            if text.hasPrefix("admitted ") || text.hasPrefix("\(name) sends heartbeats again") {
-                return false
-            }
-            if text.hasPrefix("\(name) is down: ") || text.hasPrefix("\(name) is suspect: ") {
-                return true
+        where decision.nodes.count == 1 && decision.nodes[0] == node.record.id {
+            switch decision.event {
+            case .nodeAdmitted, .nodeUp: return false
+            case .nodeDown, .nodeSuspect: return true
+            default: continue
             }
         }
         return false
@@ -139,7 +139,8 @@ extension Controller {
             return effects.append(.decided(text))
         }
         decide(
-            text, nodes: [registration.node].filter { $0 != .none }, now: now, into: &effects)
+            text, event: .plain(.refused), nodes: [registration.node].filter { $0 != .none },
+            now: now, into: &effects)
     }
 
     /// The node this registration returns as. A new process that lost the answer to its first

@@ -28,7 +28,8 @@ extension Controller {
         }
         for node in recovered {
             decide(
-                "the replica of group \(report.group) on \(name(node)) lags no more", nodes: [node],
+                "the replica of group \(report.group) on \(name(node)) lags no more",
+                event: .plain(.replicaCaughtUp), nodes: [node],
                 group: report.group, now: now, into: &effects)
         }
     }

@@ -51,7 +51,8 @@ extension Controller {
         }
         if let reason, let place = old ?? next.others.last {
             decide(
-                "\(name(place.node)) \(reason) in group \(id)", nodes: [place.node], group: id,
+                "\(name(place.node)) \(reason) in group \(id)", event: .plain(.hintedHandoff),
+                nodes: [place.node], group: id,
                 now: now, into: &effects)
         }
         groups.update(id) { $0.isStoring = true }

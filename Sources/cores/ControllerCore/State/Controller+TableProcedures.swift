@@ -152,7 +152,8 @@ extension Controller {
                     waiter, .unavailable,
                     "table \(procedure.table.name) is still being "
                         + (procedure.isDrop ? "dropped" : "created")
-                        + "; it goes on without you")
+                        + "; the request timed out, but the change \(LegacyText.stillRunningSuffix)"
+                )
             }
             tables.update(procedure.table.id) { procedure in
                 procedure.waiters.removeAll { $0.deadline <= now }

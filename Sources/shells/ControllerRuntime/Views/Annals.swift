@@ -17,9 +17,8 @@ struct Annals {
 
     /// `now`: the wall clock.
     init(_ dated: some Collection<Decision>, _ commands: [AuditedCommandView], now: UInt64) {
-        // Below level 3 only their words tell those about leaders.
         decisions = Self.inOrder(Array(dated), by: \.at, now: now) {
-            $0.kind == .leaders || $0.text.contains(" leads group")
+            if case .leadersChanged = $0.event { true } else { false }
         }
         // No other command need follow one of a wrong clock, but decisions do.
         var ofCommand: [UInt64: UInt64] = [:]

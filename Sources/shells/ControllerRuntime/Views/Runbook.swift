@@ -28,8 +28,10 @@ struct Runbook: Sendable {
 
     init(_ code: String, page: String, index: String) {
         self.code = code
-        let listed = Sentence(stringLiteral: "*](\(code).md) (*): *")
-        severity = listed.read(Bytes(index.utf8)[...])?[1] ?? ""
+        let link = Bytes("](\(code).md) (".utf8)
+        let list = Bytes(index.utf8)[...]
+        let rest = list.firstIndex(ofBytes: link).map { list[($0 + link.count)...] } ?? []
+        severity = String(decoding: rest.prefix { $0 != UInt8(ascii: ")") }, as: UTF8.self)
         var section: Substring = ""
         // What follows the backticks that began the lines of code.
         var fence: Substring?

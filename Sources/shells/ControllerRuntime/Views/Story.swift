@@ -119,18 +119,7 @@ struct StoryWords {
             words.joined().allSatisfy { $0 < 0x80 }
             ? Bytes(joined.utf8).map { $0 &- UInt8(ascii: "A") < 26 ? $0 | 0x20 : $0 }
             : Bytes(joined.lowercased().utf8)
-        return words.allSatisfy { text[...].place(of: $0) != nil }
-    }
-}
-
-extension ArraySlice<UInt8> {
-    /// Where `part`, which is not empty, stands first.
-    func place(of part: Bytes) -> Int? {
-        guard count >= part.count else { return nil }
-        let first = part[0]
-        return (startIndex...endIndex - part.count).first { start in
-            self[start] == first && self[start..<start + part.count].elementsEqual(part)
-        }
+        return words.allSatisfy { text[...].firstIndex(ofBytes: $0) != nil }
     }
 }
 

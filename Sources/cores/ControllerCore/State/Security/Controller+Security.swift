@@ -117,7 +117,9 @@ extension Controller {
             } catch {
                 if let request { answers.append((request, .failure(error))) }
                 if case .asked(let asked) = work {
-                    decide("refused \(asked.words): \(error.message)", now: now, into: &effects)
+                    decide(
+                        "refused \(asked.words): \(error.message)", event: .plain(.refused),
+                        now: now, into: &effects)
                 }
             }
         }
@@ -184,17 +186,18 @@ extension Controller {
         case .asked(let request):
             try next.carryOut(request, desk.members, at: clock)
             if let text = Self.news(of: request, next.state) {
-                decide(text, now: now, into: &effects)
+                decide(text, event: .plain(.securityChanged), now: now, into: &effects)
             }
         case .step(let step):
             guard next.step(for: desk.members, at: clock) == step else { return nil }
             try next.take(step)
-            decide(Self.words(for: step), now: now, into: &effects)
+            decide(Self.words(for: step), event: .plain(.securityChanged), now: now, into: &effects)
         case .found(let state):
             guard next.state.number == 0 else { return nil }
             next.adopt(state)
             decide(
                 "the cluster goes by what its daemons know: connections are \(state.mode.name)",
+                event: .plain(.securityChanged),
                 now: now, into: &effects)
         case .shown(let holders):
             for holder in holders {
@@ -221,6 +224,7 @@ extension Controller {
                 decide(
                     "\(identity) got a certificate: \(request.words)"
                         + (isRival ? "; the one who had it before is out" : ""),
+                    event: .plain(.certificateIssued),
                     nodes: nodes.named(identity.name).map { [$0.record.id] } ?? [], now: now,
                     into: &effects)
             }
@@ -259,7 +263,8 @@ extension Controller {
         } else if desk.rivals.count < Self.rivalsMax {
             desk.rivals.append(rival)
             decide(
-                "refused \(request.identity) at \(request.address): \(error.message)", now: now,
+                "refused \(request.identity) at \(request.address): \(error.message)",
+                event: .plain(.refused), now: now,
                 into: &effects)
         }
     }
