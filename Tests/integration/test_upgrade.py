@@ -219,7 +219,7 @@ def test_an_old_node_when_the_level_has_risen(upgraded_cluster, first_release, t
                 [first_release / "programs/kvnode", "--name=node-9", f"--data={tmp_path / 'node-9'}",
                  "--listen-rpc=127.0.0.1:0", f"--controllers={cluster.info['controllers'][0]['rpc']}"],
                 stderr=output) as newcomer:
-            wait_for(lambda: "node-9 knows levels up to 1" in log.read_text(), what="the refusal")
+            wait_for(lambda: "node-9 supports format versions up to 1" in log.read_text(), what="the refusal")
             newcomer.kill()
         cluster.start("node-2")
         cluster.wait_until_caught_up()

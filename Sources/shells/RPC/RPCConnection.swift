@@ -101,7 +101,7 @@ public final class RPCConnection {
         shown = transport.security?.own?.chain.first?.der
         configure()
         helloTimer = transport.loop.schedule(after: transport.helloTimeout) { [weak self] in
-            self?.close(DatabaseError(.malformed, "no hello came"))
+            self?.close(DatabaseError(.malformed, "the peer sent no hello in time"))
         }
     }
 
@@ -229,8 +229,9 @@ public final class RPCConnection {
         let (old, new) = isOlder ? (greeting, hello) : (hello, greeting)
         return DatabaseError(
             .refused,
-            "\(old.name) knows levels up to \(old.levels.highest), \(new.name) works at level "
-                + "\(new.levels.lowest) or higher: install a newer version for \(old.name)")
+            "\(old.name) supports format versions up to \(old.levels.highest), but \(new.name)"
+                + " requires \(new.levels.lowest) or higher: install a newer version for \(old.name)"
+        )
     }
 
     /// Disconnects a daemon that does not know `level`. The handshake checks only the level of its own time.
@@ -241,8 +242,8 @@ public final class RPCConnection {
         close(
             DatabaseError(
                 .refused,
-                "\(peer.name) knows levels up to \(peer.levels.highest), and this cluster is at "
-                    + "level \(level.rawValue): install a newer version for it"))
+                "\(peer.name) supports format versions up to \(peer.levels.highest), but the"
+                    + " cluster is at \(level.rawValue): install a newer version for it"))
     }
 
     // MARK: Who speaks
@@ -275,7 +276,7 @@ public final class RPCConnection {
         } else {
             throw DatabaseError(
                 .unauthenticated,
-                "\(hello.name) speaks only with who proves who it is: "
+                "\(hello.name) requires authentication: "
                     + (greeting.role == .operatorTool
                         ? "use kvctl login, or kvctl --identity DIR"
                         : "give \(greeting.name) a token in join.token (kvctl join-token)"))
@@ -316,7 +317,7 @@ public final class RPCConnection {
             exchange = .agreed
             shown = transport.security?.own?.chain.first?.der
             tcp.accept(context, plain: false)
-        case .none, .agreed: throw DatabaseError(.malformed, "TLS is not to begin here")
+        case .none, .agreed: throw DatabaseError(.malformed, "unexpected request to start TLS")
         }
     }
 
@@ -341,7 +342,9 @@ public final class RPCConnection {
         guard let binding = tcp.binding, let newest = chain.first, chain.count == news.chain.count,
             case .member(let identity) = speaker, newest.identity == identity,
             newest.verifies(news.signature, of: binding)
-        else { throw DatabaseError(.malformed, "a certificate that proves nothing here") }
+        else {
+            throw DatabaseError(.malformed, "the peer's certificate is not trusted by this cluster")
+        }
         // One that is not accepted changes nothing: the one before counts until its end.
         let context = transport.security?.accepting ?? transport.security?.dialling
         guard let context, context.objection(to: chain) == nil else { return }
@@ -437,7 +440,8 @@ extension RPCConnection: TCPConnectionDelegate {
             }
             try receive(frame.kind, frame.levels, frame.body)
             if case .agreed = exchange, offset < bytes.count {
-                throw DatabaseError(.malformed, "plain text behind the wish for TLS")
+                throw DatabaseError(
+                    .malformed, "plain text received after the request to start TLS")
             }
         }
         guard !isClosed else { return bytes.count }
@@ -468,7 +472,9 @@ extension RPCConnection: TCPConnectionDelegate {
         case .hello:
             var reader = ByteReader(body)
             let greeting = try Hello(from: &reader, levels: levels)
-            guard !isGreeted else { throw DatabaseError(.malformed, "second hello") }
+            guard !isGreeted else {
+                throw DatabaseError(.malformed, "the peer sent a second hello")
+            }
             try identify(greeting)
             if let refusal = refusal(of: greeting) { throw refusal }
             if !isDialled { sendHello() }
@@ -503,7 +509,7 @@ extension RPCConnection: TCPConnectionDelegate {
             let pong = try Pong(from: &reader)
             let now = transport.loop.now
             guard pong.sentAt <= now else {
-                throw DatabaseError(.malformed, "the answer to a ping that was never sent")
+                throw DatabaseError(.malformed, "received a response to a ping that was never sent")
             }
             didMeasure(RoundTrip(duration: now - pong.sentAt, peerWallClock: pong.wallClock))
         case .secure where isGreeted:

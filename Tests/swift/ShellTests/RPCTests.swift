@@ -141,7 +141,7 @@ private final class Silent: TCPConnectionDelegate {
             #expect(accepted.opened + dialled.opened == 0)
             #expect(
                 dialled.reasons.map { $0?.message } == [
-                    "node-1 knows levels up to 2, node-2 works at level 3 or higher: install a newer "
+                    "node-1 supports format versions up to 2, but node-2 requires 3 or higher: install a newer "
                         + "version for node-1"
                 ])
         }
