@@ -10,7 +10,7 @@ extension Command {
         statusCommands + waitCommands + controllerCommands + backupCommands + dataBackupCommands
         + restoreCommands + metadataCommands + upgradeCommands + loadCommands + whoCommands
         + heatCommands + shardCommands + operationCommands + storyCommands + whatIfCommands
-        + nodeCommands + settingCommands + quotaCommands
+        + nodeCommands + settingCommands + quotaCommands + apiTokenCommands
         + auditCommands
         + securityCommands + certificateCommands + userCommands + loginCommands
         + tableCommands + recordCommands + fileCommands + playgroundCommands + debugCommands

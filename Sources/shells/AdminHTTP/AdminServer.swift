@@ -315,7 +315,9 @@ public final class AdminServer: @unchecked Sendable {
         if let response = upload?.reply?.response { return send(response, on: connection) }
         let path = String(cString: path!)
         let (page, action) = (router.pages[path], router.actions[path])
-        let subtree = router.patientActions.first { $0.key.hasSuffix("/") && path.hasPrefix($0.key) }
+        let subtree = router.patientActions.first {
+            $0.key.hasSuffix("/") && path.hasPrefix($0.key)
+        }
         let patientAction = router.patientActions[path] ?? subtree?.value
         let hasAction = action != nil || patientAction != nil
         guard page != nil || hasAction else {

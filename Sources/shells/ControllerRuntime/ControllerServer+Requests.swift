@@ -61,7 +61,7 @@ extension ControllerServer {
             guard let caller = caller(id) else { return }
             caller.requestsWaiting -= 1
             adminAnswer(uncertain(error), table: table, token, of: caller)
-        case .operation, .certificate, nil: break
+        case .operation, .certificate, .callback, nil: break
         }
     }
 
@@ -79,8 +79,12 @@ extension ControllerServer {
     }
 
     func answer(_ request: RequestID, _ result: Result<OperationID, DatabaseError>) {
-        guard case .operation(let id, let token) = requesters.remove(request) else { return }
-        answer(result, token, of: id)
+        switch (requesters.remove(request), result) {
+        case (.operation(let id, let token), _): answer(result, token, of: id)
+        case (.callback(let completion), .success): completion(nil)
+        case (.callback(let completion), .failure(let error)): completion(error)
+        default: break
+        }
     }
 
     func answer(

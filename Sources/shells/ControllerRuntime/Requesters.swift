@@ -11,6 +11,8 @@ struct Requesters {
         case tool(ConnectionID, token: UInt32, table: String?)
         case operation(ConnectionID, token: UInt32)
         case certificate(CertificateAsker)
+        /// An `OperationRequest` of the controller itself.
+        case callback((DatabaseError?) -> Void)
     }
 
     private var waiting: [RequestID: Requester] = [:]

@@ -338,7 +338,7 @@ extension ControllerServer {
                 "restore plan \(job) not found; the active controller may have changed, so retry the restore"
             )
         }
-        try authorize(request, by: call.caller.speaker)
+        try authorize(request, by: call.caller.principal)
         submit(.restoreTable(request), call)
     }
 

@@ -1,4 +1,4 @@
-// Browsers also send what pages of strangers tell them to. Only pages of the console are heard.
+// Keeps other web sites from calling the console or the HTTP API through an operator's browser.
 
 import AdminHTTP
 import KVBase
@@ -8,14 +8,17 @@ struct ConsoleOrigin: Sendable {
 
     init(hosts: [String]) { policy = OriginPolicy(hosts: hosts) }
 
-    /// Nil for a request that a page of the console has sent, or somebody without a browser.
+    /// Nil for a request from the console, or from a client that is not a browser.
     func refusal(of request: AdminHTTP.AdminRequest) -> (status: Int, error: DatabaseError)? {
         if let (status, reason) = policy.refusal(of: request, checksHost: true) {
             return (status, DatabaseError(.refused, reason))
         }
-        // Without asking first, browsers send other types only.
-        guard request.field("Content-Type")?.hasPrefix("application/json") == true else {
-            return (415, DatabaseError(.invalidRequest, "the body has to be application/json"))
+        // Browsers send this type to another origin only after a CORS preflight, which is never granted.
+        guard
+            request.method != "POST"
+                || request.field("Content-Type")?.hasPrefix("application/json") == true
+        else {
+            return (415, DatabaseError(.invalidRequest, "Content-Type must be application/json"))
         }
         return nil
     }

@@ -7,10 +7,12 @@ import EventLoop
 import KVBase
 import Synchronization
 
-/// What a page of the console asks, with the place for the answer.
+/// An HTTP request on its way to the event loop.
 struct ConsoleRequest: Sendable {
     var request: AdminHTTP.AdminRequest
     var reply: AdminReply
+    /// Set for /api/v1; nil for the console.
+    var route: APIRoute?
 }
 
 final class ConsolePages: Sendable {
@@ -75,17 +77,33 @@ final class ConsolePages: Sendable {
                     let cause = "a login request may have at most \(Self.loginBytesMax >> 10) KiB"
                     return reply.send(.failure(DatabaseError(.tooLarge, cause), status: 413))
                 }
-                let isTaken = inbox.withLock {
-                    $0?.post(ConsoleRequest(request: request, reply: reply)) ?? false
-                }
-                guard !isTaken else { return }
-                reply.send(
-                    .failure(
-                        DatabaseError(.overloaded, "the controller is overloaded; try again"),
-                        status: 503
-                    ))
+                guard !post(ConsoleRequest(request: request, reply: reply)) else { return }
+                reply.send(.failure(Self.overloaded, status: 503))
             }
         }
+        daemon.addPatientAction(APIRoute.prefix) { [self] request, reply in
+            do throws(HTTPFailure) {
+                if let document = try APIRoute.document(for: request) {
+                    return reply.send(document)
+                }
+                let route = try APIRoute(request)
+                if let (status, error) = origin.refusal(of: request) {
+                    throw HTTPFailure(error, status: status)
+                }
+                guard post(ConsoleRequest(request: request, reply: reply, route: route)) else {
+                    throw HTTPFailure(Self.overloaded)
+                }
+            } catch {
+                reply.send(error.response)
+            }
+        }
+    }
+
+    private static let overloaded = DatabaseError(
+        .overloaded, "the controller is overloaded; try again")
+
+    private func post(_ request: ConsoleRequest) -> Bool {
+        inbox.withLock { $0?.post(request) ?? false }
     }
 
     func open(_ inbox: Mailbox<ConsoleRequest>) { self.inbox.withLock { $0 = inbox } }

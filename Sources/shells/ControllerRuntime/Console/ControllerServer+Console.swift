@@ -9,42 +9,13 @@ import SecurityCore
 import Trust
 import WireProtocol
 
-/// What a page asked, until it is answered.
-final class BrowserCall: AdminCaller {
-    let id: ConnectionID
-    let speaker: Speaker
-    let name = "console"
-    let address: SocketAddress
-    let askedAt: Instant
-    var requestsWaiting = 0
-    private let reply: AdminReply
-    private unowned let desk: ConsoleDesk
-
-    init(
-        _ id: ConnectionID, _ speaker: Speaker, _ request: ConsoleRequest, _ desk: ConsoleDesk,
-        now: Instant
-    ) {
-        self.id = id
-        self.speaker = speaker
-        address = request.request.client ?? SocketAddress(host: "unknown", port: 0)
-        askedAt = now
-        reply = request.reply
-        self.desk = desk
-    }
-
-    func answer(_ token: UInt32, _ json: Bytes) {
-        desk.calls[id] = nil
-        reply.send(AdminResponse(contentType: "application/json", body: json))
-    }
-}
-
 /// The loop's side of the console.
 final class ConsoleDesk {
     /// Longer than any verb takes.
     static let patience = Nanoseconds.seconds(150)
 
     var tickets = ConsoleTickets()
-    var calls: [ConnectionID: BrowserCall] = [:]
+    var calls: [ConnectionID: HTTPCall] = [:]
     /// When this controller acted last, or knew one that does; nil: not since its start.
     var actingKnownAt: Instant?
     /// Asks other daemons. None of these is ever closed: whoever stops waits for nobody.
@@ -90,9 +61,16 @@ private struct ConsoleLogin: Decodable {
 
 extension ControllerServer {
     func openConsole() {
+        let gateway = APIGateway(self)
         pages.console.open(
             loop.makeMailbox(capacity: 1_000) { [unowned self] in
-                for request in $0 { receive(request) }
+                for request in $0 {
+                    if let route = request.route {
+                        gateway.receive(route, request.request, request.reply)
+                    } else {
+                        receive(request)
+                    }
+                }
             })
     }
 
@@ -118,7 +96,8 @@ extension ControllerServer {
         return picture
     }
 
-    private var wallClock: UInt64 { EventLoop.wallClockNanoseconds() / 1_000_000 }
+    /// In milliseconds since 1970.
+    var wallClock: UInt64 { EventLoop.wallClockNanoseconds() / 1_000_000 }
 
     private func receive(_ request: ConsoleRequest) {
         guard isActing, let controller else {
@@ -132,9 +111,9 @@ extension ControllerServer {
             return request.reply.send(
                 .failure(DatabaseError(.unauthenticated, "log in first"), status: 401))
         }
-        let call = BrowserCall(issueConnection(), speaker, request, desk, now: loop.now)
-        desk.calls[call.id] = call
-        adminRequest(request.request.body, 0, of: call)
+        dispatch(request.request.body, from: .peer(speaker), tool: "console", request.request) {
+            request.reply.send(AdminResponse(contentType: "application/json", body: $0))
+        }
     }
 
     /// Nil where who has proven nothing is not heard.
@@ -180,8 +159,7 @@ extension ControllerServer {
                 throw DatabaseError(.refused, obstacle)
             }
             let identity = Identity(.user, user)
-            let address = asked.client ?? SocketAddress(host: "unknown", port: 0)
-            try lookUp(Bytes(password.utf8), of: identity, from: address, tool: "console") {
+            try lookUp(Bytes(password.utf8), of: identity, from: asked.peer, tool: "console") {
                 [weak self] result in
                 guard let self else { return }
                 do throws(DatabaseError) {
@@ -200,8 +178,10 @@ extension ControllerServer {
                     let cookie = desk.tickets.cookie(
                         for: user, password: verifier, of: cluster, isSecure: asked.isSecure,
                         now: wallClock)
-                    let caller = BrowserCall(
-                        issueConnection(), .member(identity), request, desk, now: loop.now)
+                    let caller = HTTPCall(
+                        issueConnection(), .peer(.member(identity)), tool: "console", asked,
+                        now: loop.now
+                    ) { _ in }
                     auditLogin(of: identity, on: caller)
                     reply.send(session(.member(identity), asked, cookie: cookie))
                 } catch {

@@ -1,5 +1,6 @@
 // Authorization of admin calls by role.
 
+import AdminAPI
 import ControllerCore
 import KVBase
 import RPC
@@ -18,14 +19,21 @@ extension ControllerServer {
     }
 
     /// Refuses a restore that would disclose records which its caller may not read.
-    func authorize(_ restore: RestoreRequest, by speaker: Speaker) throws(DatabaseError) {
+    func authorize(_ restore: RestoreRequest, by principal: Principal) throws(DatabaseError) {
         func scope(_ name: String) -> RecordScope {
             name == Table.ofNames ? .keyspace : .table(name)
         }
         let (source, state) = (restore.source.name, keyring.state)
-        // Any other speaker that may restore is an admin.
-        guard case .member(let identity) = speaker, identity.kind == .user,
-            let caller = state.user(named: identity.name),
+        let caller: User? =
+            switch principal {
+            // A token has no permissions on tables.
+            case .token(let token): User(name: token.name, role: token.role)
+            case .peer(.member(let identity)) where identity.kind == .user:
+                state.user(named: identity.name)
+            // Any other peer that may restore is an admin.
+            case .peer: nil
+            }
+        guard let caller,
             let reader = state.unauthorizedReader(
                 ofCopy: scope(restore.name), from: scope(source), by: caller)
         else { return }
@@ -36,11 +44,23 @@ extension ControllerServer {
     }
 
     /// The error for a caller without the required role; nil if the call is allowed.
-    func refusal(of verb: AdminVerb, to speaker: Speaker) -> DatabaseError? {
+    func refusal(of endpoint: Endpoint, to principal: Principal) -> DatabaseError? {
+        switch principal {
+        case .peer(let speaker): return refusal(of: endpoint, toPeer: speaker)
+        case .token(let token):
+            guard token.role < endpoint.role else { return nil }
+            return DatabaseError(
+                .refused,
+                "\(endpoint.verb) needs the role \(endpoint.role.name), but API token \(token.name) has "
+                    + "the role \(token.role.name); use another token")
+        }
+    }
+
+    private func refusal(of endpoint: Endpoint, toPeer speaker: Speaker) -> DatabaseError? {
         let role = role(of: speaker)
-        if let role, role >= verb.role { return nil }
+        if let role, role >= endpoint.role { return nil }
         guard case .member(let identity) = speaker, identity.kind == .user else {
-            return DatabaseError(.refused, "\(verb.name) is for operators only")
+            return DatabaseError(.refused, "\(endpoint.verb) is for operators only")
         }
         let name = identity.name
         guard let user = keyring.state.user(named: name), user.isEnabled else {
@@ -49,9 +69,9 @@ extension ControllerServer {
         }
         return DatabaseError(
             .refused,
-            "\(verb.name) needs the role \(verb.role.name), and \(name) has "
+            "\(endpoint.verb) needs the role \(endpoint.role.name), and \(name) has "
                 + (role.map { "the role \($0.name)" } ?? "none")
                 + "; an admin can give it: "
-                + Shell.kvctl("user set", name, flags: ["--role", verb.role.name]))
+                + Shell.kvctl("user set", name, flags: ["--role", endpoint.role.name]))
     }
 }

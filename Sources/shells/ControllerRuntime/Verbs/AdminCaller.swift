@@ -5,11 +5,11 @@ import KVBase
 import RPC
 import WireProtocol
 
-/// An operator's tool on its connection, or a browser.
+/// An operator's tool on its connection, or an HTTP request.
 protocol AdminCaller: AnyObject {
     /// By which answers that come later find back.
     var id: ConnectionID { get }
-    var speaker: Speaker { get }
+    var principal: Principal { get }
     /// As it calls itself.
     var name: String { get }
     var address: SocketAddress { get }
@@ -42,7 +42,7 @@ extension ControllerServer {
 }
 
 extension ControllerSession: AdminCaller {
-    var speaker: Speaker { connection.speaker }
+    var principal: Principal { .peer(connection.speaker) }
     var name: String { connection.peer?.name ?? "" }
     var address: SocketAddress { connection.remoteAddress }
 

@@ -11,7 +11,7 @@ struct AdminVerb {
         let run: (ControllerServer, AdminCall) throws(DatabaseError) -> Void
     }
 
-    static var all: [AdminVerb] { cluster + events + data + security }
+    static var all: [AdminVerb] { cluster + events + data + security + apiTokens }
 
     let endpoint: Endpoint
     let requestType: (any APIRequest.Type)?

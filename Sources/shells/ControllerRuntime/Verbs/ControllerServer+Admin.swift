@@ -17,7 +17,7 @@ extension ControllerServer {
                 token, DatabaseError(.invalidRequest, "not an admin request: \(error)"))
         }
         let verb = verbs.first { $0.name == request.verb }
-        if let verb, let refusal = refusal(of: verb, to: caller.speaker) {
+        if let verb, let refusal = refusal(of: verb.endpoint, to: caller.principal) {
             // The audit log has only what somebody may do: else whoever may nothing could push the rest out.
             log.notice(
                 "an operator's request was refused",

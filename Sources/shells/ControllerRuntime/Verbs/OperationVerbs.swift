@@ -77,7 +77,7 @@ extension ControllerServer {
         }
         let verb = verbs.first { $0.name == plan.verb }
         if let verb,
-            let refusal = refusal(of: verb, to: call.caller.speaker)
+            let refusal = refusal(of: verb.endpoint, to: call.caller.principal)
         {
             throw refusal
         }

@@ -1,0 +1,179 @@
+// /api/v1 on the event loop: authenticates and validates a request, then dispatches it as the console does.
+
+import AdminAPI
+import AdminHTTP
+import ControllerCore
+import Cryptography
+import EventLoop
+import KVBase
+import RPC
+import SecurityCore
+import SystemdSupport
+import Trust
+import WireProtocol
+
+final class APIGateway {
+    /// The caller's name in the audit log.
+    private static let tool = "http-api"
+    /// Clients choose tokens and guesses are not throttled, so short ones never authenticate.
+    private static let tokenBytesMin = 32
+
+    private unowned let server: ControllerServer
+    /// Idempotency keys of the requests in progress.
+    private var runningKeys: Set<String> = []
+
+    init(_ server: ControllerServer) { self.server = server }
+
+    func receive(_ route: APIRoute, _ request: AdminHTTP.AdminRequest, _ reply: AdminReply) {
+        do throws(HTTPFailure) {
+            // A standby's copy of the tokens may lack a revocation, so it serves no call.
+            guard server.isActing, let state = server.controller?.api else {
+                throw redirect(request)
+            }
+            let principal = try authenticate(request, state.tokens)
+            let arguments = try admit(route, principal, from: request.peer)
+            let verb = route.call.endpoint.verb
+            let message = AdminJSON.encode(["verb": JSONValue.string(verb), "arguments": arguments])
+            let run = { [server] (respond: @escaping (Bytes) -> Void) in
+                server.dispatch(
+                    message, from: principal, tool: Self.tool, request, respond: respond)
+            }
+            guard let key = route.idempotencyKey, arguments["dryRun"].bool != true else {
+                return run { reply.send(route.response($0)) }
+            }
+            let fingerprint = SHA256.digest(message)
+            guard let record = state.idempotencyKeys[key] else {
+                return runOnce(key, fingerprint, run) { reply.send(route.response($0)) }
+            }
+            var response = route.response(try replay(record, fingerprint))
+            response.fields.append(("Idempotent-Replayed", "true"))
+            reply.send(response)
+        } catch {
+            reply.send(error.response)
+        }
+    }
+
+    private func redirect(_ request: AdminHTTP.AdminRequest) -> HTTPFailure {
+        let standing = server.standing
+        let active = server.controllerViews().first { $0.name == standing.acting }
+        guard !standing.isActing, let url = request.link(to: request.path, at: active?.admin ?? "")
+        else { return HTTPFailure(server.notActing) }
+        return HTTPFailure(server.notActing, status: 307, fields: [("Location", url)])
+    }
+
+    // MARK: Access
+
+    /// Console cookies do not count, so a browser never adds credentials by itself.
+    private func authenticate(
+        _ request: AdminHTTP.AdminRequest, _ tokens: APITokens
+    ) throws(HTTPFailure) -> Principal {
+        let isRequired = server.keyring.state.mode == .require
+        guard let field = request.field("Authorization") else {
+            guard isRequired else { return .peer(.nobody) }
+            throw HTTPFailure(
+                DatabaseError(
+                    .unauthenticated,
+                    "send an API token as 'Authorization: Bearer TOKEN'; see: kvctl api-token create --help"
+                ))
+        }
+        guard request.isSecure || !isRequired && request.client?.isLoopback == true else {
+            throw HTTPFailure(
+                DatabaseError(
+                    .refused,
+                    "API tokens require TLS: set admin.tls on the controllers and use https. "
+                        + "Revoke this token, because it was sent unencrypted"), status: 403)
+        }
+        let words = field.split(separator: " ")
+        guard words.count == 2, words[0].lowercased() == "bearer",
+            words[1].utf8.count >= Self.tokenBytesMin,
+            let token = tokens.token(
+                withHash: SHA256.digest(Bytes(words[1].utf8)), at: server.wallClock)
+        else {
+            server.recordFailedLogin(of: "(API token)", from: request.peer, tool: Self.tool)
+            throw HTTPFailure(
+                DatabaseError(
+                    .unauthenticated,
+                    "the API token is invalid, expired or revoked; see: kvctl api-token list"))
+        }
+        return .token(token)
+    }
+
+    /// Returns the arguments. The dispatcher checks the role too, but only after a key would be reserved or replayed.
+    private func admit(
+        _ route: APIRoute, _ principal: Principal, from address: SocketAddress
+    ) throws(HTTPFailure) -> JSONValue {
+        if let refusal = server.refusal(of: route.call.endpoint, to: principal) {
+            server.log.notice(
+                "API request denied",
+                [LogField("address", address), LogField("reason", refusal.message)])
+            throw HTTPFailure(refusal, status: 403)
+        }
+        do { return try route.call.arguments(in: route.body) } catch { throw HTTPFailure(error) }
+    }
+
+    // MARK: Idempotency
+
+    private func replay(
+        _ record: IdempotencyRecord, _ fingerprint: Bytes
+    ) throws(HTTPFailure) -> Bytes {
+        let subject = "idempotency key \(record.key)"
+        guard record.fingerprint == fingerprint else {
+            throw HTTPFailure(
+                DatabaseError(
+                    .invalidRequest, "\(subject) was used for a different request; use a new key"),
+                status: 422)
+        }
+        guard !runningKeys.contains(record.key) else {
+            throw HTTPFailure(
+                DatabaseError(.unavailable, "the request with \(subject) is in progress; retry"))
+        }
+        guard record.response.isEmpty else { return record.response }
+        throw HTTPFailure(
+            DatabaseError(
+                .unknownOutcome,
+                "the request with \(subject) may have taken effect, but its response was not stored; "
+                    + "check ops.list and audit before you retry with a new key"), status: 409)
+    }
+
+    /// Stores the key, runs the request, stores its response, and responds, each after the previous step.
+    private func runOnce(
+        _ key: String, _ fingerprint: Bytes, _ run: @escaping (@escaping (Bytes) -> Void) -> Void,
+        respond: @escaping (Bytes) -> Void
+    ) {
+        runningKeys.insert(key)
+        let finish = { [self] (json: Bytes) in
+            runningKeys.remove(key)
+            respond(json)
+        }
+        store(.reserveKey(key, fingerprint: fingerprint)) { [self] error in
+            if let error { return finish(AdminJSON.encode(AdminFailure(error))) }
+            run { [self] json in
+                later { [self] in
+                    guard let change = Self.conclusion(of: key, json) else { return finish(json) }
+                    // The response is correct even if it cannot be stored.
+                    store(change) { _ in finish(json) }
+                }
+            }
+        }
+    }
+
+    /// Nil leaves the key reserved without a response.
+    static func conclusion(of key: String, _ json: Bytes) -> APIChange? {
+        switch APIRoute.errorCode(in: json) {
+        case .unknownOutcome: nil
+        case .notLeader, .unavailable, .overloaded, .deadlineExceeded: .releaseKey(key)
+        default: .completeKey(key, response: json)
+        }
+    }
+
+    private func store(_ change: APIChange, completion: @escaping (DatabaseError?) -> Void) {
+        guard server.isActing else { return completion(server.notActing) }
+        let id = server.requesters.add(.callback { [self] error in later { completion(error) } })
+        server.step(.operationRequest(id, .api(change)))
+    }
+
+    /// Leaves the current handler or core step first, since that may still freeze the metadata or resign.
+    private func later(_ body: @escaping () -> Void) {
+        server.loop.schedule(after: .zero) { body() }
+    }
+}

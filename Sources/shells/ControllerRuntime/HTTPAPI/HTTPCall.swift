@@ -1,0 +1,56 @@
+// The path from HTTP to the admin handlers, shared by the console and /api/v1.
+
+import AdminHTTP
+import ControllerCore
+import EventLoop
+import KVBase
+
+/// One HTTP request, until it has a response.
+final class HTTPCall: AdminCaller {
+    let id: ConnectionID
+    let principal: Principal
+    let name: String
+    let address: SocketAddress
+    let askedAt: Instant
+    var requestsWaiting = 0
+    private var respond: ((Bytes) -> Void)?
+
+    init(
+        _ id: ConnectionID, _ principal: Principal, tool: String, _ request: AdminHTTP.AdminRequest,
+        now: Instant, respond: @escaping (Bytes) -> Void
+    ) {
+        self.id = id
+        self.principal = principal
+        name = tool
+        address = request.peer
+        askedAt = now
+        self.respond = respond
+    }
+
+    /// Only the first response counts: a handler may finish after the call has timed out.
+    func answer(_ token: UInt32, _ json: Bytes) {
+        guard let respond else { return }
+        self.respond = nil
+        respond(json)
+    }
+}
+
+extension ControllerServer {
+    /// `message` and the response are those of the admin protocol.
+    func dispatch(
+        _ message: Bytes, from principal: Principal, tool: String,
+        _ request: AdminHTTP.AdminRequest, respond: @escaping (Bytes) -> Void
+    ) {
+        let id = issueConnection()
+        let call = HTTPCall(id, principal, tool: tool, request, now: loop.now) { [weak desk] json in
+            desk?.calls[id] = nil
+            respond(json)
+        }
+        desk.calls[id] = call
+        adminRequest(message, 0, of: call)
+    }
+}
+
+extension AdminHTTP.AdminRequest {
+    var peer: SocketAddress { client ?? SocketAddress(host: "unknown", port: 0) }
+}

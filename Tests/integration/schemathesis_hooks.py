@@ -1,0 +1,24 @@
+"""Loaded by schemathesis: keeps generated requests from making the controller connect to anything but the test's own port."""
+
+import os
+import re
+
+import schemathesis
+
+ADDRESS = os.environ["RANGEKEEPER_OWN_ADDRESS"]
+
+
+def confined(value, address):
+    """Keeps the type, so that a valid request stays valid, and an invalid one invalid."""
+    if isinstance(value, list):
+        return [confined(element, address) for element in value]
+    return address if isinstance(value, str) else value
+
+
+@schemathesis.hook
+def before_call(context, case, kwargs):
+    for name, value in case.body.items() if isinstance(case.body, dict) else ():
+        if re.search("endpoint|url", name, re.IGNORECASE):
+            case.body[name] = confined(value, f"http://{ADDRESS}")
+        elif re.search("address|host", name, re.IGNORECASE):
+            case.body[name] = confined(value, ADDRESS)
