@@ -85,7 +85,8 @@ public protocol StorageEngine: EngineReader {
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError)
 
     /// As much of that as takes no room, at once, of keys that are deleted and never written or read again. On the
-    /// thread of `reclaim`.
+    /// thread of `reclaim`. An open view either keeps the range, or its reads there throw a transient error; what such
+    /// a read has passed to its closure is then invalid.
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError)
 
     /// Reads what is on disk and checks it against its checksums, as far as the engine has any. False

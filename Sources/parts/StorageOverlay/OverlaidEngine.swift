@@ -44,6 +44,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     }
 
     private let base: any BaseStore
+    private let views = OpenViews()
     private let bounds: OverlayBounds
     private let layers = Mutex(Layers())
     /// Held for a whole checkpoint or ingestion: there is one at a time.
@@ -323,7 +324,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
 
     public final func snapshot() throws(DatabaseError) -> any EngineSnapshot {
         let writes = layers.withLock { $0.recent.freeze() }
-        return OverlaidSnapshot(writes, try base.state())
+        return OverlaidSnapshot(writes, try base.state(), among: views)
     }
 
     // MARK: Space and sizes
@@ -339,6 +340,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
     public final func discard(
         from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
+        views.willDiscard(KeyRange(start: Bytes(from), end: Bytes(to)))
         try base.discard(from: from, to: to)
     }
 

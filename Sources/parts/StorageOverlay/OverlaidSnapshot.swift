@@ -8,11 +8,15 @@ import Synchronization
 final class OverlaidSnapshot: EngineSnapshot {
     private let writes: [FrozenWrites]
     private let base: any BaseState
+    private let views: OpenViews
+    private let id: UInt64
     private let isReleased = Atomic<Bool>(false)
 
-    init(_ writes: [FrozenWrites], _ base: any BaseState) {
+    init(_ writes: [FrozenWrites], _ base: any BaseState, among views: OpenViews = OpenViews()) {
         self.writes = writes
         self.base = base
+        self.views = views
+        id = views.open()
     }
 
     deinit { release() }
@@ -20,6 +24,13 @@ final class OverlaidSnapshot: EngineSnapshot {
     func release() {
         guard !isReleased.exchange(true, ordering: .acquiringAndReleasing) else { return }
         base.release()
+        views.close(id)
+    }
+
+    private func checkScan(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?)
+        throws(DatabaseError)
+    {
+        try views.check(id) { $0.overlaps(KeyRange(start: Bytes(from), end: to.map { Bytes($0) })) }
     }
 
     func get<R>(
@@ -29,7 +40,9 @@ final class OverlaidSnapshot: EngineSnapshot {
         defer { withExtendedLifetime(recent) {} }
         if recent.isValid, compareBytes(recent.key, key) == 0 { return body(recent.value) }
         guard recent.deletedRange(around: key) == nil else { return body(nil) }
-        return try base.get(key, body)
+        let result = try base.get(key, body)
+        try views.check(id) { $0.contains(key) }
+        return result
     }
 
     func scan(
@@ -38,6 +51,7 @@ final class OverlaidSnapshot: EngineSnapshot {
     ) throws(DatabaseError) {
         var scan = LayeredScan(writes)
         try scan.run(base, from: from, to: to, body)
+        try checkScan(from: from, to: to)
     }
 
     func scan(
@@ -54,6 +68,7 @@ final class OverlaidSnapshot: EngineSnapshot {
             }
             return body(key, value)
         }
+        try checkScan(from: from, to: to)
         guard let stop = scan.stop, stop != given else { return scan.stop }
         // RocksDB also passes over what was written since, and may give up between that and the record as it was.
         let goesOn = try stop.withRawBytes { (key) throws(DatabaseError) in

@@ -267,7 +267,7 @@ final class ChangeKeeper: Sendable {
 
     private let holdsViews = Atomic(false)
 
-    /// `recover` still reads its views. It would back up the records of a dropped file as deleted.
+    /// `recover` still reads its views. A discard would make them fail, and leave a gap in the backup.
     var isRecovering: Bool { holdsViews.load(ordering: .acquiring) }
 
     /// Takes over what the last process left on disk and in the logs, before anything new is applied.

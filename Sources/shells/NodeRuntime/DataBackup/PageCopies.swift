@@ -109,7 +109,7 @@ final class PageCopies {
             // Only a slice that was read brings this about, and none is read beside it.
             guard let (reading, replica) = current else { return }
             replica.disk.scheduler.charge(.backup, bytes: reading.lastSliceBytes)
-            // The files of a removed replica are dropped even under open views, so records may be missing.
+            // Views of a removed replica fail, which is not a failure of the backup.
             guard !replica.isFailed else {
                 current = nil
                 return rest(.seconds(1))
