@@ -13,8 +13,7 @@ final class FillLeader {
         var lease = FillLease()
         var heard: Instant
         var sizeDue = Instant.origin
-        /// Nil until the target has answered.
-        var bytes: UInt64?
+        var bytes = CopiedBytes.ofSnapshot
     }
 
     private unowned let replica: GroupReplica
@@ -26,7 +25,7 @@ final class FillLeader {
 
     var count: Int { orders.count }
 
-    func progressBytes(of target: ReplicaID) -> UInt64? { orders[target]?.bytes }
+    func progressBytes(of target: ReplicaID) -> UInt64? { orders[target]?.bytes.total }
 
     func hold(_ target: ReplicaID) {
         let now = replica.node.now
@@ -64,9 +63,8 @@ final class FillLeader {
 
     func didProgress(_ target: ReplicaID, lease: UInt64, view: LogIndex, bytes: UInt64) {
         guard var order = orders[target], order.lease.id == lease else { return }
-        // The controller times the copy by when its progress arrives.
-        if bytes > order.bytes ?? 0 { replica.node.controllers.reportSoon() }
-        (order.heard, order.bytes) = (replica.node.now, bytes)
+        if order.bytes.update(to: bytes) { replica.node.controllers.reportSoon() }
+        order.heard = replica.node.now
         orders[target] = order
         let index = min(max(view, order.lease.floor), replica.core.commit)
         replica.step(.snapshotAdvanced(to: target, index: index))
@@ -106,7 +104,8 @@ final class FillLeader {
     private func end(_ target: ReplicaID, at position: LogPosition = .init(), failure: String?) {
         guard let order = orders.removeValue(forKey: target) else { return }
         if failure == nil { replica.fills.tellMembers(.releaseJournal, about: target) }
-        replica.snapshotEnded(to: target, at: position, bytes: order.bytes ?? 0, failure: failure)
+        replica.snapshotEnded(
+            to: target, at: position, bytes: order.bytes.total ?? 0, failure: failure)
     }
 
     private func renew(_ target: ReplicaID) {

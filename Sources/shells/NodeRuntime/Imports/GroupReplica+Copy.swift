@@ -33,10 +33,8 @@ extension GroupReplica {
     func countCopied(bytes: UInt64, records: UInt64, of owned: OwnedShard) {
         guard isLeader else { return }
         var account = account(of: owned)
-        account.bytes += bytes
         account.records += records
-        // The controller times the copy by when its progress arrives. Small steps are too frequent for that.
-        if bytes >= 2 << 20 { node.controllers.reportSoon() }
+        if account.bytes.add(bytes) { node.controllers.reportSoon() }
         copies.accounts.set(account, for: owned.shard.id)
     }
 
@@ -70,7 +68,7 @@ extension GroupReplica {
             // A verification must follow the `resync` that a suspect leader is about to log.
             var report = CopyReport(
                 shard: id, epoch: owned.shard.epoch, isWhole: cursor == nil && !store.isSuspect,
-                bytes: account.bytes, records: account.records,
+                bytes: account.bytes.total ?? 0, records: account.records,
                 isThrottled: disk.scheduler.isThrottled(.move)
             )
             if cursor != nil, case .archive = source {

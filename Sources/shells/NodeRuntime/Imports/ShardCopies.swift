@@ -30,7 +30,7 @@ struct ShardCopies {
     /// What was copied under this leadership, and whether the controller wants the copy to rest.
     struct Account {
         var epoch: Epoch
-        var bytes: UInt64 = 0
+        var bytes = CopiedBytes.ofShard
         var records: UInt64 = 0
         var heldUntil = Instant.origin
     }
