@@ -175,6 +175,7 @@ extension ClusterSimulation {
             return apply(.dropShard(shard), in: shard.group)
         case .holdCopy(let group, let shard):
             holdCount += 1
+            nodes[index].digestsAsked[shard] = nil
             states[group]?.heldUntil[shard] = now + .seconds(3)
             return nil
         case .holdFill:

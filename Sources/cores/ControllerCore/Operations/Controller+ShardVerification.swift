@@ -11,6 +11,7 @@ extension Controller {
     ) {
         let record = status.record
         guard !operations.isHeldBack(record) else {
+            cancelDigests(of: status, shard, in: work.target, now: now)
             operations.update(record.id) { $0.progress.wasPaused = true }
             return addLateDigests(to: record, shard, in: work.target, now: now, into: &effects)
         }
@@ -62,6 +63,27 @@ extension Controller {
                 }
                 pump(record.id, now: now, into: &effects)
             }
+        }
+    }
+
+    /// A paused verification restarts on resume: to continue, it would have to hold engine views throughout the pause.
+    private mutating func cancelDigests(
+        of status: OperationStatus, _ shard: Shard, in group: GroupID, now: Instant
+    ) {
+        // After a mismatch, the remaining digests show which replica is wrong.
+        guard level >= .sixth, now >= status.progress.holdAgainAt,
+            let above = status.progress.verifiedAbove,
+            case .waits = compare(shard, in: group, above: above)
+        else { return }
+        for place in groups[group]?.record.placements ?? [] where nodes[place.node]?.isLive == true
+        {
+            _ = outbox.command(place.node, .holdCopy(group, shard.id), .hold)
+        }
+        enter(.first, of: status.record.id)
+        let again = now + settings.commandTimeout
+        operations.update(status.record.id) { status in
+            status.progress.holdAgainAt = again
+            status.progress.verifications = 0
         }
     }
 

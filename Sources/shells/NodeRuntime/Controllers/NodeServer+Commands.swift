@@ -143,6 +143,8 @@ extension NodeServer {
     }
 
     private func holdCopy(of shard: ShardID, in group: GroupID, _ waiter: Waiter) {
+        // Followers verify too.
+        digests.cancel(shard, of: group)
         guard let replica = replicas[group], !replica.isFailed, replica.isLeader else {
             finishCommand(waiter, error: DatabaseError(.notLeader, "not the leader"))
             return

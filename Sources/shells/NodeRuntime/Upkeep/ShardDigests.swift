@@ -114,8 +114,13 @@ struct ShardDigests {
     /// One of the same shard that is not reported yet is given up. False when too many are under way.
     mutating func makeRoom(for shard: ShardID, of group: GroupID) -> Bool {
         made.removeAll { $0.group == group && $0.shard == shard }
-        digestions.removeAll { $0.group == group && $0.owned.shard.id == shard }
+        cancel(shard, of: group)
         return digestions.count < Self.digestionsMax
+    }
+
+    /// Stops reading the shard. A finished digest stays.
+    mutating func cancel(_ shard: ShardID, of group: GroupID) {
+        digestions.removeAll { $0.group == group && $0.owned.shard.id == shard }
     }
 
     mutating func add(_ digestion: ShardDigestion) { digestions.append(digestion) }
