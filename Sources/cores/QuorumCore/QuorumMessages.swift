@@ -68,6 +68,9 @@ public struct QuorumRequest: Hashable, Sendable {
         case page(PageRequest)
         /// To a new owner: many copies, each to be stored as by `KeyRequest.store`.
         case copies([RecordPage.Entry])
+        /// From level 6: `copies` that cover the keys from `from` up to `to` (nil: the end of the shard), and advance
+        /// the new owner's cursor. An empty span only reads the cursor.
+        case fill([RecordPage.Entry], from: Bytes, to: Bytes?)
     }
 
     /// Names the answer. The sender's own: it never comes twice on a connection.
@@ -98,6 +101,8 @@ public struct QuorumAnswer: Hashable, Sendable {
         /// In order of their keys, at most `keptMax`. `end`: as that of a page.
         case kept([KeptKey], end: Bytes?)
         case page(RecordPage)
+        /// The key at which the copy to a new owner continues; nil: it has all pages.
+        case cursor(Bytes?)
     }
 
     public static let keptMax = 1_024
@@ -191,6 +196,11 @@ extension QuorumRequest.Content {
         case .copies(let entries):
             writer.write(UInt8(14))
             writer.write(entries)
+        case .fill(let entries, let start, let end):
+            writer.write(UInt8(15))
+            writer.write(entries)
+            writer.write(start)
+            writer.write(end)
         }
     }
 
@@ -223,6 +233,10 @@ extension QuorumRequest.Content {
                     range: try reader.readKeyRange(), count: Int(try reader.readUInt32()),
                     bytes: Int(try reader.readUInt32()), withValues: try reader.readBool()))
         case 14: self = .copies(try reader.readEntries())
+        case 15:
+            self = .fill(
+                try reader.readEntries(), from: try reader.readBytes(),
+                to: try reader.readOptionalBytes())
         default: throw DatabaseError(.malformed, "quorum request of kind \(code)")
         }
     }
@@ -270,6 +284,9 @@ extension QuorumAnswer {
             writer.write(page.entries)
             writer.write(page.end)
             writer.write(page.floor)
+        case .cursor(let key):
+            writer.write(UInt8(10))
+            writer.write(key)
         case .key(.refused(let error)):
             writer.write(UInt8(8))
             writer.write(error)
@@ -317,6 +334,7 @@ extension QuorumAnswer {
                     entries: try reader.readEntries(),
                     end: try reader.readOptionalBytes(),
                     floor: try reader.readSequencer()))
+        case 10: content = .cursor(try reader.readOptionalBytes())
         case let code: throw DatabaseError(.malformed, "quorum answer of kind \(code)")
         }
     }

@@ -43,6 +43,8 @@ public struct QuorumReplica: Hashable, Sendable {
     public private(set) var sealed: Sequencer?
     /// Every write up to here that some owner holds is here, or was replaced here.
     public private(set) var agreed: Sequencer = .zero
+    /// As a new owner it has stored all pages below this key in this epoch; nil: all pages.
+    private var copyCursor: Bytes? = []
 
     /// `isFirst`: made with the table, so that there is nothing yet that it might lack.
     public init(id: ReplicaID, epoch: Epoch, isFirst: Bool) {
@@ -53,7 +55,23 @@ public struct QuorumReplica: Hashable, Sendable {
 
     // MARK: The range
 
-    public mutating func adopt(_ epoch: Epoch) { self.epoch = max(self.epoch, epoch) }
+    public mutating func adopt(_ epoch: Epoch) {
+        guard epoch > self.epoch else { return }
+        self.epoch = epoch
+        copyCursor = []
+    }
+
+    /// Responds to a `fill` of the shard `range` whose records are stored. The cursor never passes a gap.
+    public mutating func didCopy(
+        from start: Bytes, to end: Bytes?, of range: KeyRange, epoch: Epoch
+    ) -> QuorumAnswer.Content {
+        guard epoch == self.epoch else { return .key(.notTaken) }
+        guard let stored = copyCursor else { return .cursor(nil) }
+        let cursor = stored.isEmpty ? range.start : stored
+        guard KeyRange(start: start, end: end).contains(cursor) else { return .cursor(cursor) }
+        copyCursor = end
+        return .cursor(end)
+    }
 
     /// A step of a `RangeRound`. Nil: not taken, now. `isEmpty`: it has no records.
     public mutating func take(
@@ -131,21 +149,31 @@ public struct QuorumReplica: Hashable, Sendable {
 }
 
 extension QuorumReplica {
+    private static let openFlag: UInt8 = 1
+    /// The cursor follows. Only `fill` moves it, so the flag is never set below level 6.
+    private static let cursorFlag: UInt8 = 2
+
     public func encode(into writer: inout ByteWriter) {
         writer.write(id)
         writer.write(epoch)
-        writer.write(sealed != nil)
+        let hasCursor = copyCursor != []
+        writer.write((sealed != nil ? Self.openFlag : 0) | (hasCursor ? Self.cursorFlag : 0))
         writer.write(sealed ?? .zero)
         writer.write(agreed)
+        if hasCursor { writer.write(copyCursor) }
     }
 
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         id = try reader.read()
         epoch = try reader.read()
-        let isOpen = try reader.readBool()
+        let flags = try reader.readUInt8()
+        guard flags <= Self.openFlag | Self.cursorFlag else {
+            throw DatabaseError(.malformed, "unknown flags \(flags) in the state of a replica")
+        }
         let floor = try reader.readSequencer()
-        sealed = isOpen ? floor : nil
+        sealed = flags & Self.openFlag != 0 ? floor : nil
         agreed = try reader.readSequencer()
+        if flags & Self.cursorFlag != 0 { copyCursor = try reader.readOptionalBytes() }
         guard agreed <= floor else {
             throw DatabaseError(.malformed, "a replica agreed to more than it sealed")
         }

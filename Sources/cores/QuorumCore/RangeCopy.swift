@@ -10,12 +10,21 @@ struct RangeCopy {
     private(set) var rest: KeyRange?
     private var asked: PageRequest?
     private var pages: [(replica: ReplicaID, page: RecordPage)] = []
-    /// To be stored, up to the key behind which it goes on; nil: nothing is behind it.
-    private var batch: (entries: [RecordPage.Entry], end: Bytes?)?
+    /// To be stored, with the key at which the next page starts; nil: it is the last.
+    private var batch: (entries: [RecordPage.Entry], next: Bytes?)?
+    /// The newcomer stores the progress, and each of its responses says where to continue.
+    private var usesCursor = false
 
     init(of rest: KeyRange?, from sources: [ReplicaID]) {
         self.sources = sources
         self.rest = rest
+    }
+
+    /// Starts with an empty batch, to read the newcomer's cursor.
+    init(resuming range: KeyRange, from sources: [ReplicaID]) {
+        self.init(of: range, from: sources)
+        usesCursor = true
+        batch = ([], range.start)
     }
 
     /// What is to be answered next, and by whom; nil: over.
@@ -23,7 +32,10 @@ struct RangeCopy {
         to newcomer: ReplicaID, bytesMax: Int
     ) -> (content: QuorumRequest.Content, replicas: [ReplicaID])? {
         guard let rest else { return nil }
-        if let batch { return (.copies(batch.entries), [newcomer]) }
+        if let batch {
+            guard usesCursor else { return (.copies(batch.entries), [newcomer]) }
+            return (.fill(batch.entries, from: rest.start, to: batch.next), [newcomer])
+        }
         let page =
             asked
             ?? PageRequest(
@@ -36,16 +48,21 @@ struct RangeCopy {
         guard request == asked, !pages.contains(where: { $0.replica == source }) else { return }
         pages.append((source, page))
         guard pages.count == sources.count else { return }
-        batch = RecordPage.merge(pages.map(\.page))
+        let (entries, last) = RecordPage.merge(pages.map(\.page))
+        batch = (entries, last.map { $0 + [0] })
         asked = nil
         pages = []
-        if batch?.entries.isEmpty == true { stored() }
+        // The cursor could not pass an empty page that was left out.
+        if entries.isEmpty, !usesCursor || last == nil { stored() }
     }
 
     /// The newcomer has the batch.
     mutating func stored() {
-        guard let done = batch else { return }
-        rest = done.end.map { KeyRange(start: $0 + [0], end: rest?.end) }
+        if let batch { resume(at: batch.next) }
+    }
+
+    mutating func resume(at cursor: Bytes?) {
+        rest = cursor.map { KeyRange(start: $0, end: rest?.end) }
         batch = nil
     }
 }

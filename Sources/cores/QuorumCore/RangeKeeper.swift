@@ -4,7 +4,7 @@
 import KVBase
 
 /// One job after the other, each made of questions that are asked until they are answered. Any number of keepers may look
-/// after the same shard. What one of them was doing is lost with it, and done anew by the next.
+/// after the same shard. The next keeper restarts the job of a lost one, but resumes the copy to a new owner.
 public struct RangeKeeper: Sendable {
     public struct Tuning: Sendable {
         /// Between two questions to a replica that does not answer.
@@ -100,10 +100,12 @@ public struct RangeKeeper: Sendable {
     /// The newest delete as it was then, and as it was at least `deleteAge` earlier.
     private var sampled: (at: Instant, delete: Sequencer)
     private var oldDelete = Sequencer.zero
-    /// What the newcomer has yet to get before it is compared. Kept when a job is given up.
+    /// Without `resumesCopies`: what the newcomer has yet to get before it is compared. Kept when a job is given up.
     private var uncopied: KeyRange?
     /// The placement's newcomer holds what the others hold.
     public private(set) var isFilled = false
+    /// New owners store the progress of their copy. Requires level 6.
+    public var resumesCopies = false
 
     // The pace, which whoever runs it sets before each event.
     /// Until then nothing is copied, mended or compared.
@@ -201,6 +203,9 @@ public struct RangeKeeper: Sendable {
             forget(question, now: now)
             job?.copy?.stored()
             uncopied = job?.copy?.rest
+        case (.fill, .cursor(let cursor)):
+            forget(question, now: now)
+            job?.copy?.resume(at: cursor)
         // It is asked again after a while.
         case (_, .key): return
         case (.page(let request), .page(let page)):
@@ -249,7 +254,9 @@ public struct RangeKeeper: Sendable {
             let wanted = terms.among(readers.count).reads
             let sources = Array((reached.count < wanted ? turned : reached).prefix(wanted))
             begin(.fill, RangeRound(filling: newcomer, from: sources))
-            job?.copy = RangeCopy(of: uncopied, from: sources)
+            job?.copy =
+                resumesCopies
+                ? RangeCopy(resuming: range, from: sources) : RangeCopy(of: uncopied, from: sources)
             return
         }
         guard placement.isSettled else { return }

@@ -67,6 +67,12 @@ struct QuorumMember {
 
     mutating func adopt(_ epoch: Epoch) { state.core.adopt(epoch) }
 
+    mutating func didCopy(from start: Bytes, to end: Bytes?, epoch: Epoch)
+        -> QuorumCore.QuorumAnswer.Content
+    {
+        state.core.didCopy(from: start, to: end, of: .all, epoch: epoch)
+    }
+
     mutating func take(_ step: RangeRound.Step, epoch: Epoch) -> Floors? {
         state.core.take(step, epoch: epoch, isEmpty: state.records.isEmpty)
     }

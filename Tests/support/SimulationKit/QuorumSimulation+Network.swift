@@ -83,13 +83,16 @@ extension QuorumSimulation {
             return epoch == core.epoch ? .kept(members[place].kept) : nil
         case .page(let page):
             return epoch == core.epoch ? .page(members[place].page(page)) : nil
-        case .copies(let entries):
+        case .copies(let entries), .fill(let entries, _, _):
             for entry in entries {
                 let copy = KeyRequest.store(entry.record, isNew: false)
                 let reply = try members[place].answer(copy, entry.key, epoch: epoch, wallClock: 0)
                 guard reply == .stored else { return .key(reply) }
             }
-            return .key(.stored)
+            guard case .fill(_, let start, let end) = message.body else { return .key(.stored) }
+            let response = members[place].didCopy(from: start, to: end, epoch: epoch)
+            guard case .cursor(let key) = response else { return nil }
+            return .cursor(key)
         case .key(let key, let request):
             if case .store = request, placement.substitutes.contains(message.to),
                 random.chance(options.fullPercent, in: 100)

@@ -34,6 +34,8 @@ extension QuorumSimulation {
     func keep(_ place: Int) throws(Violation) {
         heap.push(.upkeep(place), at: now + (isLoaded ? 10 : 50) + random.below(20))
         var effects: [RangeKeeper.Effect] = []
+        // Nodes reach level 6 at different times.
+        keepers[place].core.resumesCopies = place == 0
         // To the others connections seem to stand.
         if place == 0 {
             let away = placement.members.filter { !members[self.place($0)].isUp }
@@ -70,6 +72,7 @@ extension QuorumSimulation {
         case .kept(let kept):
             content = .kept(kept.map { KeptKey(key: $0.0, marks: $0.1) }, end: nil)
         case .page(let page): content = .page(page)
+        case .cursor(let key): content = .cursor(key)
         case .adopted: return
         }
         if canary == .unprovenFloor, placement.isSettled, case .compare(let range) = message.body {
@@ -104,6 +107,7 @@ extension QuorumSimulation {
         case .kept: body = .kept
         case .page(let page): body = .page(page)
         case .copies(let entries): body = .copies(entries)
+        case .fill(let entries, let start, let end): body = .fill(entries, from: start, to: end)
         }
         let number = newNumber()
         keepers[place].asked[number] = request.number

@@ -12,6 +12,7 @@ struct QuorumMessage {
         case kept
         case page(PageRequest)
         case copies([RecordPage.Entry])
+        case fill([RecordPage.Entry], from: Bytes, to: Bytes?)
         /// From the controller.
         case adopt
     }
@@ -31,6 +32,7 @@ enum QuorumAnswer {
     case parts([KeyPart])
     case kept([(Bytes, [Sequencer])])
     case page(RecordPage)
+    case cursor(Bytes?)
     case adopted
 }
 

@@ -32,6 +32,8 @@ import Testing
             .step(.drain(Self.first)), .step(.agree(Self.first)),
             .compare(ComparedRange(range: KeyRange(start: [1], end: nil), bits: 65)),
             .kept(after: nil), .kept(after: [7]),
+            .fill([.init(key: [1], record: record)], from: [1], to: nil),
+            .fill([], from: [], to: []),
             .page(
                 PageRequest(
                     range: KeyRange(start: [1], end: [2]), count: 3, bytes: 4, withValues: true)),
@@ -63,7 +65,7 @@ import Testing
             .floors(Floors(sealed: Self.second, agreed: Self.first)),
             .parts([KeyPart(start: [1], sum: 2, count: 3)]),
             .kept([KeptKey(key: [1], marks: [Self.first, Self.second])], end: [2]),
-            .kept([], end: nil),
+            .kept([], end: nil), .cursor(nil), .cursor([]), .cursor([3]),
             .page(
                 RecordPage(
                     entries: [.init(key: [1], record: record)], end: [2], floor: Self.first)),

@@ -14,6 +14,9 @@ import Testing
         var isConnected = true
         var isFull = false
         var refusesToCompare = false
+        /// Records received in pages, and the count from which further pages are refused.
+        var copied = 0
+        var copiedMax = Int.max
 
         mutating func answer(_ request: QuorumRequest) -> QuorumAnswer.Content {
             guard request.epoch == core.epoch else { return .key(.notTaken) }
@@ -53,7 +56,9 @@ import Testing
                         },
                         end: keys.count > page.count ? keys[page.count - 1] : nil,
                         floor: core.agreed))
-            case .copies(let entries):
+            case .copies(let entries), .fill(let entries, _, _):
+                guard copied < copiedMax else { return .key(.notTaken) }
+                copied += entries.count
                 for entry in entries {
                     let copy = KeyRequest.store(entry.record, isNew: false)
                     records[entry.key] =
@@ -61,7 +66,10 @@ import Testing
                             copy, epoch: request.epoch, held: records[entry.key], wallClock: 1
                         ).record
                 }
-                return .key(.stored)
+                guard case .fill(_, let start, let end) = request.content else {
+                    return .key(.stored)
+                }
+                return core.didCopy(from: start, to: end, of: .all, epoch: request.epoch)
             }
         }
 
@@ -87,6 +95,13 @@ import Testing
             keeper = RangeKeeper(
                 of: .all, ShardID(1), terms: QuorumTerms(), placement: placement, now: now)
             for replica in placement.members { add(replica, isFirst: replica <= ReplicaID(3)) }
+        }
+
+        /// With a keeper of level 6.
+        func replaceKeeper() {
+            keeper = RangeKeeper(
+                of: .all, ShardID(1), terms: QuorumTerms(), placement: placement, now: now)
+            keeper.resumesCopies = true
         }
 
         func add(_ replica: ReplicaID, isFirst: Bool) {
@@ -223,6 +238,62 @@ import Testing
         world.run(seconds: 5)
         #expect(world.keeper.isFilled && world.hosts[new]?.core.sealed != nil)
         #expect(world.records(4).count == 600)
+    }
+
+    enum Interruption: CaseIterable { case keeperLost, recordLost, diskRolledBack, newPlacement }
+
+    @Test(arguments: Interruption.allCases)
+    func aCopyResumesAtTheNewOwnersCursor(after interruption: Interruption) {
+        let (world, new, page, total) = (World(), ReplicaID(4), QuorumAnswer.keptMax, 1_500)
+        for number in 0..<total { world.write(key(number), [1], at: 10, on: [1, 2, 3]) }
+        world.add(new, isFirst: false)
+        world.place(world.placement.filling(new, for: ReplicaID(3)))
+        world.replaceKeeper()
+        let empty = world.hosts[new]
+        world.hosts[new]?.copiedMax = page
+        world.run(seconds: 1)
+        #expect(world.records(4).count == page && !world.keeper.isFilled)
+
+        switch interruption {
+        case .keeperLost: world.replaceKeeper()
+        case .recordLost:
+            world.hosts[new]?.records[key(0)] = nil
+            world.replaceKeeper()
+        case .diskRolledBack:
+            world.set(4, away: true)
+            world.run(seconds: 1)
+            world.hosts[new] = empty
+        case .newPlacement: world.place(world.placement.withdrawn().filling(new, for: ReplicaID(2)))
+        }
+        world.hosts[new]?.copied = 0
+        world.hosts[new]?.copiedMax = .max
+        world.run(seconds: 5)
+        #expect(world.keeper.isFilled && world.records(4) == world.records(1))
+        let resumes = interruption == .keeperLost || interruption == .recordLost
+        #expect(world.hosts[new]?.copied == (resumes ? total - page : total))
+        #expect(world.mended == (interruption == .recordLost ? 1 : 0))
+    }
+
+    @Test func theCursorIsStoredAndPassesNoGap() throws {
+        var replica = QuorumReplica(id: ReplicaID(4), epoch: Epoch(2), isFirst: false)
+        func copy(_ start: Bytes, _ end: Bytes?, epoch: Epoch = Epoch(2)) throws
+            -> QuorumAnswer.Content
+        {
+            var writer = ByteWriter()
+            replica.encode(into: &writer)
+            replica = try ByteReader.decode(writer.bytes) { (reader) throws(DatabaseError) in
+                try QuorumReplica(from: &reader)
+            }
+            return replica.didCopy(
+                from: start, to: end, of: KeyRange(start: [1], end: [9]), epoch: epoch)
+        }
+        #expect(try copy([1], [1]) == .cursor([1]))
+        #expect(try copy([1], [4]) == .cursor([4]))
+        #expect(try copy([1], [2]) == .cursor([4]))
+        #expect(try copy([4], nil, epoch: Epoch(1)) == .key(.notTaken))
+        #expect(try copy([5], nil) == .cursor([4]))
+        #expect(try copy([3], nil) == .cursor(nil))
+        #expect(try copy([1], [1]) == .cursor(nil))
     }
 
     /// It may be the one that was away.

@@ -38,7 +38,7 @@ extension NodeServer {
                 return
             }
             metrics.rangeWrites.increment()
-            if case .copies = request.content { times.noteDisturbance(at: now) }
+            if request.content.carriesPage { times.noteDisturbance(at: now) }
             if let refusal = lackOfRoom(for: request, in: replica) {
                 return answer(asker, request.number, epoch, .key(refusal))
             }
@@ -287,7 +287,7 @@ extension QuorumRequest.Content {
     var mayChange: Bool {
         switch self {
         case .key(_, .ask), .step(.tell), .compare, .kept, .page: false
-        case .key, .step, .copies: true
+        case .key, .step, .copies, .fill: true
         }
     }
 
@@ -296,7 +296,13 @@ extension QuorumRequest.Content {
         switch self {
         case .key(_, .store(let record, _)): !record.values.isEmpty
         case .key(_, .put(let value, _)): value != nil
-        case .copies: true
+        default: carriesPage
+        }
+    }
+
+    fileprivate var carriesPage: Bool {
+        switch self {
+        case .copies(let entries), .fill(let entries, _, _): !entries.isEmpty
         default: false
         }
     }

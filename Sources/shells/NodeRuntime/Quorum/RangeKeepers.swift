@@ -167,6 +167,7 @@ final class RangeKeepers {
         }
         kept.update(shard) { one in
             one.keeper.place(held.placement)
+            one.keeper.resumesCopies = node.level >= .sixth
             one.isPaused = held.placement.newcomer.map(replica.fills.isHeld) ?? false
             one.keeper.miss(away, now: node.now)
             one.keeper.pageBytes = IOGrant(rate: one.scheduler.rate(of: .move)).chunkBytes
@@ -277,7 +278,8 @@ extension QuorumRequest.Content {
         case .key(_, .store(let record, _)):
             record.values.reduce(256) { $0 + $1.bytes.count }
         case .key: 256
-        case .copies(let entries):
+        case .fill(let entries, _, _) where entries.isEmpty: nil
+        case .copies(let entries), .fill(let entries, _, _):
             entries.reduce(0) { bytes, entry in
                 entry.record.values.reduce(bytes + entry.key.count + 64) { $0 + $1.bytes.count }
             }

@@ -89,13 +89,17 @@ extension ReplicaStore {
         switch content {
         case .key(let key, let request):
             return .key(try carryOut(request, of: key, held, step, ranges, sequencer))
-        case .copies(let entries):
+        case .copies(let entries), .fill(let entries, _, _):
             for entry in entries {
                 let copy = KeyRequest.store(entry.record, isNew: false)
                 let reply = try carryOut(copy, of: entry.key, held, step, ranges, sequencer)
                 guard reply == .stored else { return .key(reply) }
             }
-            return .key(.stored)
+            guard case .fill(_, let start, let end) = content else { return .key(.stored) }
+            let response = held.core.didCopy(
+                from: start, to: end, of: held.shard.range, epoch: step.epoch)
+            ranges.set(held)
+            return response
         case .step(let round):
             let isEmpty = ranges.recordCount(of: step.shard) == 0
             let before = held.core
@@ -214,7 +218,7 @@ extension ReplicaStore {
             return .kept(
                 page.entries.map { KeptKey(key: $0.key, marks: $0.record.marks) }, end: page.end)
         case .page(let page): return .page(try self.page(page, of: held))
-        case .copies: return .key(.notTaken)
+        case .copies, .fill: return .key(.notTaken)
         }
     }
 
