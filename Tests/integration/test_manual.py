@@ -196,6 +196,8 @@ def test_settings_exist(cluster):
              for flag in re.findall(r"^ +--([a-z-]+)", run(program, "--help").stdout, re.MULTILINE)}
     verbs = (REPOSITORY / "Sources/shells/ControllerRuntime/Verbs/AdminVerb.swift").read_text()
     known |= set(re.findall(r'AdminVerb\(\s*"([a-z.-]+)"', verbs))
+    known |= {alias for program in ("kvnode", "kvrouter", "kvcontrollerd")
+              for alias in re.findall(r"\[alias: (.*?)\]", run(program, "--help").stdout)}
     unknown = {f"{name(page)}: {setting}" for page in FOR_USERS
                for setting in re.findall(r"`([a-z]+(?:[.-][a-z]+)*\.[a-z-]+)(?: = [^`]*)?`", prose(page))
                if setting not in known and setting.replace(".", "-") not in flags and not FILES.match(setting)}

@@ -27,6 +27,8 @@ public struct Setting: Sendable {
     }
 
     public let name: String
+    /// A second name that every source accepts. Code, reports and metrics use `name` only.
+    public let alias: String?
     public let kind: Kind
     /// In the form a user would write; nil when the setting has no value unless given.
     public let defaultValue: String?
@@ -45,9 +47,10 @@ public struct Setting: Sendable {
     public init(
         _ name: String, _ kind: Kind, default defaultValue: String? = nil, required: Bool = false,
         secret isSecret: Bool = false, credential isCredential: Bool = false, reloads: Bool = false,
-        help: String
+        alias: String? = nil, help: String
     ) {
         self.name = name
+        self.alias = alias
         self.kind = kind
         self.defaultValue = defaultValue
         isRequired = required
@@ -58,22 +61,40 @@ public struct Setting: Sendable {
     }
 
     /// `listen.rpc` is `--listen-rpc`.
-    public var flag: String { "--" + name.replacing(".", with: "-") }
+    public var flag: String { Spelling(name: name).flag }
 
     /// `listen.rpc` of `kvnode` is `KVNODE_LISTEN_RPC`.
     public func variable(program: String) -> String {
-        "\(program)_\(name)".uppercased().replacing(".", with: "_").replacing("-", with: "_")
+        Spelling(name: name).variable(program: program)
     }
 
-    var section: String {
-        guard let dot = name.firstIndex(of: ".") else { return "" }
-        return String(name[..<dot])
+    /// One name of a setting, as each source writes it.
+    struct Spelling {
+        let name: String
+
+        var flag: String { "--" + name.replacing(".", with: "-") }
+
+        func variable(program: String) -> String {
+            "\(program)_\(name)".uppercased().replacing(".", with: "_").replacing("-", with: "_")
+        }
+
+        var section: String {
+            guard let dot = name.firstIndex(of: ".") else { return "" }
+            return String(name[..<dot])
+        }
+
+        var key: String {
+            guard let dot = name.firstIndex(of: ".") else { return name }
+            return String(name[name.index(after: dot)...])
+        }
     }
 
-    var key: String {
-        guard let dot = name.firstIndex(of: ".") else { return name }
-        return String(name[name.index(after: dot)...])
-    }
+    /// The name, then the alias if there is one.
+    var spellings: [Spelling] { [name, alias].compactMap { $0.map(Spelling.init) } }
+
+    func hasName(_ text: String) -> Bool { text == name || text == alias }
+
+    func hasFlag(_ text: String) -> Bool { spellings.contains { $0.flag == text } }
 
     var isList: Bool {
         switch kind {

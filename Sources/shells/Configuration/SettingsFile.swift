@@ -68,8 +68,8 @@ struct SettingsFile {
                 separator == nil
                 ? nil
                 // A key may have the name of its section in front.
-                : settings.first { $0.name == name }
-                    ?? settings.first { $0.name == key && key.contains(".") }
+                : settings.first { $0.hasName(name) }
+                    ?? settings.first { $0.hasName(key) && key.contains(".") }
             if let list, isBelowList,
                 isItem || setting == nil && Self.isElement(text, separator, below: list)
             {

@@ -21,6 +21,8 @@ public struct SettingsLoader: Sendable {
     public let summary: String
     public let settings: [Setting]
 
+    private var spellings: [Setting.Spelling] { settings.flatMap(\.spellings) }
+
     public init(program: String, version: String, summary: String, settings: [Setting]) {
         self.program = program
         self.version = version
@@ -65,13 +67,17 @@ public struct SettingsLoader: Sendable {
             try applyCredentials(directory, &entries, &problems)
         }
         for index in entries.indices {
-            let variable = entries[index].setting.variable(program: program)
-            if let text = environment[variable] {
+            let setting = entries[index].setting
+            let variables = setting.spellings.map { $0.variable(program: program) }
+                .filter { environment[$0] != nil }
+            if let variable = onlySource(variables, of: setting, &problems),
+                let text = environment[variable]
+            {
                 apply(text, .environment(variable: variable), &entries[index], &problems)
             }
         }
-        for (index, text) in flags.values {
-            apply(text, .flag(entries[index].setting.flag), &entries[index], &problems)
+        for (index, flag, text) in flags.values {
+            apply(text, .flag(flag), &entries[index], &problems)
         }
         // One with a mistake is there, and told of already.
         for entry in entries
@@ -124,7 +130,7 @@ public struct SettingsLoader: Sendable {
             guard let index = settings.firstIndex(where: { $0.name == name }) else {
                 let hint =
                     section(of: item.key)
-                    ?? Suggestion.phrase(for: name, among: settings.map(\.name))
+                    ?? Suggestion.phrase(for: name, among: spellings.map(\.name))
                 problems.append("\(origin): unknown setting \"\(name)\"\(hint)")
                 continue
             }
@@ -153,7 +159,8 @@ public struct SettingsLoader: Sendable {
             }
             let isFirst = seen.insert(index).inserted
             guard isFirst || setting.isList else {
-                problems.append("\(origin): \(name) is given twice; a value takes one line")
+                let alias = setting.alias.map { " (alias \($0))" } ?? ""
+                problems.append("\(origin): \(name)\(alias) is given twice; a value takes one line")
                 continue
             }
             let before = isFirst ? nil : entries[index].value
@@ -172,13 +179,13 @@ public struct SettingsLoader: Sendable {
 
     /// A hint for a key that stands in a wrong section, or is one; nil when it is known nowhere.
     private func section(of key: String) -> String? {
-        if settings.contains(where: { $0.name == key }) {
+        if spellings.contains(where: { $0.name == key }) {
             return "; \"\(key)\" belongs above the first [section]"
         }
-        if settings.contains(where: { $0.section == key }) {
+        if spellings.contains(where: { $0.section == key }) {
             return "; a section is written [\(key)]"
         }
-        let homes = settings.filter { $0.key == key }.map { "[\($0.section)]" }
+        let homes = spellings.filter { $0.key == key }.map { "[\($0.section)]" }
         return homes.isEmpty
             ? nil : "; \"\(key)\" belongs under \(homes.joined(separator: " or "))"
     }
@@ -188,8 +195,10 @@ public struct SettingsLoader: Sendable {
         _ directory: String, _ entries: inout [Settings.Entry], _ problems: inout [String]
     ) throws(ConfigurationError) {
         for index in entries.indices where entries[index].setting.isCredential {
-            let path = "\(directory)/\(entries[index].setting.name)"
-            guard access(path, F_OK) == 0 else { continue }
+            let setting = entries[index].setting
+            let paths = setting.spellings.map { "\(directory)/\($0.name)" }
+                .filter { (path: String) in access(path, F_OK) == 0 }
+            guard let path = onlySource(paths, of: setting, &problems) else { continue }
             guard !entries[index].setting.isPath else {
                 apply(path, .credential(path: path), &entries[index], &problems)
                 continue
@@ -208,6 +217,18 @@ public struct SettingsLoader: Sendable {
             apply(text, .credential(path: path), &entries[index], &problems)
             entries[index].remember(former: former)
         }
+    }
+
+    /// The variable or credential that sets `setting`. These have no order in which one could override
+    /// another, so one for each of its names is an error.
+    private func onlySource(_ sources: [String], of setting: Setting, _ problems: inout [String])
+        -> String?
+    {
+        if sources.count > 1 {
+            problems.append(
+                "\(sources.joined(separator: " and ")) both set \(setting.name); remove one")
+        }
+        return sources.first
     }
 
     private func apply(
@@ -232,8 +253,8 @@ public struct SettingsLoader: Sendable {
         var wantsHelp = false
         var wantsVersion = false
         var wantsCheck = false
-        /// Index of the setting and its text, in the order given.
-        var values: [(Int, String)] = []
+        /// In the order given; `index` is that of the setting.
+        var values: [(index: Int, flag: String, text: String)] = []
     }
 
     private func parseFlags(_ arguments: [String]) throws(ConfigurationError) -> Flags {
@@ -263,7 +284,7 @@ public struct SettingsLoader: Sendable {
                 }
                 flags.config = path
             default:
-                if let index = settings.firstIndex(where: { $0.flag == name }) {
+                if let index = settings.firstIndex(where: { $0.hasFlag(name) }) {
                     // A switch needs none, and takes what the help shows.
                     let takesNext =
                         !settings[index].isBoolean || ["true", "false"].contains(rest.first)
@@ -271,16 +292,16 @@ public struct SettingsLoader: Sendable {
                     guard let text = value ?? (settings[index].isBoolean ? "true" : nil) else {
                         throw usage("\(name) needs a value")
                     }
-                    flags.values.append((index, text))
+                    flags.values.append((index, name, text))
                 } else if value == nil, name.hasPrefix("--no-"),
                     let index = settings.firstIndex(where: {
-                        $0.isBoolean && $0.flag == "--" + name.dropFirst(5)
+                        $0.isBoolean && $0.hasFlag("--" + name.dropFirst(5))
                     })
                 {
-                    flags.values.append((index, "false"))
+                    flags.values.append((index, "--" + name.dropFirst(5), "false"))
                 } else {
                     let known =
-                        settings.map(\.flag) + [
+                        spellings.map(\.flag) + [
                             "--config", "--check-config", "--help", "--version",
                         ]
                     throw usage("unknown flag \(name)\(Suggestion.phrase(for: name, among: known))")
@@ -311,7 +332,8 @@ public struct SettingsLoader: Sendable {
             line; the later ones override. For those marked [credential] the file section.key in the
             directory CREDENTIALS_DIRECTORY (systemd's LoadCredential=) comes after the INI file: its
             content, or its path for a PATH setting. SIGHUP reloads the settings: those
-            marked [reload] take effect, the others wait for the next start.
+            marked [reload] take effect, the others wait for the next start. An alias works
+            wherever the name does.
 
             Settings:
 
@@ -323,6 +345,7 @@ public struct SettingsLoader: Sendable {
             } else if setting.isRequired {
                 text += " [required]"
             }
+            if let alias = setting.alias { text += " [alias: \(alias)]" }
             if setting.isCredential { text += " [credential]" }
             if setting.reloads { text += " [reload]" }
             text += "\n"

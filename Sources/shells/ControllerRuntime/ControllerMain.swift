@@ -94,6 +94,7 @@ public enum ControllerMain {
             help: "How long a node is down before its replicas are replaced."),
         Setting(
             "ill.after", .duration(.seconds(1)...(.seconds(86_400))), default: "30s",
+            alias: "degraded.after",
             help: "How long a node or disk is degraded before its replicas are replaced."),
         Setting(
             "gray.detection", .choice(["off", "auto"]), default: "auto",

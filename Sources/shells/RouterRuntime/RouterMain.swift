@@ -35,7 +35,7 @@ public enum RouterMain {
             "controllers", .addressList, required: true, help: "Addresses of the controllers."),
         Setting(
             "request.deadline", .duration(.milliseconds(100)...(.seconds(600))), default: "5s",
-            reloads: true,
+            reloads: true, alias: "request.timeout",
             help: "Request timeout: how long a request is retried before its client gets an error."),
         Setting(
             "clients.max", .integer(1...1_000_000), default: "10000", reloads: true,

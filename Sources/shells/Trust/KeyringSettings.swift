@@ -76,7 +76,7 @@ public struct KeyringSettings: Sendable {
                 "security.key", .path, credential: true,
                 help: "PEM file with the key of security.certificate."),
             Setting(
-                "security.authorities", .path,
+                "security.authorities", .path, alias: "security.ca",
                 help:
                     "PEM file with the trusted CA certificates; it holds several during a CA rotation."
             ),
@@ -116,7 +116,7 @@ public struct KeyringSettings: Sendable {
                 "Authentication mode of a new cluster: open needs no authentication, require"
                 + " enforces it, with mTLS between daemons. Change it later with kvctl security."),
         Setting(
-            "security.seal", .path, credential: true,
+            "security.seal", .path, credential: true, alias: "security.root-secret",
             help:
                 "File with the CA root secret, the same on all controllers that bootstrap a"
                 + " cluster with authentication (openssl rand -hex 32). A single controller"
