@@ -40,6 +40,7 @@ extension Controller {
             decide(
                 "operation \(record.id) stops: \(text); go on with: kvctl ops resume \(record.id), "
                     + "go back with: kvctl ops cancel \(record.id)",
+                event: .plain(.operationPaused),
                 group: work.target, operation: record.id, shard: shard.id, now: now,
                 into: &effects)
             save(OperationChange(record: next), now: now, into: &effects)
