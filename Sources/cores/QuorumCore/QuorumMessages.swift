@@ -237,7 +237,7 @@ extension QuorumRequest.Content {
             self = .fill(
                 try reader.readEntries(), from: try reader.readBytes(),
                 to: try reader.readOptionalBytes())
-        default: throw DatabaseError(.malformed, "quorum request of kind \(code)")
+        default: throw DatabaseError(.malformed, "unknown quorum request type \(code)")
         }
     }
 }
@@ -325,7 +325,7 @@ extension QuorumAnswer {
                 }, end: try reader.readOptionalBytes())
         case 8:
             guard let error = try reader.readError() else {
-                throw DatabaseError(.malformed, "a refusal without an error")
+                throw DatabaseError(.malformed, "a quorum error response has no error code")
             }
             content = .key(.refused(error))
         case 9:
@@ -335,7 +335,7 @@ extension QuorumAnswer {
                     end: try reader.readOptionalBytes(),
                     floor: try reader.readSequencer()))
         case 10: content = .cursor(try reader.readOptionalBytes())
-        case let code: throw DatabaseError(.malformed, "quorum answer of kind \(code)")
+        case let code: throw DatabaseError(.malformed, "unknown quorum response type \(code)")
         }
     }
 }

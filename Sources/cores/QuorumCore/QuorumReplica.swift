@@ -125,7 +125,11 @@ public struct QuorumReplica: Hashable, Sendable {
         guard let sealed else { return (.notTaken, held) }
         // Far beyond any clock, and far enough from the end to count on.
         guard context.allSatisfy({ $0.time < 1 << 63 }) else {
-            return (.refused(DatabaseError(.invalidRequest, "no read gave this context")), held)
+            return (
+                .refused(
+                    DatabaseError(.invalidRequest, "invalid context: use one returned by KV.GET")),
+                held
+            )
         }
         var clock = SequencerClock(node: NodeID(id.rawValue))
         for mark in (held?.marks ?? []) + context + [sealed] { clock.observe(mark) }
@@ -140,8 +144,8 @@ public struct QuorumReplica: Hashable, Sendable {
                 .refused(
                     DatabaseError(
                         .tooLarge,
-                        "the key has \(record.values.count - 1) values that no put has replaced: read"
-                            + " them, and put with the context of that read")), held
+                        "the key has \(record.values.count - 1) conflicting values: read them,"
+                            + " then write with the context of that read")), held
             )
         }
         return (.put(record, sequencer), record)
@@ -175,7 +179,9 @@ extension QuorumReplica {
         agreed = try reader.readSequencer()
         if flags & Self.cursorFlag != 0 { copyCursor = try reader.readOptionalBytes() }
         guard agreed <= floor else {
-            throw DatabaseError(.malformed, "a replica agreed to more than it sealed")
+            throw DatabaseError(
+                .malformed,
+                "invalid replica state: its agreed watermark is ahead of its sealed watermark")
         }
     }
 }

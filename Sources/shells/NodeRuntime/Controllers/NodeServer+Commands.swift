@@ -17,7 +17,9 @@ extension NodeServer {
                     CommandOutcome(
                         id: command.id, controllerTerm: term,
                         error: DatabaseError(
-                            .fenced, "controller term \(controllers.term) was seen")))
+                            .fenced,
+                            "stale controller: this node has seen controller term \(controllers.term)"
+                        )))
             }
             return
         }
@@ -80,7 +82,7 @@ extension NodeServer {
             remove(group, replica, because: reason, waiter)
         case .reform(let group, let replica, let term, let voters):
             log.warning(
-                "a group is formed again without its majority",
+                "unsafe quorum recovery: re-forming a group without its majority",
                 [LogField("group", group), LogField("replicas", voters.count)])
             step(group, replica, .reform(voters.map { Member($0) }, term), waiter)
         case .setAside(let group, let replica, let reason):
@@ -111,7 +113,7 @@ extension NodeServer {
         case .nominate(let term) where !replica.isPlausible(term),
             .reform(_, let term) where !replica.isPlausible(term):
             finishCommand(
-                waiter, error: DatabaseError(.refused, "term \(term) is out of all proportion"))
+                waiter, error: DatabaseError(.refused, "term \(term) is implausibly high"))
             return
         default: break
         }
@@ -171,7 +173,8 @@ extension NodeServer {
             {
                 // One before it may be the same, sent again: then it is carried out, and was not refused.
                 throw replica.requests.hasCommands
-                    ? DatabaseError(.unavailable, "commands are under way; repeat") : objection
+                    ? DatabaseError(.unavailable, "other commands are in progress; try again")
+                    : objection
             }
             let bytes = try command.encoded(for: group, at: level)
             try bytes.withRawBytes { (bytes) throws(DatabaseError) in
@@ -188,7 +191,8 @@ extension NodeServer {
     private func createReplica(_ group: Group, _ id: ReplicaID, _ waiter: Waiter) {
         guard let placement = group.placements.first(where: { $0.replica == id }) else {
             finishCommand(
-                waiter, error: DatabaseError(.refused, "replica \(id) is not placed here"))
+                waiter, error: DatabaseError(.refused, "replica \(id) is not assigned to this node")
+            )
             return
         }
         // To log and engine a replica that follows no leader is a group of its own.
@@ -220,7 +224,8 @@ extension NodeServer {
             settings.dataDirectories.indices.contains(Int(placement.disk))
         else {
             finishCommand(
-                waiter, error: DatabaseError(.refused, "replica \(id) is not placed here"))
+                waiter, error: DatabaseError(.refused, "replica \(id) is not assigned to this node")
+            )
             return
         }
         guard let disk = disks.first(where: { $0.index == Int(placement.disk) }),

@@ -108,7 +108,7 @@ final class ChangeKeeper: Sendable {
         let bytes = applied.byteCount
         // The next ones do not join then, and their groups begin anew.
         guard deliveries.load(ordering: .relaxed) < deliveriesMax else {
-            return log.warning("changes are lost to the backup: the disk does not take them")
+            return log.warning("the backup will have a gap: cannot buffer changes on disk")
         }
         deliveries.add(bytes, ordering: .relaxed)
         edit { [self] state in
@@ -168,7 +168,8 @@ final class ChangeKeeper: Sendable {
             let problem = store(shipment)
             edit { [self] state in
                 if let problem, state.problem.isEmpty {
-                    log.warning("cannot store changes", [LogField("reason", problem)])
+                    log.warning(
+                        "cannot upload changes to the backup", [LogField("reason", problem)])
                 }
                 state.problem = problem ?? ""
                 state.tap.didSend(shipment, isStored: problem == nil, at: state.now)
@@ -224,7 +225,7 @@ final class ChangeKeeper: Sendable {
                 state.tap.didSpool(shipment, as: number, bytes: UInt64(bytes.count))
             } catch {
                 log.warning(
-                    "changes that wait for the backup cannot be put on disk",
+                    "cannot buffer backup changes on disk",
                     [LogField("reason", error.message)])
                 state.tap.couldNotSpool(at: state.now)
             }
@@ -240,7 +241,7 @@ final class ChangeKeeper: Sendable {
         } catch {
             // A full disk must get its log back. Should the process end now, the backup begins anew.
             log.warning(
-                "what the backup has cannot be noted", [LogField("reason", error.message)])
+                "cannot save the backup's progress", [LogField("reason", error.message)])
         }
         state.neededLog = state.tap.neededLog(at: state.now)
         for number in state.tap.takeNeedless() { spool.delete(number) }
@@ -299,7 +300,7 @@ final class ChangeKeeper: Sendable {
     private func recoverSpool(_ state: inout State) {
         func warn(_ error: DatabaseError) {
             log.warning(
-                "changes that waited for the backup cannot be read",
+                "cannot read buffered backup changes",
                 [LogField("reason", error.message)])
         }
         var found: [ChangeTap.SpooledObject] = []

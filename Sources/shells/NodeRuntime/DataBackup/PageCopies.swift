@@ -166,7 +166,7 @@ final class PageCopies {
     private func wait(for error: DatabaseError) {
         if failures == 0 {
             node.log.warning(
-                "pages for the backup have to wait", [LogField("reason", error.message)])
+                "the base backup is delayed", [LogField("reason", error.message)])
         }
         rest(min(Self.retryMin * (1 << UInt64(min(failures, 6))), Self.retryMax))
         failures += 1

@@ -88,9 +88,9 @@ final class FillLeader {
             }
             if follower.state != .snapshot {
                 let hasArrived = follower.match >= order.lease.floor
-                end(target, failure: hasArrived ? nil : "the follower needs none")
+                end(target, failure: hasArrived ? nil : "the follower no longer needs a snapshot")
             } else if now - order.heard > Self.silenceMax {
-                end(target, failure: "the follower does not answer")
+                end(target, failure: "the follower does not respond")
             } else if turns.revoke(
                 from: target, in: replica.core.membership, hasMajority: order.lease.hasMajority)
             {

@@ -17,7 +17,7 @@ extension ReplicaStore {
     ) throws(DatabaseError) {
         guard let ranges else {
             throw DatabaseError(
-                .malformed, "a request to owners in the log of a group with a leader")
+                .malformed, "a quorum table request is in the log of a leader-based group")
         }
         try ranges.beginChange()
         changes.stepSequencer = sequencer
@@ -113,7 +113,7 @@ extension ReplicaStore {
             }
             return floors.map { .floors($0) } ?? .key(.notTaken)
         case .compare, .kept, .page:
-            throw DatabaseError(.malformed, "a log holds a request that changes nothing")
+            throw DatabaseError(.malformed, "the log contains a read-only request")
         }
     }
 

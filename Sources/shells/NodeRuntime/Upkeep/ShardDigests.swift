@@ -142,7 +142,7 @@ extension NodeServer {
     func digest(_ owned: OwnedShard, of replica: GroupReplica) throws(DatabaseError) {
         guard digests.makeRoom(for: owned.shard.id, of: replica.group) else {
             log.warning(
-                "a shard is not digested: too many digests are under way",
+                "shard checksum skipped: too many are in progress",
                 [LogField("shard", owned.shard.id), LogField("group", replica.group)])
             return
         }
