@@ -66,13 +66,14 @@ struct Cluster {
 
     /// As `call`, for a request that starts an operation. The controller turns it down as unavailable,
     /// with nothing started, while a group changes its leader. Leader balancing does that at any time.
-    func callOutlastingElection(_ verb: String, _ arguments: JSONValue) throws(Failure) -> JSONValue
+    func callOutlastingElection<Request: APIRequest>(_ request: Request) throws(Failure)
+        -> APIReply<Request.Response>
     {
         // Seconds. Few, because the controller logs each refusal.
         var pauses = [0.3, 1.2][...]
         while true {
             do throws(ClientError) {
-                return try controllers.call(verb, arguments, deadline: deadline)
+                return try controllers.call(request, deadline: deadline)
             } catch {
                 guard error.kind == .answered(.unavailable), let pause = pauses.popFirst()
                 else { throw Failure(error) }
@@ -86,7 +87,7 @@ struct Cluster {
         let password = getenv("REDISCLI_AUTH").map { Bytes(String(cString: $0).utf8) }
         var addresses = knownRouters
         if addresses.isEmpty {
-            addresses = try call("status")["routers"].elements.compactMap { $0["resp"].string }
+            addresses = try call(API.Status()).routers.map(\.resp)
         }
         var last = ClientError(.unreachable, "the cluster has no router")
         for address in addresses {
@@ -102,10 +103,11 @@ struct Cluster {
     }
 
     /// Every daemon that an answer of `status` names, and where its admin server is.
-    static func daemons(in status: JSONValue) -> [(name: String, admin: String)] {
-        ["controllers", "routers", "nodes"].flatMap { status[$0].elements }.map {
-            ($0["name"].text, $0["admin"].text)
-        }
+    static func daemons(in status: StatusView) -> [(name: String, admin: String)] {
+        let controllers = status.controllers.map { ($0.name, $0.admin) }
+        let routers = status.routers.map { ($0.name, $0.admin) }
+        let nodes = status.nodes.map { ($0.name, $0.admin) }
+        return controllers + routers + nodes
     }
 
     /// A deadline for one request from now.

@@ -24,13 +24,13 @@ extension Command {
     private static func top(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let limit = try invocation.int("limit", in: 1...1_000) ?? 10
         let interval = try invocation.seconds("interval") ?? 1
-        let arguments: JSONValue = ["limit": .integer(Int64(limit))]
+        let request = API.Top(limit: limit)
         guard Terminal.outputIsTTY, !invocation.has("once"), !invocation.wantsJSON else {
-            return try show("top", arguments, invocation) { LoadReport.lines($0, $1) }
+            return try show(request, invocation) { LoadReport.lines($0, $1) }
         }
         let cluster = try Cluster(invocation)
         let palette = Palette(invocation)
-        var answer = try cluster.call("top", arguments)
+        var answer = try cluster.call(request).body
         var trouble = ""
         let signals = SignalWatch()
         // Another screen without a cursor, so that what was there before comes back.
@@ -41,7 +41,7 @@ extension Command {
             Terminal.redraw(lines + [palette.strong("Ctrl-C ends") + trouble])
             if signals.waitForStop(milliseconds: Int(interval * 1000)) { return .ok }
             do throws(Failure) {
-                answer = try cluster.call("top", arguments)
+                answer = try cluster.call(request).body
                 trouble = ""
             } catch {
                 trouble = "  " + palette.bad("not new: \(error.message)")
@@ -52,25 +52,25 @@ extension Command {
 
 /// The load of groups and shards as lines of text.
 enum LoadReport {
-    static func lines(_ top: JSONValue, _ palette: Palette) -> [String] {
-        tables(top["tables"].elements, palette) + [""] + groups(top["groups"].elements, palette)
-            + [""] + shards(top["shards"].elements, palette)
+    static func lines(_ top: TopView, _ palette: Palette) -> [String] {
+        tables(top.tables, palette) + [""] + groups(top.groups, palette)
+            + [""] + shards(top.shards, palette)
     }
 
-    private static func tables(_ tables: [JSONValue], _ palette: Palette) -> [String] {
+    private static func tables(_ tables: [TopView.TableLine], _ palette: Palette) -> [String] {
         var lines = TextTable([
             .text("TABLE"), .number("OPS/S"), .number("READS/S"), .number("WRITES/S"),
         ])
         for table in tables {
             lines.add([
-                table["name"].text, operations(table), Quantity.count(table["reads"].int),
-                Quantity.count(table["writes"].int),
+                table.name, operations(table.reads, table.writes), Quantity.count(table.reads),
+                Quantity.count(table.writes),
             ])
         }
         return lines.lines(palette)
     }
 
-    private static func groups(_ groups: [JSONValue], _ palette: Palette) -> [String] {
+    private static func groups(_ groups: [TopView.GroupLine], _ palette: Palette) -> [String] {
         var table = TextTable([
             .number("GROUP"), .text("LEADER"), .number("OPS/S"), .number("READS/S"),
             .number("WRITES/S"), .number("SHARDS"), .number("RECORDS"), .number("SIZE"),
@@ -78,18 +78,18 @@ enum LoadReport {
         for group in groups {
             table.add(
                 [
-                    group["id"].text,
-                    group["leader"].string
-                        ?? (group["leaderless"] == true ? "-" : palette.bad("none")),
-                    operations(group), Quantity.count(group["reads"].int),
-                    Quantity.count(group["writes"].int), group["shards"].text,
-                    Quantity.count(group["records"].int), Quantity.bytes(group["bytes"].int),
+                    String(group.id),
+                    group.leader.value
+                        ?? (group.leaderless == true ? "-" : palette.bad("none")),
+                    operations(group.reads, group.writes), Quantity.count(group.reads),
+                    Quantity.count(group.writes), String(group.shards),
+                    Quantity.count(group.records), Quantity.bytes(group.bytes),
                 ])
         }
         return table.lines(palette)
     }
 
-    private static func shards(_ shards: [JSONValue], _ palette: Palette) -> [String] {
+    private static func shards(_ shards: [TopView.ShardLine], _ palette: Palette) -> [String] {
         guard !shards.isEmpty else { return ["no shard gets requests"] }
         var table = TextTable([
             .number("SHARD"), .text("TABLE"), .number("OPS/S"), .key("HOTTEST KEY"),
@@ -97,25 +97,26 @@ enum LoadReport {
             .number("RECORDS"), .number("SIZE"),
         ])
         for shard in shards {
-            let hottest = shard["hottest"].string.map {
-                "\($0) (\(shard["hottestPercent"].int ?? 0) %)"
+            let hottest = shard.hottest.map {
+                "\($0) (\(shard.hottestPercent ?? 0) %)"
             }
-            let start = shard["start"].text
+            let start = shard.start
             table.add(
                 [
-                    shard["id"].text, shard["table"].text, operations(shard), hottest ?? "-",
-                    start.isEmpty ? "(first)" : start, shard["end"].string ?? "(last)",
-                    shard["group"].text, Quantity.count(shard["reads"].int),
-                    Quantity.count(shard["writes"].int), Quantity.count(shard["records"].int),
-                    Quantity.bytes(shard["bytes"].int),
+                    String(shard.id), shard.table, operations(shard.reads, shard.writes),
+                    hottest ?? "-",
+                    start.isEmpty ? "(first)" : start, shard.end.value ?? "(last)",
+                    String(shard.group), Quantity.count(shard.reads),
+                    Quantity.count(shard.writes), Quantity.count(shard.records.value),
+                    Quantity.bytes(shard.bytes.value),
                 ])
         }
         return table.lines(palette)
     }
 
-    /// Reads and writes per second; `-` where nobody reported them.
-    static func operations(_ entry: JSONValue) -> String {
-        guard let reads = entry["reads"].int, let writes = entry["writes"].int else { return "-" }
-        return Quantity.count(reads + writes)
+    /// Reads and writes per second; `-` if they were not reported.
+    static func operations<Rate: UnsignedInteger>(_ reads: Rate?, _ writes: Rate?) -> String {
+        guard let reads, let writes else { return "-" }
+        return Quantity.count(UInt64(reads) &+ UInt64(writes))
     }
 }

@@ -11,7 +11,7 @@ extension Command {
             path: ["node", "list"], summary: "same as: nodes",
             examples: ["node list --dir /tmp/rk"],
             run: { (invocation) throws(Failure) in
-                try show("nodes", [:], invocation) { StatusReport($0).nodes($1) }
+                try show(API.ListNodes(), invocation) { StatusReport.nodes($0.nodes, $1) }
             }),
         Command(
             path: ["node", "weight"],
@@ -60,16 +60,16 @@ extension Command {
             throw invocation.usage("WEIGHT is a number from 0 to 100, not '\(text)'")
         }
         return try change(
-            "node.weight", ["node": .string(name), "weight": .integer(Int64(weight))],
+            API.SetNodeWeight(node: name, weight: Int(weight)),
             "the weight of \(name) is \(weight)", invocation)
     }
 
     private static func spareNode(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
-        let ends = invocation.has("end")
-        return try change(
-            ends ? "node.spare.end" : "node.spare", ["node": .string(name)],
-            ends ? "\(name) may hold replicas" : "\(name) is a spare", invocation)
+        guard invocation.has("end") else {
+            return try change(API.MakeSpare(node: name), "\(name) is a spare", invocation)
+        }
+        return try change(API.EndSpare(node: name), "\(name) may hold replicas", invocation)
     }
 
     private static func maintainNode(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -79,11 +79,11 @@ extension Command {
         }
         guard let seconds = try invocation.seconds("for") else {
             return try change(
-                "node.maintenance.end", ["node": .string(name)],
+                API.EndMaintenance(node: name),
                 "the maintenance of \(name) is over", invocation)
         }
         return try change(
-            "node.maintenance", ["node": .string(name), "seconds": .number(seconds)],
+            API.BeginMaintenance(node: name, seconds: seconds),
             "\(name) is in maintenance for \(Quantity.duration(seconds: seconds)) at most",
             invocation)
     }
@@ -94,7 +94,7 @@ extension Command {
             throw invocation.usage("--end is required: only the controller begins a probation")
         }
         return try change(
-            "node.probation.end", ["node": .string(name)], "the probation of \(name) is over",
+            API.EndProbation(node: name), "the probation of \(name) is over",
             invocation)
     }
 
@@ -104,7 +104,7 @@ extension Command {
             try confirm("removing '\(name)' makes the cluster forget it", word: name)
         }
         let code = try change(
-            "node.remove", ["node": .string(name)], "\(name) is forgotten", invocation)
+            API.RemoveNode(node: name), "\(name) is forgotten", invocation)
         let certificates =
             (try? Cluster(invocation).call("certs.list"))?["certificates"].elements ?? []
         let own = certificates.first { $0["kind"].text == "node" && $0["name"].text == name }
@@ -117,9 +117,9 @@ extension Command {
     }
 
     private static func change(
-        _ verb: String, _ arguments: JSONValue, _ done: String, _ invocation: Invocation
+        _ request: some APIRequest, _ done: String, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
-        _ = try Cluster(invocation).call(verb, arguments)
+        try Cluster(invocation).call(request)
         Terminal.say(done)
         if invocation.wantsJSON { Terminal.data("{}") }
         return .ok

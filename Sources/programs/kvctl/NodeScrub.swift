@@ -29,10 +29,10 @@ extension Command {
             throw invocation.usage("--status waits for nothing")
         }
         let cluster = try Cluster(invocation)
-        let nodes = try cluster.call("nodes")["nodes"].elements
-        guard let node = nodes.first(where: { $0["name"].string == name || $0["id"].text == name })
+        let nodes = try cluster.call(API.ListNodes()).nodes
+        guard let node = nodes.first(where: { $0.name == name || String($0.id) == name })
         else { throw Failure(.refused, "there is no node \(name); see: kvctl nodes") }
-        let address = node["rpc"].text
+        let address = node.rpc
         func ask(starts: Bool) throws(Failure) -> [ScrubStatus] {
             try failing { () throws(ClientError) in
                 try NodeConnection.scrub(

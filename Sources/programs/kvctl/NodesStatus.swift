@@ -18,7 +18,11 @@ struct NodesStatus {
         (self.census, self.verdict, self.reason) = (census, verdict, reason)
     }
 
-    var json: JSONValue {
+    func reply() throws(Failure) -> APIReply<StatusView> {
+        try failing { () throws(ClientError) in try APIReply(json) }
+    }
+
+    private var json: JSONValue {
         let groups = self.groups
         var findings = [reason + "; asked the nodes themselves"]
         findings += nodes.filter { answer(of: $0.id) == nil }.map { "\($0.name) does not answer" }

@@ -96,7 +96,7 @@ extension Command {
                 """,
             flags: planFlags,
             examples: ["rebalance --dry-run --dir /tmp/rk", "rebalance --wait --dir /tmp/rk"],
-            run: { invocation throws(Failure) in try start("rebalance", [:], invocation) }),
+            run: { invocation throws(Failure) in try startOrPlan(API.Rebalance(), invocation) }),
         Command(
             path: ["ops", "list"], summary: "operations under way and the last that ended",
             flags: [.toggle("open", "only those under way"), sinceFlag],
@@ -144,66 +144,61 @@ extension Command {
     // MARK: Starting
 
     private static func replace(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        var arguments: [String: JSONValue] = [:]
+        var request: API.Replace
         switch (invocation.argument(0), invocation.string("group"), invocation.string("replica")) {
-        case (let node?, nil, nil): arguments["node"] = .string(node)
+        case (let node?, nil, nil): request = API.Replace(node: node)
         case (nil, .some, let node?):
-            arguments["node"] = .string(node)
-            if let group = try invocation.int("group", in: 1...Int(UInt32.max)) {
-                arguments["group"] = .integer(Int64(group))
-            }
+            let group = try invocation.int("group", in: 1...Int(UInt32.max))
+            request = API.Replace(node: node, group: group.map { UInt32($0) })
         default:
             throw invocation.usage("say either NODE, or --group GROUP --replica NODE")
         }
-        if let spare = invocation.string("with") { arguments["with"] = .string(spare) }
-        return try start("replace", arguments, invocation)
+        request.with = invocation.string("with")
+        return try startOrPlan(request, invocation)
     }
 
     private static func reviveGroup(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let group = try number(invocation.positionals[0], "GROUP", invocation)
-        var arguments = ["group": group]
-        if let node = invocation.string("from") { arguments["node"] = .string(node) }
+        var request = API.RecoverGroup(group: group, node: invocation.string("from"))
         if !invocation.has("yes"), !invocation.has("dry-run") {
-            var dry = arguments
-            dry["dryRun"] = true
-            let plan = try Cluster(invocation).call("group.revive", .object(dry))
+            let plan = try Cluster(invocation).plan(request).body
             for line in PlanReport.lines(plan, Palette(invocation)) { Terminal.say(line) }
             // What was shown is what is done.
-            if let node = plan["arguments"]["node"].string { arguments["node"] = .string(node) }
+            request.node = plan.arguments["node"]?.string ?? request.node
             try confirm(
                 "are the lost nodes off? What one that still runs accepts from now on is lost. This "
-                    + "cannot be taken back", word: "group \(group.text)")
+                    + "cannot be taken back", word: "group \(group)")
         }
-        return try start("group.revive", arguments, invocation)
+        return try startOrPlan(request, invocation)
     }
 
     private static func releaseGroup(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let group = try number(invocation.positionals[0], "GROUP", invocation)
         if !invocation.has("yes") {
             try confirm(
-                "what only the lost replicas have is deleted", word: "group \(group.text)")
+                "what only the lost replicas have is deleted", word: "group \(group)")
         }
-        let answer = try Cluster(invocation).call("group.release", ["group": group])
-        Terminal.say("what group \(group.text) went on without may be deleted")
+        let answer = try Cluster(invocation).document(API.ReleaseGroup(group: group))
+        Terminal.say("what group \(group) went on without may be deleted")
         if invocation.wantsJSON { Terminal.data(answer.encoded(pretty: true)) }
         return .ok
     }
 
     private static func addReplica(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        var arguments = ["group": try number(invocation.positionals[0], "GROUP", invocation)]
-        if let node = invocation.string("to") { arguments["node"] = .string(node) }
-        return try start("replica.add", arguments, invocation)
+        let group = try number(invocation.positionals[0], "GROUP", invocation)
+        let request = API.AddReplica(group: group, node: invocation.string("to"))
+        return try startOrPlan(request, invocation)
     }
 
     private static func drain(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let node = invocation.positionals[0]
         guard invocation.has("end") else {
-            return try start("drain", ["node": .string(node)], invocation)
+            return try startOrPlan(API.Drain(node: node), invocation)
         }
         guard !invocation.has("dry-run") else {
             throw invocation.usage("--end has no plan: it only lets the node hold replicas again")
         }
-        let answer = try Cluster(invocation).call("drain.end", ["node": .string(node)])
+        let answer = try Cluster(invocation).document(API.EndDrain(node: node))
         Terminal.say("\(node) may hold replicas again")
         if invocation.wantsJSON { Terminal.data(answer.encoded(pretty: true)) }
         return .ok
@@ -211,45 +206,46 @@ extension Command {
 
     private static func transfer(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let group = try number(invocation.positionals[0], "GROUP", invocation)
-        return try start(
-            "transfer", ["group": group, "node": .string(invocation.positionals[1])], invocation)
+        return try startOrPlan(
+            API.TransferLeader(group: group, node: invocation.positionals[1]), invocation)
     }
 
     private static func cancelOperation(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let id = try number(invocation.positionals[0], "ID", invocation)
-        return try start("ops.cancel", ["operation": id], invocation, wanted: "cancelled")
+        return try start(API.CancelOperation(operation: id), invocation, wanted: "cancelled")
     }
 
     private static func pauseOperation(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let id = try number(invocation.positionals[0], "ID", invocation)
-        let answer = try Cluster(invocation).call("ops.pause", ["operation": id])
-        return finish(answer["operation"], invocation, succeeds: true)
+        let answer = try Cluster(invocation).call(API.PauseOperation(operation: id))
+        return finish(answer.started, invocation, succeeds: true)
     }
 
     private static func resumeOperation(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let id = try number(invocation.positionals[0], "ID", invocation)
-        return try start("ops.resume", ["operation": id], invocation)
+        return try start(API.ResumeOperation(operation: id), invocation)
     }
 
     private static func reverseOperation(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let id = try number(invocation.positionals[0], "ID", invocation)
-        return try start("ops.reverse", ["operation": id], invocation, wanted: nil)
+        return try start(API.ReverseOperation(operation: id), invocation, wanted: nil)
     }
 
     // MARK: Looking
 
     private static func listOperations(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        var operations = try Cluster(invocation).call("ops.list")["operations"].elements
-        if invocation.has("open") { operations.removeAll { $0["finished"].bool == true } }
+        var operations = try Cluster(invocation).call(API.ListOperations()).elements(
+            \.operations, "operations")
+        if invocation.has("open") { operations.removeAll { $0.finished } }
         if let since = try invocation.pastTime("since") {
             // What was under way then counts.
-            operations.removeAll { UInt64($0["endedAt"].int ?? .max) < since }
+            operations.removeAll { ($0.endedAt ?? .max) < since }
         }
         if invocation.wantsJSON {
-            let json: JSONValue = ["operations": .array(operations)]
+            let json: JSONValue = ["operations": .array(operations.map(\.json))]
             Terminal.data(json.encoded(pretty: true))
         } else {
-            for line in OperationReport.list(operations, Palette(invocation)) {
+            for line in OperationReport.list(operations.map(\.body), Palette(invocation)) {
                 Terminal.data(line)
             }
         }
@@ -258,25 +254,19 @@ extension Command {
 
     private static func showOperation(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let id = try number(invocation.positionals[0], "ID", invocation)
-        let operation = try Cluster(invocation).call("ops.show", ["operation": id])["operation"]
+        let operation = try Cluster(invocation).call(API.ShowOperation(operation: id)).started
         return finish(operation, invocation, succeeds: true)
     }
 
     private static func watchOperation(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let id = try number(invocation.positionals[0], "ID", invocation).int ?? 0
+        let id = try number(invocation.positionals[0], "ID", invocation)
         let end = try OperationWatch(Cluster(invocation), id).run()
-        return finish(end, invocation, succeeds: end["step"].string == "done")
+        return finish(end, invocation, succeeds: end.step == "done")
     }
 
     private static func doctor(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let result = try Cluster(invocation).call("doctor")
-        if invocation.wantsJSON {
-            Terminal.data(result.encoded(pretty: true))
-        } else {
-            for line in OperationReport.findings(result, Palette(invocation)) {
-                Terminal.data(line)
-            }
-        }
-        return result["verdict"].string == "healthy" ? .ok : .unhealthy
+        let result = try Cluster(invocation).call(API.Doctor())
+        print(result, invocation, OperationReport.findings)
+        return result.verdict == "healthy" ? .ok : .unhealthy
     }
 }

@@ -12,56 +12,52 @@ extension Command {
         [.toggle("dry-run", "show the plan and do nothing; -o json makes a file for: kvctl apply")]
         + waitFlags
 
-    /// Sends a request that starts an operation, and waits for its end where that is wanted; with
-    /// `--dry-run`, asks for its plan and shows that.
+    /// Starts an operation or, with `--dry-run`, shows its plan.
+    static func startOrPlan<Request: PlannableRequest>(_ request: Request, _ invocation: Invocation)
+        throws(Failure) -> ExitCode
+    where Request.Response == StartedView, Request.Plan == PlanDocument {
+        guard invocation.has("dry-run") else { return try start(request, invocation) }
+        guard !invocation.has("wait") else {
+            throw invocation.usage("--dry-run starts nothing that could be waited for")
+        }
+        print(try Cluster(invocation).plan(request), invocation, PlanReport.lines)
+        return .ok
+    }
+
+    /// Starts an operation, and waits for it to finish if the flags ask for that.
     ///
     /// - Parameter wanted: the step in which an operation that went well ends; nil: `done` for one
     ///   that is asked for by this request, `cancelled` for one that is under way.
-    /// - Parameter waitsUnlessTold: waits without `--wait` although nobody looks at a terminal.
-    static func start(
-        _ verb: String, _ arguments: [String: JSONValue], _ invocation: Invocation,
+    /// - Parameter waitsUnlessTold: waits without `--wait` even if the output is not a terminal.
+    static func start<Request: APIRequest>(
+        _ request: Request, _ invocation: Invocation,
         wanted: String? = "done", waitsUnlessTold: Bool = Terminal.outputIsTTY
-    ) throws(Failure) -> ExitCode {
+    ) throws(Failure) -> ExitCode where Request.Response == StartedView {
         if invocation.has("wait"), invocation.has("no-wait") {
             throw invocation.usage("--wait and --no-wait exclude each other")
         }
         guard !invocation.has("dry-run") else {
-            return try plan(verb, arguments, invocation)
+            throw invocation.usage("this command does not support --dry-run")
         }
         let cluster = try Cluster(invocation)
-        let operation = try cluster.callOutlastingElection(verb, .object(arguments))["operation"]
+        let operation = try cluster.callOutlastingElection(request).started
         let waits =
             invocation.has("wait") || (waitsUnlessTold && !invocation.has("no-wait"))
-        guard waits, let id = operation["id"].int, operation["step"].string != "proposed" else {
+        guard waits, let operation, operation.step != "proposed" else {
             return finish(operation, invocation, succeeds: true)
         }
-        let end = try OperationWatch(cluster, id).run()
-        let isCancelled = operation["cancelled"].bool == true
+        let end = try OperationWatch(cluster, operation.id).run()
+        let isCancelled = operation.cancelled
         let goal = wanted ?? (isCancelled ? "cancelled" : "done")
-        return finish(end, invocation, succeeds: end["step"].string == goal)
-    }
-
-    private static func plan(
-        _ verb: String, _ arguments: [String: JSONValue], _ invocation: Invocation
-    ) throws(Failure) -> ExitCode {
-        guard !invocation.has("wait") else {
-            throw invocation.usage("--dry-run starts nothing that could be waited for")
-        }
-        var arguments = arguments
-        arguments["dryRun"] = true
-        return try show(verb, .object(arguments), invocation) { PlanReport.lines($0, $1) }
+        return finish(end, invocation, succeeds: end.step == goal)
     }
 
     /// Prints an operation.
     static func finish(
-        _ operation: JSONValue, _ invocation: Invocation, succeeds: Bool
+        _ operation: APIReply<OperationView>?, _ invocation: Invocation, succeeds: Bool
     ) -> ExitCode {
-        if invocation.wantsJSON {
-            Terminal.data(operation.encoded(pretty: true))
-        } else {
-            for line in OperationReport.details(operation, Palette(invocation)) {
-                Terminal.data(line)
-            }
+        print(operation?.json ?? .null, invocation) { _, palette in
+            operation.map { OperationReport.details($0.body, palette) } ?? []
         }
         return succeeds ? .ok : .failure
     }
@@ -69,11 +65,11 @@ extension Command {
     /// A positive number as an argument of a request.
     static func number(
         _ text: String, _ what: String, _ invocation: Invocation
-    ) throws(Failure) -> JSONValue {
+    ) throws(Failure) -> UInt32 {
         guard let number = UInt32(text), number > 0 else {
             throw invocation.usage(
                 "\(what) is a number\(UInt32(text) == 0 ? " from 1 on" : ""), not '\(text)'")
         }
-        return .integer(Int64(number))
+        return number
     }
 }

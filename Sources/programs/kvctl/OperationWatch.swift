@@ -14,15 +14,15 @@ struct OperationWatch {
     private static let barWidthMin = 3
 
     let cluster: Cluster
-    let id: Int
+    let id: UInt32
 
-    init(_ cluster: Cluster, _ id: Int) {
+    init(_ cluster: Cluster, _ id: UInt32) {
         self.cluster = cluster
         self.id = id
     }
 
     /// The operation as it ended. Ctrl-C ends the watching, not the operation.
-    func run() throws(Failure) -> JSONValue {
+    func run() throws(Failure) -> APIReply<OperationView> {
         let signals = SignalWatch()
         var lastWords = ""
         var lastCause = ""
@@ -31,18 +31,21 @@ struct OperationWatch {
         while true {
             let now = Deadline.now()
             do throws(Failure) {
-                let answer = try cluster.call("ops.show", ["operation": .integer(Int64(id))])
-                let operation = answer["operation"]
+                guard let reply = try cluster.call(API.ShowOperation(operation: id)).started else {
+                    throw Failure(
+                        .failure, "the controller's response does not contain operation \(id)")
+                }
+                let operation = reply.body
                 absentSince = nil
                 let words = OperationReport.words(operation)
-                if operation["finished"].bool == true {
+                if operation.finished {
                     if Terminal.errorIsTTY { Terminal.redrawMessage("") }
-                    return operation
+                    return reply
                 }
                 // Only there does it pause by itself.
                 let isStopped =
-                    operation["paused"].bool == true && operation["step"].string == "verifying"
-                let cause = isStopped ? operation["outcome"].string ?? "" : ""
+                    operation.paused && operation.step == "verifying"
+                let cause = isStopped ? operation.outcome : ""
                 if !cause.isEmpty, cause != lastCause { tellOfStop(cause) }
                 lastCause = cause
                 if Terminal.errorIsTTY {
@@ -80,19 +83,19 @@ struct OperationWatch {
 
     /// `operation 7: copying [##########..........] 52 %  1.2 GiB of 2.3 GiB, 80.0 MiB/s, 14 s left`.
     /// Where that is too long for the terminal the bar gives way, and then the note at the end is cut.
-    private func line(_ operation: JSONValue) -> String {
-        let percent = operation["percent"].int ?? 0
+    private func line(_ operation: OperationView) -> String {
+        let percent = operation.percent
         let head = "operation \(id): \(OperationReport.words(operation)) "
         var line = "\(percent) %"
-        if let done = operation["bytesDone"].int, let total = operation["bytesTotal"].int,
+        if let done = operation.bytesDone, let total = operation.bytesTotal,
             total > 0
         {
             line += "  \(Quantity.bytes(done)) of \(Quantity.bytes(total))"
-            if Terminal.errorIsTTY, let text = pace(operation, left: total - done) {
+            if Terminal.errorIsTTY, let text = pace(operation, isCopied: done >= total) {
                 line += ", " + text
             }
         }
-        if let note = operation["note"].string, !note.isEmpty { line += "  (\(note))" }
+        if !operation.note.isEmpty { line += "  (\(operation.note))" }
         var room = Self.barWidth
         if Terminal.errorIsTTY {
             let taken = TextTable.width(head + line) + "[] ".count
@@ -109,11 +112,11 @@ struct OperationWatch {
 
     /// Rate and time left, or why there is none. Without a rate there is nothing honest to say about
     /// the end, and in steps that copy nothing there is nothing to say.
-    private func pace(_ operation: JSONValue, left: Int) -> String? {
-        if operation["paused"].bool == true { return "paused" }
-        let copies = ["copying", "catchingUp", "moving"].contains(operation["step"].text)
-        guard copies, left > 0 else { return nil }
-        let isThrottled = operation["throttled"].bool == true
+    private func pace(_ operation: OperationView, isCopied: Bool) -> String? {
+        if operation.paused { return "paused" }
+        let copies = ["copying", "catchingUp", "moving"].contains(operation.step)
+        guard copies, !isCopied else { return nil }
+        let isThrottled = operation.throttled == true
         guard let pace = OperationReport.pace(operation) else {
             return isThrottled ? "throttled" : "time left unknown"
         }

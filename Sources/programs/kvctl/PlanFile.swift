@@ -4,8 +4,6 @@ import KVBase
 import OperatorClient
 
 enum PlanFile {
-    /// The version of plans that this kvctl and its controllers understand.
-    static let version = 1
     /// As large as a request with it may be: a plan names the bounds of shards.
     private static let bytesMax = Limits.frameBytesMax
 
@@ -22,11 +20,11 @@ enum PlanFile {
                 .usage,
                 "\(name) holds no plan; make one with: kvctl COMMAND --dry-run -o json")
         }
-        guard version == Self.version else {
+        guard version == PlanDocument.version else {
             throw Failure(
                 .refused,
                 "\(name) holds a plan of version \(version); this kvctl takes version "
-                    + "\(Self.version): make a new plan")
+                    + "\(PlanDocument.version): make a new plan")
         }
         return plan
     }

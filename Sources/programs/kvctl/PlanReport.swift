@@ -4,44 +4,44 @@ import OperatorClient
 
 enum PlanReport {
     /// Lines about a plan document.
-    static func lines(_ plan: JSONValue, _ palette: Palette) -> [String] {
-        var lines = [palette.strong("plan") + ": " + plan["summary"].text]
-        if let grounds = plan["grounds"].string, !grounds.isEmpty {
+    static func lines(_ plan: PlanDocument, _ palette: Palette) -> [String] {
+        var lines = [palette.strong("plan") + ": " + plan.summary]
+        if let grounds = plan.grounds, !grounds.isEmpty {
             lines.append("  because  \(grounds)")
         }
-        if let warning = plan["warning"].string {
+        if let warning = plan.warning {
             lines.append("  \(palette.warning("warning"))  \(warning)")
         }
         lines += copies(plan)
-        if let pause = plan["pause"].string { lines.append("  pause    \(pause)") }
-        for (number, step) in plan["steps"].elements.enumerated() {
-            lines.append("  \(number == 0 ? "steps  " : "       ")  \(number + 1). \(step.text)")
+        lines.append("  pause    \(plan.pause)")
+        for (number, step) in plan.steps.enumerated() {
+            lines.append("  \(number == 0 ? "steps  " : "       ")  \(number + 1). \(step)")
         }
         for section in [
-            replacements(plan["replacements"].elements, palette),
-            forecasts("GROUP", plan["groups"].elements, palette),
-            forecasts("NODE", plan["nodes"].elements, palette),
+            replacements(plan.replacements ?? [], palette),
+            forecasts("GROUP", plan.groups, palette),
+            forecasts("NODE", plan.nodes, palette),
         ] where section.count > 1 {
             lines.append("")
             lines += section
         }
-        let skipped = plan["skipped"].elements
+        let skipped = plan.skipped
         if !skipped.isEmpty { lines += ["", palette.strong("NOT TAKEN")] }
         for entry in skipped {
-            let what = entry["group"].int.map { "group \($0)" } ?? entry["node"].text
-            lines.append("\(what): \(entry["reason"].text)")
+            let what = entry.group.map { "group \($0)" } ?? entry.node ?? "-"
+            lines.append("\(what): \(entry.reason)")
         }
         return lines
     }
 
     /// What is copied, and about how long that takes.
-    private static func copies(_ plan: JSONValue) -> [String] {
-        guard let bytes = plan["bytes"].int else {
+    private static func copies(_ plan: PlanDocument) -> [String] {
+        guard let bytes = plan.bytes.value else {
             return ["  copies   how much is not known: it was not counted yet"]
         }
         guard bytes > 0 else { return ["  copies   nothing"] }
-        let records = plan["records"].int.map { ", \(Quantity.grouped($0)) records" } ?? ""
-        let time = plan["seconds"].int.map {
+        let records = plan.records.map { ", \(Quantity.grouped($0)) records" } ?? ""
+        let time = plan.seconds.value.map {
             "about \(Quantity.duration(seconds: Double($0))), at the pace of the last copy"
         }
         return [
@@ -50,19 +50,19 @@ enum PlanReport {
         ]
     }
 
-    private static func replacements(_ entries: [JSONValue], _ palette: Palette) -> [String] {
+    private static func replacements(_ entries: [ReplacementView], _ palette: Palette) -> [String] {
         var table = TextTable([
             .number("GROUP"), .text("FROM"), .text("TO"), .number("DISK"), .number("TO COPY"),
             .number("FREE THERE"), .text("NOT TAKEN"),
         ])
         for entry in entries {
-            let skipped = entry["skipped"].elements.map {
-                "\($0["node"].text): \($0["reason"].text)"
+            let skipped = entry.skipped.map {
+                "\($0.node ?? "-"): \($0.reason)"
             }
             table.add(
                 [
-                    entry["group"].text, entry["from"].text, entry["to"].text, entry["disk"].text,
-                    Quantity.bytes(entry["bytes"].int), Quantity.bytes(entry["freeBytes"].int),
+                    String(entry.group), entry.from ?? "-", entry.to, String(entry.disk),
+                    Quantity.bytes(entry.bytes), Quantity.bytes(entry.freeBytes),
                     skipped.isEmpty ? "-" : skipped.joined(separator: "; "),
                 ])
         }
@@ -71,28 +71,30 @@ enum PlanReport {
 
     /// What each group or node has before and after.
     private static func forecasts(
-        _ title: String, _ entries: [JSONValue], _ palette: Palette
+        _ title: String, _ entries: [ForecastView], _ palette: Palette
     ) -> [String] {
-        let hasShards = entries.contains { $0["after"]["shards"].int != nil }
-        let hasReplicas = entries.contains { $0["after"]["replicas"].int != nil }
+        let hasShards = entries.contains { $0.after.shards != nil }
+        let hasReplicas = entries.contains { $0.after.replicas != nil }
         var columns: [TextTable.Column] = [.text(title), .number("OPS/S"), .number("SIZE")]
         if hasShards { columns.append(.number("SHARDS")) }
         if hasReplicas { columns += [.number("REPLICAS"), .number("LEADERS")] }
         var table = TextTable(columns)
         for entry in entries {
-            func change(_ field: String, _ words: (Int?) -> String) -> String {
-                let before = words(entry["before"][field].int)
-                let after = words(entry["after"][field].int)
+            func change(_ format: (ForecastView.Figures) -> String) -> String {
+                let before = format(entry.before)
+                let after = format(entry.after)
                 return before == after ? after : "\(before) -> \(after)"
             }
-            let name = title == "GROUP" ? entry["group"].int.map(String.init) : entry["node"].string
+            let name = title == "GROUP" ? entry.group.map(String.init) : entry.node
             var cells = [
-                name ?? "new", change("operations", Quantity.count),
-                change("bytes", Quantity.bytes),
+                name ?? "new", change { Quantity.count($0.operations.value) },
+                change { Quantity.bytes($0.bytes.value) },
             ]
-            if hasShards { cells.append(change("shards", Quantity.count)) }
+            if hasShards { cells.append(change { Quantity.count($0.shards) }) }
             if hasReplicas {
-                cells += [change("replicas", Quantity.count), change("leaders", Quantity.count)]
+                cells += [
+                    change { Quantity.count($0.replicas) }, change { Quantity.count($0.leaders) },
+                ]
             }
             table.add(cells)
         }

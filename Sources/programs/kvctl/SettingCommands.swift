@@ -25,15 +25,15 @@ extension Command {
     ]
 
     private static func listSettings(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try show("config.list", [:], invocation) {
-            SettingReport.lines($0["settings"].elements, $1)
+        try show(API.ListSettings(), invocation) {
+            SettingReport.lines($0.settings, $1)
         }
     }
 
     private static func getSetting(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let setting = try find(invocation.positionals[0], Cluster(invocation))
         Terminal.data(
-            invocation.wantsJSON ? setting.encoded(pretty: true) : setting["value"].text)
+            invocation.wantsJSON ? setting.json.encoded(pretty: true) : setting.value)
         return .ok
     }
 
@@ -41,22 +41,24 @@ extension Command {
         let (name, value) = (invocation.positionals[0], invocation.positionals[1])
         let cluster = try Cluster(invocation)
         let before = try find(name, cluster)
-        _ = try cluster.call("config.set", ["name": .string(name), "value": .string(value)])
+        try cluster.call(API.SetSetting(name: name, value: value))
         let setting = try find(name, cluster)
         if invocation.wantsJSON {
-            Terminal.data(setting.encoded(pretty: true))
+            Terminal.data(setting.json.encoded(pretty: true))
         } else {
-            let now = setting["value"].text
-            let was = before["value"].text
+            let now = setting.value
+            let was = before.value
             Terminal.data("\(name) = \(now)" + (now == was ? ", as before" : " (was \(was))"))
         }
         return .ok
     }
 
-    private static func find(_ name: String, _ cluster: Cluster) throws(Failure) -> JSONValue {
-        let settings = try cluster.call("config.list")["settings"].elements
-        guard let setting = settings.first(where: { $0["name"].string == name }) else {
-            let names = settings.map(\.["name"].text)
+    private static func find(_ name: String, _ cluster: Cluster) throws(Failure) -> APIReply<
+        SettingView
+    > {
+        let settings = try cluster.call(API.ListSettings()).elements(\.settings, "settings")
+        guard let setting = settings.first(where: { $0.name == name }) else {
+            let names = settings.map(\.body.name)
             throw Failure(
                 .refused,
                 "there is no setting \(name)" + Suggestion.text(for: name, in: names)
@@ -67,17 +69,17 @@ extension Command {
 }
 
 enum SettingReport {
-    static func lines(_ settings: [JSONValue], _ palette: Palette) -> [String] {
+    static func lines(_ settings: [SettingView], _ palette: Palette) -> [String] {
         var table = TextTable([
             .text("SETTING"), .text("VALUE"), .text("DEFAULT"), .text("MEANING"),
         ])
         for setting in settings {
-            let isDefault = setting["isDefault"].bool == true
-            let value = setting["value"].text
+            let isDefault = setting.isDefault
+            let value = setting.value
             table.add(
                 [
-                    setting["name"].text, isDefault ? value : palette.warning(value + " *"),
-                    setting["default"].text, setting["description"].text,
+                    setting.name, isDefault ? value : palette.warning(value + " *"),
+                    setting.default, setting.description,
                 ])
         }
         return table.lines(palette)

@@ -68,59 +68,57 @@ extension Command {
     ]
 
     private static func split(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        var arguments: [String: JSONValue] = ["table": .string(invocation.positionals[0])]
+        var request = API.Split(table: invocation.positionals[0])
         if let key = invocation.string("at") {
             try checkKey(key, invocation)
-            arguments["at"] = .string(key)
+            request.at = key
             if invocation.strings("at").count > 1 {
                 Terminal.say("kvctl: only the last --at counts: one command splits at one key")
             }
         }
         if let shard = invocation.string("shard") {
-            arguments["shard"] = try number(shard, "--shard", invocation)
+            request.shard = try number(shard, "--shard", invocation)
         }
-        arguments["to"] = try target(invocation, words: ["new", "none"])
-        return try start("split", arguments, invocation)
+        request.to = try target(invocation, words: ["new", "none"])
+        return try startOrPlan(request, invocation)
     }
 
     private static func move(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        var arguments = [
-            "shard": try number(invocation.positionals[0], "SHARD", invocation)
-        ]
-        arguments["to"] = try target(invocation, words: ["new"])
-        return try start("move", arguments, invocation)
+        var request = API.Move(shard: try number(invocation.positionals[0], "SHARD", invocation))
+        request.to = try target(invocation, words: ["new"])
+        return try startOrPlan(request, invocation)
     }
 
     private static func merge(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let shard = try number(invocation.positionals[0], "SHARD", invocation)
-        return try start("merge", ["shard": shard], invocation)
+        return try startOrPlan(API.Merge(shard: shard), invocation)
     }
 
     private static func apply(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let source = invocation.positionals[0]
         guard UInt32(source) == nil else {
             let id = try number(source, "ID", invocation)
-            return try start("ops.apply", ["operation": id], invocation)
+            return try startOrPlan(API.ApplyProposal(operation: id), invocation)
         }
         guard !invocation.has("dry-run") else {
             throw invocation.usage(
                 "--dry-run is for the number of a proposal: this is a plan already")
         }
         let plan = try PlanFile.read(source)
-        return try start("apply", ["plan": plan], invocation)
+        return try start(API.ApplyPlan(plan: plan), invocation)
     }
 
     /// The value of `--to`; nil when it was not given.
     private static func target(
         _ invocation: Invocation, words: [String]
-    ) throws(Failure) -> JSONValue? {
+    ) throws(Failure) -> String? {
         guard let text = invocation.string("to") else { return nil }
         guard words.contains(text) || UInt32(text).map({ $0 > 0 }) == true else {
             throw invocation.usage(
                 "--to is the number of a group or \(words.joined(separator: " or ")), not '\(text)'"
             )
         }
-        return .string(text)
+        return text
     }
 
     private static func checkKey(_ text: String, _ invocation: Invocation) throws(Failure) {

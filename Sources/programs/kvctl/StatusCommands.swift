@@ -51,13 +51,13 @@ extension Command {
     private static func status(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let status = try askStatus(invocation)
         if invocation.wantsJSON {
-            Terminal.data(status.encoded(pretty: true))
+            Terminal.data(status.json.encoded(pretty: true))
         } else {
             let palette = Palette(invocation)
-            let report = StatusReport(status)
+            let report = StatusReport(status.body)
             Terminal.data(report.verdictLine(palette))
             for notice in report.notices { Terminal.data("notice: " + notice) }
-            if let upgrade = status["upgrade"].string {
+            if let upgrade = status.upgrade.value {
                 Terminal.data("upgrade: \(upgrade); see: kvctl upgrade status")
             }
             for section in [
@@ -67,15 +67,16 @@ extension Command {
                 Terminal.data("\n" + section.joined(separator: "\n"))
             }
         }
-        return status["verdict"].string == "healthy" ? .ok : .unhealthy
+        return status.verdict == "healthy" ? .ok : .unhealthy
     }
 
     /// The controller's answer; while none acts, what the nodes say.
-    private static func askStatus(_ invocation: Invocation) throws(Failure) -> JSONValue {
+    private static func askStatus(_ invocation: Invocation) throws(Failure) -> APIReply<StatusView>
+    {
         if let ofNodes = try askNodesAlone(invocation) { return ofNodes }
         let cluster = try Cluster(invocation)
         do throws(Failure) {
-            return try cluster.call("status")
+            return try cluster.call(API.Status())
         } catch {
             guard error.isOfNoController else { throw error }
             guard !cluster.knownNodes.isEmpty else {
@@ -88,12 +89,14 @@ extension Command {
             guard let nodes = NodesStatus(census, "uncontrolled", reason: error.message) else {
                 throw error
             }
-            return nodes.json
+            return try nodes.reply()
         }
     }
 
     /// Nil unless nodes are named, and no controller is.
-    private static func askNodesAlone(_ invocation: Invocation) throws(Failure) -> JSONValue? {
+    private static func askNodesAlone(_ invocation: Invocation) throws(Failure) -> APIReply<
+        StatusView
+    >? {
         let addresses = ClusterAddress.list("nodes", "KVCTL_NODES", invocation)
         guard !addresses.isEmpty, !invocation.has("dir") else { return nil }
         let contexts = try Contexts.read()
@@ -109,36 +112,21 @@ extension Command {
             let reasons = census.failures.map(\.reason).joined(separator: "; ")
             throw Failure(.unreachable, "no node answers: \(reasons)")
         }
-        return nodes.json
+        return try nodes.reply()
     }
 
     private static func nodes(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try show("nodes", [:], invocation) { StatusReport($0).nodes($1) }
+        try show(API.ListNodes(), invocation) { StatusReport.nodes($0.nodes, $1) }
     }
 
     private static func groups(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try show("groups", [:], invocation) { StatusReport($0).groups($1) }
+        try show(API.ListGroups(), invocation) { StatusReport.groups($0.groups, $1) }
     }
 
     private static func shards(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let arguments: JSONValue =
-            invocation.argument(0).map { ["table": .string($0)] } ?? [:]
-        return try show("shards", arguments, invocation) {
-            StatusReport.shards($0["shards"].elements, $1)
+        try show(API.ListShards(table: invocation.argument(0)), invocation) {
+            StatusReport.shards($0.shards, $1)
         }
     }
 
-    /// Asks for `verb` and prints the answer as JSON or as the lines that `render` makes of it.
-    static func show(
-        _ verb: String, _ arguments: JSONValue, _ invocation: Invocation,
-        _ render: (JSONValue, Palette) -> [String]
-    ) throws(Failure) -> ExitCode {
-        let result = try Cluster(invocation).call(verb, arguments)
-        if invocation.wantsJSON {
-            Terminal.data(result.encoded(pretty: true))
-        } else {
-            for line in render(result, Palette(invocation)) { Terminal.data(line) }
-        }
-        return .ok
-    }
 }

@@ -4,62 +4,58 @@ import OperatorClient
 
 /// Lines about a `status` answer (or one of its parts: `nodes`, `groups`).
 struct StatusReport {
-    let status: JSONValue
+    let status: StatusView
 
-    init(_ status: JSONValue) { self.status = status }
+    init(_ status: StatusView) { self.status = status }
 
     /// `degraded: group 2 has no leader; node-3 is down`.
     func verdictLine(_ palette: Palette) -> String {
-        Self.verdict(status, palette) + ": " + facts
+        Self.verdict(status.verdict, isWhole: status.isWhole, palette) + ": " + facts
     }
 
     /// Of `status` and of `doctor`.
-    static func verdict(_ answer: JSONValue, _ palette: Palette) -> String {
-        palette.state(answer["verdict"].text)
-            + (answer["verdict"].string == "healthy" && !isWhole(answer)
-                ? ", with less reserve" : "")
+    static func verdict(_ verdict: String, isWhole: Bool?, _ palette: Palette) -> String {
+        palette.state(verdict)
+            + (verdict == "healthy" && isWhole == false ? ", with less reserve" : "")
     }
-
-    /// Whether every group has all its replicas. Controllers of 0.1 say so by their verdict alone.
-    static func isWhole(_ answer: JSONValue) -> Bool { answer["isWhole"].bool ?? true }
 
     /// What the verdict rests on.
     var facts: String {
-        let findings = status["findings"].elements.map(\.text)
+        let findings = status.findings
         return findings.isEmpty ? summary : findings.joined(separator: "; ")
     }
 
     /// What leaves the verdict as it is.
-    var notices: [String] { status["notices"].elements.map(\.text) }
+    var notices: [String] { status.notices }
 
     /// `4 nodes (1 spare), 2 groups, 3 tables`.
     var summary: String {
-        let nodes = status["nodes"].elements
-        let spares = nodes.count { $0["state"].string == "spare" }
+        let nodes = status.nodes
+        let spares = nodes.count { $0.state == "spare" }
         let spareText = spares > 0 ? " (\(Quantity.of(spares, "spare")))" : ""
         return Quantity.of(nodes.count, "node") + spareText + ", "
-            + Quantity.of(status["groups"].elements.count, "group") + ", "
-            + Quantity.of(status["tables"].int ?? 0, "table")
+            + Quantity.of(status.groups.count, "group") + ", "
+            + Quantity.of(status.tables, "table")
     }
 
     func controllers(_ palette: Palette) -> [String] {
-        Self.controllers(status["controllers"].elements, palette)
+        Self.controllers(status.controllers, palette)
     }
 
-    static func controllers(_ controllers: [JSONValue], _ palette: Palette) -> [String] {
+    static func controllers(_ controllers: [ControllerView], _ palette: Palette) -> [String] {
         var table = TextTable([
             .text("CONTROLLER"), .text("ROLE"), .text("ACTING"), .number("TERM"),
             .text("REACHABLE"), .number("LAG"), .text("STATE"), .text("RPC"), .text("ADMIN"),
         ])
         for controller in controllers {
-            let isReachable = controller["reachable"].bool ?? false
-            let term = controller["term"].int ?? 0
+            let isReachable = controller.reachable
+            let term = controller.term
             table.add(
                 [
-                    controller["name"].text, controller["role"].text, controller["acting"].text,
+                    controller.name, controller.role, controller.acting ? "yes" : "no",
                     term > 0 ? "\(term)" : "-", isReachable ? "yes" : palette.bad("no"),
-                    Quantity.count(controller["lag"].int), palette.state(controller["state"].text),
-                    controller["rpc"].text, controller["admin"].text,
+                    Quantity.count(controller.lag), palette.state(controller.state),
+                    controller.rpc, controller.admin,
                 ])
         }
         return table.lines(palette)
@@ -67,78 +63,82 @@ struct StatusReport {
 
     func routers(_ palette: Palette) -> [String] {
         var table = TextTable([.text("ROUTER"), .text("REDIS PROTOCOL"), .text("ADMIN")])
-        for router in status["routers"].elements {
-            table.add([router["name"].text, router["resp"].text, router["admin"].text])
+        for router in status.routers {
+            table.add([router.name, router.resp, router.admin])
         }
         return table.lines(palette)
     }
 
-    func nodes(_ palette: Palette) -> [String] {
+    func nodes(_ palette: Palette) -> [String] { Self.nodes(status.nodes, palette) }
+
+    static func nodes(_ nodes: [NodeView], _ palette: Palette) -> [String] {
         // Weights are shown where there are any to compare.
-        let hasWeights = Set(status["nodes"].elements.compactMap { $0["weight"].int }).count > 1
+        let hasWeights = Set(nodes.map(\.weight)).count > 1
         var table = TextTable(
             [.text("NODE"), .number("ID"), .text("STATE"), .text("ZONE")]
                 + (hasWeights ? [.number("WEIGHT")] : []) + [
                     .number("REPLICAS"), .number("LEADERS"), .number("HEARTBEAT"),
                     .number("DATA"), .number("DISK FREE"), .text("RPC"), .text("ADMIN"),
                 ])
-        let nodes = status["nodes"].elements.sorted {
+        let nodes = nodes.sorted {
             // node-2 before node-10.
-            let (left, right) = ($0["name"].text, $1["name"].text)
+            let (left, right) = ($0.name, $1.name)
             return (left.utf8.count, left) < (right.utf8.count, right)
         }
         for node in nodes {
-            let disks = node["disks"].elements
-            let bad = disks.compactMap { $0["state"].string }.filter { $0 != "healthy" }
-            let state = palette.state(node["state"].text)
-            let until = node["maintenanceUntil"].int.map { " until " + OperationReport.time($0) }
+            let disks = node.disks
+            let bad = disks.map(\.state).filter { $0 != "healthy" }
+            let state = palette.state(node.state)
+            let until = node.maintenanceUntil.map { " until " + OperationReport.time($0) }
             let probation =
-                node["probationUntil"].int.map { " (probation until \(OperationReport.time($0)))" }
+                node.probationUntil.map { " (probation until \(OperationReport.time($0)))" }
                 ?? ""
             table.add(
                 [
-                    node["name"].text, node["id"].text,
+                    node.name, "\(node.id)",
                     "\(state)\(until ?? "")\(probation)"
                         + (bad.isEmpty ? "" : " (disk \(bad.joined(separator: ",")))"),
-                    node["zone"].string.flatMap { $0.isEmpty ? nil : $0 } ?? "-",
-                ] + (hasWeights ? [node["weight"].text] : []) + [
-                    node["replicas"].text, node["leaders"].text,
-                    Quantity.milliseconds(node["heartbeatAgeMillis"].int),
-                    Quantity.bytes(Self.sum("dataBytes", disks)),
-                    Quantity.bytes(Self.sum("freeBytes", Self.fileSystems(of: disks))),
-                    node["rpc"].text, node["admin"].text,
+                    node.zone.isEmpty ? "-" : node.zone,
+                ] + (hasWeights ? ["\(node.weight)"] : []) + [
+                    node.replicas?.description ?? "-", node.leaders?.description ?? "-",
+                    Quantity.milliseconds(node.heartbeatAgeMillis),
+                    Quantity.bytes(Self.sum(\.dataBytes, disks)),
+                    Quantity.bytes(Self.sum(\.freeBytes, Self.fileSystems(of: disks))),
+                    node.rpc, node.admin,
                 ])
         }
         return table.lines(palette)
     }
 
-    func groups(_ palette: Palette) -> [String] {
+    func groups(_ palette: Palette) -> [String] { Self.groups(status.groups, palette) }
+
+    static func groups(_ groups: [GroupView], _ palette: Palette) -> [String] {
         var table = TextTable([
             .number("GROUP"), .text("ENGINE"), .text("STATE"), .number("TERM"),
             .number("READS/S"), .number("WRITES/S"), .text("LEADER"), .text("REPLICAS"),
         ])
-        func isMember(_ replica: JSONValue) -> Bool {
-            !["learner", "substitute"].contains(replica["role"].text)
+        func isMember(_ replica: ReplicaView) -> Bool {
+            !["learner", "substitute"].contains(replica.role)
         }
-        for group in status["groups"].elements {
-            let replicas = group["replicas"].elements.map { replica in
-                let state = replica["state"].text
-                let lag = replica["lag"].int ?? 0
-                return replica["node"].text
-                    + (isMember(replica) ? "" : " (\(replica["role"].text))")
+        for group in groups {
+            let replicas = group.replicas.map { replica in
+                let state = replica.state
+                let lag = replica.lag
+                return replica.node
+                    + (isMember(replica) ? "" : " (\(replica.role))")
                     + (state == "active" ? "" : " (\(palette.state(state)))")
                     + (lag > 0 ? " (\(Quantity.count(lag)) behind)" : "")
             }
-            let count = group["replicas"].elements.count(where: isMember)
-            let lacking = (group["replicasWanted"].int ?? count) - count
+            let count = group.replicas.count(where: isMember)
+            let lacking = group.replicasWanted - count
             let rest = lacking > 0 ? [palette.bad("\(lacking) lacking")] : []
             table.add(
                 [
-                    group["id"].text, group["engine"].text, palette.state(group["state"].text),
-                    group["term"].text, Quantity.count(group["reads"].int),
-                    Quantity.count(group["writes"].int),
-                    group["leader"].string
-                        ?? (group["leaderless"].bool == true && group["served"].bool != false
+                    "\(group.id)", group.engine, palette.state(group.state),
+                    "\(group.term)", Quantity.count(group.reads),
+                    Quantity.count(group.writes),
+                    group.leader.value
+                        ?? (group.leaderless == true && group.served != false
                             ? "-" : palette.bad("none")),
                     (replicas + rest).joined(separator: ", "),
                 ])
@@ -146,76 +146,73 @@ struct StatusReport {
         return table.lines(palette)
     }
 
-    static func shards(_ shards: [JSONValue], _ palette: Palette) -> [String] {
+    static func shards(_ shards: [ShardView], _ palette: Palette) -> [String] {
         var table = TextTable([
             .number("SHARD"), .text("TABLE"), .key("FROM"), .key("TO"), .number("GROUP"),
             .text("STATE"), .number("EPOCH"), .number("RECORDS"), .number("SIZE"),
             .number("READS/S"), .number("WRITES/S"),
         ])
         for shard in shards {
-            let start = shard["start"].text
+            let start = shard.start
             table.add(
                 [
-                    shard["id"].text, shard["table"].text, start.isEmpty ? "(first)" : start,
-                    shard["end"].string ?? "(last)", shard["group"].text,
-                    palette.state(shard["state"].text), shard["epoch"].text,
-                    Quantity.count(shard["records"].int), Quantity.bytes(shard["bytes"].int),
-                    Quantity.count(shard["reads"].int), Quantity.count(shard["writes"].int),
+                    "\(shard.id)", shard.table, start.isEmpty ? "(first)" : start,
+                    shard.end.value ?? "(last)", "\(shard.group)",
+                    palette.state(shard.state), "\(shard.epoch)",
+                    Quantity.count(shard.records.value), Quantity.bytes(shard.bytes.value),
+                    Quantity.count(shard.reads), Quantity.count(shard.writes),
                 ])
         }
         return table.lines(palette)
     }
 
-    static func tables(_ tables: [JSONValue], _ palette: Palette) -> [String] {
+    static func tables(_ tables: [TableView], _ palette: Palette) -> [String] {
         var table = TextTable([
             .text("TABLE"), .text("PARTITION"), .text("ENGINE"), .number("REPLICAS"),
             .number("SHARDS"), .text("GROUPS"), .number("RECORDS"), .number("SIZE"),
             .number("OPS/S"), .text("STATE"),
         ])
         for entry in tables {
-            let ranges = entry["virtualRanges"].int.map { " \($0)" } ?? ""
+            let ranges = entry.virtualRanges.map { " \($0)" } ?? ""
             table.add(
                 [
-                    entry["name"].text, entry["partitioning"].text + ranges, entry["engine"].text,
-                    entry["replicas"].text + acks(of: entry) + terms(of: entry),
-                    entry["shards"].text,
-                    entry["groups"].text,
-                    Quantity.count(entry["records"].int), Quantity.bytes(entry["bytes"].int),
-                    LoadReport.operations(entry), entry["state"].text,
+                    entry.name, entry.partitioning + ranges, entry.engine,
+                    "\(entry.replicas)" + acks(of: entry) + terms(of: entry),
+                    "\(entry.shards.count)",
+                    entry.groups.map(\.description).joined(separator: ","),
+                    Quantity.count(entry.records), Quantity.bytes(entry.bytes),
+                    LoadReport.operations(entry.reads, entry.writes), entry.state,
                 ])
         }
         return table.lines(palette)
     }
 
     /// Of a table where a write is not answered once a majority has it.
-    private static func acks(of table: JSONValue) -> String {
-        guard let acks = table["acks"].string, acks != "majority" else { return "" }
-        return ", acks \(acks)"
+    private static func acks(of table: TableView) -> String {
+        table.acks.isEmpty || table.acks == "majority" ? "" : ", acks \(table.acks)"
     }
 
     /// Of a table without a leader.
-    private static func terms(of table: JSONValue) -> String {
-        let terms = table["quorum"]
-        guard let write = terms["write"].int, let read = terms["read"].int else { return "" }
-        return ", write \(write), read \(read)"
-            + (terms["conflicts"].string == "keep" ? ", keeps conflicts" : "")
-            + (terms["sloppy"].bool == true ? ", sloppy" : "")
-            + (terms["weak"].bool == true ? ", weak" : "")
+    private static func terms(of table: TableView) -> String {
+        guard let terms = table.quorum else { return "" }
+        return ", write \(terms.write), read \(terms.read)"
+            + (terms.conflicts == "keep" ? ", keeps conflicts" : "")
+            + (terms.sloppy ? ", sloppy" : "")
+            + (terms.weak ? ", weak" : "")
     }
 
     /// One disk of each file system: directories that share one share what is free of it.
-    private static func fileSystems(of disks: [JSONValue]) -> [JSONValue] {
-        var seen: Set<Int> = []
+    private static func fileSystems(of disks: [DiskView]) -> [DiskView] {
+        var seen: Set<UInt64> = []
         return disks.filter { disk in
-            guard let id = disk["fileSystem"].int, id != 0 else { return true }
-            return seen.insert(id).inserted
+            disk.fileSystem == 0 || seen.insert(disk.fileSystem).inserted
         }
     }
 
-    /// The sum of a field over objects; nil when none has it. Some network file systems say that
+    /// The sum of a field over disks; nil if there are none. Some network file systems say that
     /// they have all the bytes that a number can count.
-    private static func sum(_ field: String, _ objects: [JSONValue]) -> Int? {
-        let values = objects.compactMap { $0[field].int }
+    private static func sum(_ field: (DiskView) -> UInt64, _ disks: [DiskView]) -> Int? {
+        let values = disks.compactMap { Int(exactly: field($0)) }
         guard !values.isEmpty else { return nil }
         return values.reduce(0) { sum, value in
             let (total, overflows) = sum.addingReportingOverflow(value)

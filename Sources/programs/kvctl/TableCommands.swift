@@ -84,31 +84,31 @@ extension Command {
             throw invocation.usage(
                 "--vranges is for --partition hash; --split divides a range table")
         }
-        var arguments: [String: JSONValue] = [
-            "name": .string(name), "partitioning": isHash ? "HASH" : "RANGE",
-        ]
-        for (key, value) in try terms(isQuorum, invocation) { arguments[key] = value }
-        if let ranges { arguments["virtualRanges"] = .integer(Int64(ranges)) }
-        if let engine = invocation.string("engine") {
-            arguments["engine"] = .string(engine.uppercased())
+        let quorumFlags = ["conflicts", "read", "sloppy", "weak", "write"]
+        if !isQuorum, let flag = quorumFlags.first(where: invocation.has) {
+            throw invocation.usage("--\(flag) is for --consistency quorum")
         }
-        if let replicas = try invocation.int("replicas", in: 1...5) {
-            arguments["replicas"] = .integer(Int64(replicas))
-        }
-        if let acks = invocation.string("acks"), acks != "majority" {
-            arguments["acks"] = .string(acks)
-        }
-        if !splits.isEmpty { arguments["splits"] = .array(splits.map { .string($0) }) }
-        if invocation.has("if-missing") { arguments["ifMissing"] = true }
-        let cluster = try Cluster(invocation)
-        let result = try cluster.call("table.create", .object(arguments))
-        if arguments["acks"] != nil, result["table"]["acks"].string == nil {
+        let acks = invocation.string("acks")
+        let request = API.CreateTable(
+            name: name, partitioning: isHash ? "HASH" : "RANGE", virtualRanges: ranges,
+            engine: invocation.string("engine")?.uppercased(),
+            replicas: try invocation.int("replicas", in: 1...5),
+            splits: splits.isEmpty ? nil : splits,
+            ifMissing: invocation.has("if-missing") ? true : nil,
+            acks: acks == "majority" ? nil : acks, consistency: isQuorum ? "quorum" : nil,
+            write: try invocation.int("write", in: 1...5),
+            read: try invocation.int("read", in: 1...5), conflicts: invocation.string("conflicts"),
+            sloppy: invocation.has("sloppy") ? true : nil, weak: invocation.has("weak") ? true : nil
+        )
+        let result = try Cluster(invocation).call(request)
+        // Older controllers ignore arguments that they do not know.
+        if request.acks != nil, result.table.acks.isEmpty {
             throw Failure(
                 .refused,
                 "the controller is of an earlier version and made '\(name)' without --acks: drop it, "
                     + "and upgrade the controllers first")
         }
-        if isQuorum, result["table"]["quorum"]["write"].int == nil {
+        if isQuorum, result.table.quorum == nil {
             throw Failure(
                 .refused,
                 invocation.has("if-missing")
@@ -116,56 +116,17 @@ extension Command {
                     : "the controller is of an earlier version and made '\(name)' with a leader: drop it, and "
                         + "upgrade the controllers first")
         }
-        if invocation.wantsJSON {
-            Terminal.data(result.encoded(pretty: true))
-        } else {
-            for line in StatusReport.tables([result["table"]], Palette(invocation)) {
-                Terminal.data(line)
-            }
-        }
+        print(result, invocation) { StatusReport.tables([$0.table], $1) }
         return .ok
     }
 
-    /// What is said of a table without a leader.
-    private static func terms(
-        _ isQuorum: Bool, _ invocation: Invocation
-    ) throws(Failure) -> [String: JSONValue] {
-        var terms: [String: JSONValue] = [:]
-        for flag in ["write", "read"] {
-            if let count = try invocation.int(flag, in: 1...5) {
-                terms[flag] = .integer(Int64(count))
-            }
-        }
-        if let conflicts = invocation.string("conflicts") {
-            terms["conflicts"] = .string(conflicts)
-        }
-        for flag in ["sloppy", "weak"] where invocation.has(flag) { terms[flag] = true }
-        guard isQuorum else {
-            if let flag = terms.keys.min() {
-                throw invocation.usage("--\(flag) is for --consistency quorum")
-            }
-            return [:]
-        }
-        terms["consistency"] = "quorum"
-        return terms
-    }
-
     private static func listTables(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        try show("tables", [:], invocation) { StatusReport.tables($0["tables"].elements, $1) }
+        try show(API.ListTables(), invocation) { StatusReport.tables($0.tables, $1) }
     }
 
     private static func describeTable(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let arguments: JSONValue = ["name": .string(invocation.positionals[0])]
-        return try show("table.describe", arguments, invocation) { result, palette in
-            // The shards take the place of their count in this one answer.
-            var fields = result
-            let shards = result["shards"].elements
-            if case .object(var object) = result, !shards.isEmpty {
-                object["shards"] = .integer(Int64(shards.count))
-                fields = .object(object)
-            }
-            return StatusReport.tables([fields], palette) + [""]
-                + StatusReport.shards(shards, palette)
+        try show(API.DescribeTable(name: invocation.positionals[0]), invocation) {
+            StatusReport.tables([$0], $1) + [""] + StatusReport.shards($0.shards.elements, $1)
         }
     }
 
@@ -173,13 +134,13 @@ extension Command {
         let name = invocation.positionals[0]
         let cluster = try Cluster(invocation)
         if !invocation.has("yes") {
-            let table = try cluster.call("table.describe", ["name": .string(name)])
+            let table = try cluster.call(API.DescribeTable(name: name))
             let impact =
-                "dropping table '\(name)' deletes about \(Quantity.count(table["records"].int))"
-                + " records (\(Quantity.bytes(table["bytes"].int)))"
+                "dropping table '\(name)' deletes about \(Quantity.count(table.records))"
+                + " records (\(Quantity.bytes(table.bytes)))"
             try confirm(impact, word: name)
         }
-        _ = try cluster.call("table.drop", ["name": .string(name)])
+        try cluster.call(API.DropTable(name: name))
         Terminal.say("dropped table '\(name)'")
         if invocation.wantsJSON { Terminal.data("{}") }
         return .ok

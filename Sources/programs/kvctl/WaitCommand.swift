@@ -57,14 +57,14 @@ extension Command {
         do throws(Failure) {
             switch condition {
             case .healthy:
-                let status = try cluster.call("status")
+                let status = try cluster.call(API.Status()).body
                 let report = StatusReport(status)
-                guard status["verdict"].string == "healthy" else { return report.facts }
-                return StatusReport.isWhole(status)
+                guard status.verdict == "healthy" else { return report.facts }
+                return status.isWhole != false
                     ? nil : report.notices.joined(separator: "; ")
             case .idle:
-                let open = try cluster.call("ops.list")["operations"].elements.filter {
-                    $0["finished"].bool == false && $0["step"].string != "proposed"
+                let open = try cluster.call(API.ListOperations()).operations.filter {
+                    !$0.finished && $0.step != "proposed"
                 }
                 return open.isEmpty
                     ? nil : Quantity.of(open.count, "operation") + " under way"

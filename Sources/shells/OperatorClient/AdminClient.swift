@@ -31,6 +31,13 @@ public struct APIReply<Body: Decodable> {
     }
 }
 
+extension APIReply where Body == StartedView {
+    /// The operation, with its own document.
+    public var started: APIReply<OperationView>? {
+        body.operation.map { APIReply<OperationView>(body: $0, json: json["operation"]) }
+    }
+}
+
 /// A way to send admin requests: to one controller, or to whichever is active.
 public protocol AdminClient {
     func call(_ verb: String, _ arguments: JSONValue, deadline: Deadline) throws(ClientError)
