@@ -74,7 +74,7 @@ def test_the_story_tells_who_changed_what_to_what(cluster):
     assert cluster.kvctl("config", "set", "split.rate", "1234").returncode == 0
     entry = [one for one in story(cluster) if one["kind"] == "command"][-1]
     assert entry["command"]["verb"] == "config.set"
-    assert "split.rate is 1234 now, was " in entry["text"]
+    assert [(event["type"], event["fields"]["name"], event["fields"]["to"]) for event in entry["events"]] == [("settingChanged", "split.rate", "1234")]
     shown = cluster.kvctl("story", "--since", "yesterday").stdout
     line = next(line for line in shown.splitlines() if "split.rate is 1234" in line)
     assert "config set name=split.rate value=1234; split.rate is 1234 now" in line
@@ -232,7 +232,7 @@ def test_now_is_compared_with_a_moment(cluster):
                 f"shard {lower['id']} of shape": (f"in group {group['id']}", f"in group {other}")}
     assert differences("table", "shape") == of_shape
     assert differences() == of_shape | {
-        "setting moves.max": ("3", "5"), "table gone": ("there", ""), 'table "new': ("", "there"), "table again": ("there", "dropped and made anew"),
+        "setting moves.max": ("3", "5"), "table gone": ("there", ""), 'table "new': ("", "there"), "table again": ("there", "dropped and recreated"),
         f"replica of group {group['id']}": (f"on {old}", f"on {new}"), f"weight of {old}": ("10", "5"), f"maintenance of {old}": ("no", "yes")}
     assert "setting moves.max" in cluster.kvctl("story", "--compare", then).stdout
     change(cluster, f"node maintenance {old} --end", f"node weight {old} 10")

@@ -51,7 +51,7 @@ def test_leaders_leave_a_stalling_node(spared):
         began = time.monotonic()
         wait_for(lambda: node(spared, name)["leaders"] == 0, 60, "the leaders to leave")
         print(f"the leaders left after {time.monotonic() - began:.1f} s")
-        wait_for(lambda: f"{name} is ill: its process is stalled" in spared.kvctl("doctor").stdout, what="a finding")
+        wait_for(lambda: f"{name} is degraded: its process is stalled" in spared.kvctl("doctor").stdout, what="a finding")
         wait_for(lambda: spared.redis().hexists("t", "key"), what="a read from the new leader")
 
 

@@ -98,7 +98,7 @@ def test_one_key_is_hot(cluster, operator):
         one = operator()
         one.sees("the key 0000000000000500 of table orders takes", ".facts")
         one.clicks_on(one.page.locator(".facts").get_by_role("link", name="RK050"))
-        assert "no split spreads one key" in one.types("doctor")
+        assert "a hot key cannot be split" in one.types("doctor")
         assert "0000000000000500" in one.types("top", "--once")
     finally:
         bench.kill()
@@ -114,7 +114,7 @@ def test_a_leader_hangs(cluster, operator):
     try:
         cluster.redis().hset("orders", "a", "2")
         one = operator()
-        one.sees("its connection is still open, so it hangs", ".verdict")
+        one.sees("its connection is still open, so the process or its machine hangs", ".verdict")
         one.clicks_on(one.page.locator(".verdict").get_by_role("link", name=leader))
         one.clicks_on(one.page.get_by_role("button", name="Replace"))
         one.sees(f"kvctl replace {leader}", "dialog code.line")

@@ -114,7 +114,7 @@ def test_maintenance_moves_leaders_and_ends(pool):
     status = do(pool, "status").stdout.splitlines()
     assert status[0].startswith("healthy, with less reserve: ")
     [notice] = [line for line in status if f"{leader} is in maintenance, " in line]
-    assert "can lose one replica less meanwhile" in notice
+    assert "can tolerate one failure fewer meanwhile" in notice
     assert do(pool, "doctor").stdout.startswith("healthy, with less reserve: ")
     assert node(pool, leader)["state"] == "maintenance"
     waiting = pool.kvctl("wait", "--timeout", "1s")
@@ -138,7 +138,7 @@ def test_removal_of_a_node(pool):
     assert "node-5" not in [one["name"] for one in pool.json("nodes")["nodes"]]
     assert "node-5" in pool.kvctl("why").stdout
     # It keeps its story.
-    assert "is forgotten" in pool.kvctl("story", "node", "node-5").stdout
+    assert any(event["type"] == "nodeRemoved" for entry in pool.json("story", "node", "node-5")["entries"] for event in entry["events"])
 
     def refused():
         return [one for one in pool.json("doctor")["findings"] if one["code"] == "RK028"]
@@ -146,7 +146,7 @@ def test_removal_of_a_node(pool):
     # It comes back with what it was: whoever forgot to wipe it finds out.
     pool.kvctl("playground", "start", "node-5", "--timeout", "1s")
     [finding] = wait_for(refused, what="a notice of the refused node")
-    assert "is refused again and again: " in finding["text"] and "node-5" in finding["text"]
+    assert "is repeatedly refused: " in finding["text"] and "node-5" in finding["text"]
     pool.kvctl("playground", "stop", "node-5")
     wait_for(lambda: not refused(), what="the end of the notice")
 

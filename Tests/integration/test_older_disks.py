@@ -84,7 +84,7 @@ def test_what_two_nodes_had_is_waited_for(cluster):
         cluster.kill(keeper)
     start_without_leaders(cluster, victim, laggard)
     assert not cluster.group_of("t")["leader"]
-    said = f"writes are missing on {victim}, as after a disk was put back from a copy: start {keeper};"
+    said = f"writes are missing on {victim}, possibly because a disk was restored from an older copy: start {keeper};"
     wait_for(lambda: said in advice(cluster), what="the advice")
     assert f"{victim} lacks entries of group {group['id']} that it had" in cluster.kvctl("why").stdout
     # The node knows it by now.

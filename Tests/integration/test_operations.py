@@ -133,7 +133,7 @@ def test_node_killed_for_good_is_repaired(fresh_cluster, record_property):
     cluster.start("node-2")
     log = cluster.directory / "logs" / "node-2.log"
     wait_for(lambda: log.read_text().count("replica removed") == 2, what="removed replicas")
-    assert "node-4 has taken over" in log.read_text()
+    assert "moved from node-2 to node-4" in log.read_text()
     node = next(node for node in cluster.json("nodes")["nodes"] if node["name"] == "node-2")
     assert node["replicas"] == 0
     # A restart finds nothing of them.

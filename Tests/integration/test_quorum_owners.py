@@ -109,7 +109,8 @@ def test_a_group_goes_on_without_owners_that_are_lost_for_good(five_nodes):
     wait_for(lambda: all(len(group & set(lost)) == 0 and len(group) == 3 for group in owners(cluster)), 120,
              "three owners of each group on the nodes that are left")
     assert cluster.redis().hget("q", "k0") == b"after"
-    assert f"group {bereft[0]} goes on with 1 of 3 owners" in cluster.kvctl("story").stdout
+    assert {"type": "quorumRecovered", "fields": {"group": int(bereft[0]), "left": 1, "wanted": 3, "isQuorumTable": True}} in [
+            event for entry in cluster.json("story")["entries"] for event in entry["events"]]
     assert any(one["verb"] == "group.revive" and one["outcome"] == "done"
                for one in cluster.json("audit")["commands"])
 

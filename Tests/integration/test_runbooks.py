@@ -151,7 +151,7 @@ def damaged_cluster(tmp_path_factory):
         flip_byte(segment, segment.read_bytes().index(b"rots"))
         assert cluster.kvctl("node", "scrub", shell.word("NODE")).returncode == 1
         # Once the controller has looked for a place.
-        wait_for(lambda: "nobody can take over" in cluster.kvctl("doctor").stdout,
+        wait_for(lambda: "no other node can take its replica" in cluster.kvctl("doctor").stdout,
                  what="a failed disk without a way out")
         yield shell
     finally:

@@ -45,7 +45,7 @@ def replace_leader(cluster):
 
 
 def assert_no_illness(cluster):
-    assert not [text for text in decisions(cluster) if "is ill" in text or "probation" in text]
+    assert not [text for text in decisions(cluster) if "is degraded" in text or "probation" in text]
 
 
 def test_a_cluster_starts_on_slow_disks(tmp_path):
@@ -106,6 +106,6 @@ def test_one_slow_disk_of_an_older_node_loses_its_leaders(tmp_path, released):
             began = time.monotonic()
             wait_for(lambda: leads_elsewhere(cluster, "t", victim), what="another leader")
             print(f"the leader left after {time.monotonic() - began:.1f} s")
-        assert any(f"{victim} is ill: its disk" in text for text in decisions(cluster))
+        assert any(f"{victim} is degraded: its disk" in text for text in decisions(cluster))
     finally:
         cluster.kvctl("playground", "down")

@@ -82,7 +82,7 @@ def test_a_leader_whose_disk_stalls_is_relieved(stallable_cluster, record_proper
     for name, value in (("noticed", noticed), ("moved", moved), ("accepted", accepted)):
         record_property(f"stall_{name}_seconds", value)
     said = decisions(cluster)
-    assert any(f"{victim} is ill: its disk" in text for text in said), said
+    assert any(f"{victim} is degraded: its disk" in text for text in said), said
     assert any(f"off {victim}" in text for text in said), said
     assert not any(f"{victim} is suspect" in text for text in said), said
     workload.check()
@@ -161,7 +161,7 @@ def test_a_node_that_stays_ill_is_replaced(stallable_cluster):
         cluster.unstall()
     workload.check()
     said = decisions(cluster)
-    assert any(f"{victim} is ill for" in text for text in said), said
+    assert any(f"{victim} is degraded for" in text for text in said), said
     cluster.wait_until_equal(60)
 
 

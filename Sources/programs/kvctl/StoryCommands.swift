@@ -4,7 +4,7 @@ import OperatorClient
 
 extension Command {
     static let sinceFlag = Flag.option(
-        "since", "TIME", "from then on: yesterday, 18:30, 2026-03-01, '2026-03-01 18:30', 2h (ago)")
+        "since", "TIME", "start time: yesterday, 18:30, 2026-03-01, '2026-03-01 18:30', 2h (ago)")
 
     static let subjects = [
         Positional(name: "table|node|group|shard|op", isRequired: false),
@@ -14,7 +14,7 @@ extension Command {
     static let storyCommands: [Command] = [
         Command(
             path: ["story"],
-            summary: "what happened: decisions, people, leaders, daemons, findings",
+            summary: "event log: decisions, commands, leader changes, findings and alerts",
             details: """
                 One list of decisions, of what people asked for and what that changed, of new leaders and
                 the time without one, of daemons that came and went, and of findings. Times are those of
@@ -23,16 +23,16 @@ extension Command {
                 """,
             positionals: subjects,
             flags: [
-                sinceFlag, .option("until", "TIME", "only what happened before then"),
-                .option("limit", "N", "how many, the newest; default: 50, or all with --since"),
+                sinceFlag, .option("until", "TIME", "end time, exclusive"),
+                .option("limit", "N", "show the last N entries; default: 50, or all with --since"),
                 .option(
                     "kind", "KIND",
                     "change (by people), command, operation, decision, leaders, daemon, finding, relief, alert"
                 ),
-                .toggle("steps", "also the steps of operations"),
+                .toggle("steps", "show each step of an operation"),
                 .option("words", "WORDS", "only entries that have all these words"),
                 .option(
-                    "compare", "TIME", "instead of the list: what differs between then and now"),
+                    "compare", "TIME", "show what differs between TIME and now"),
             ],
             examples: [
                 "story --since yesterday --dir /tmp/rk", "story table orders --dir /tmp/rk",
@@ -47,7 +47,7 @@ extension Command {
             path: ["why"], summary: "decisions and refusals, with their reasons",
             positionals: subjects,
             flags: [
-                .option("limit", "N", "how many, the newest; default: 50, or all with --since"),
+                .option("limit", "N", "show the last N entries; default: 50, or all with --since"),
                 sinceFlag,
             ],
             examples: [
@@ -71,10 +71,10 @@ extension Command {
         if invocation.has("steps") { arguments["steps"] = true }
         return try show("story", .object(arguments), invocation) { story, palette in
             if invocation.has("words"), story["words"].string == nil {
-                Terminal.say("the controller is too old to look for words: these are all entries")
+                Terminal.say("the controller is too old for --words: showing all entries")
             }
             if let omitted = story["omitted"].int, omitted > 0 {
-                Terminal.say("\(Quantity.grouped(omitted)) more before these: see --limit")
+                Terminal.say("\(Quantity.grouped(omitted)) earlier entries omitted: see --limit")
             }
             let entries = story["entries"].elements
             return StoryReport.lines(entries, palette, ifNone: nothing(invocation))
@@ -98,13 +98,13 @@ extension Command {
         with moment: UInt64, _ arguments: [String: JSONValue], _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
         if let other = ["since", "until", "kind", "steps", "words"].first(where: invocation.has) {
-            throw invocation.usage("--\(other) is for the list, and does not go with --compare")
+            throw invocation.usage("--\(other) cannot be combined with --compare")
         }
         var arguments = arguments
         arguments["since"] = .integer(Int64(moment))
         return try show("story.compare", .object(arguments), invocation) { comparison, palette in
             if let omitted = comparison["omitted"].int, omitted > 0 {
-                Terminal.say("\(Quantity.grouped(omitted)) more behind these: see --limit")
+                Terminal.say("\(Quantity.grouped(omitted)) more differences omitted: see --limit")
             }
             return StoryReport.differences(comparison, palette)
         }
@@ -129,7 +129,7 @@ extension Command {
             }
         }
         if let since = arguments["since"]?.int, let until = arguments["until"]?.int, until < since {
-            throw invocation.usage("--until names a time before that of --since")
+            throw invocation.usage("--until must not be earlier than --since")
         }
         if let limit = try invocation.int("limit", in: 1...limitMax) {
             arguments["limit"] = .integer(Int64(limit))
@@ -152,7 +152,7 @@ extension Command {
         case ("op", let id?): arguments["operation"] = try number(id, "operation", invocation)
         default:
             throw invocation.usage(
-                "say: \(command) table NAME, \(command) node NAME, \(command) group ID, \(command) shard ID "
+                "expected \(command) table NAME, \(command) node NAME, \(command) group ID, \(command) shard ID "
                     + "or \(command) op ID")
         }
     }
@@ -180,7 +180,7 @@ enum StoryReport {
     static func differences(_ comparison: JSONValue, _ palette: Palette) -> [String] {
         var lines: [String] = []
         if let limit = comparison["limit"].string {
-            lines.append(palette.warning("the story does not reach back so far: \(limit)"))
+            lines.append(palette.warning("the event log does not go back that far: \(limit)"))
         }
         let time = LocalTime(milliseconds: comparison["since"].int ?? 0)
         let differences = comparison["differences"].elements

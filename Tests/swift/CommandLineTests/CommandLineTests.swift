@@ -88,7 +88,7 @@ import Testing
         (["ops", "reverse", "x"], 2, "ID is a number, not 'x'"),
         (["ops", "puase", "1"], 2, "did you mean pause?"),
         (["why", "shard"], 2, "why shard ID"),
-        (["story", "tables", "t"], 2, "say: story table NAME"),
+        (["story", "tables", "t"], 2, "expected story table NAME"),
         (["story", "--since", "tomorrow"], 2, "a time that has been"),
         (["story", "--since", "2026-02-30"], 2, "a time that has been"),
         (["story", "--since", "25:00"], 2, "a time that has been"),

@@ -157,7 +157,7 @@ private final class GrayCluster {
         #expect(cluster.leaders == [1, 2], cluster.log)
         #expect(
             cluster.hasDecided(
-                "node-1 is ill: its process is stalled 88 % of the time, its peers 2 %"))
+                "node-1 is degraded: its process is stalled 88 % of the time, its peers 2 %"))
         cluster.stalled = [:]
         cluster.run(seconds: 14)
         #expect(try cluster.node(1).mayLead, cluster.log)
@@ -179,7 +179,7 @@ private final class GrayCluster {
             (cluster.stalled, cluster.logDelay) = ([:], [:])
             cluster.run(seconds: 4)
         }
-        #expect(!cluster.hasDecided("is ill"), cluster.log)
+        #expect(!cluster.hasDecided("is degraded"), cluster.log)
     }
 
     /// The spare is idle, and is no measure for the others.
@@ -194,7 +194,7 @@ private final class GrayCluster {
             }
             cluster.run(seconds: 1)
         }
-        #expect(!cluster.hasDecided("is ill"), cluster.log)
+        #expect(!cluster.hasDecided("is degraded"), cluster.log)
     }
 
     @Test func aStallThatFollowsTheLeaderIsNotChased() throws {
@@ -202,7 +202,7 @@ private final class GrayCluster {
         cluster.leaderStall = 600
         cluster.run(seconds: 590)
         #expect(cluster.leaders == [1, 2], cluster.log)
-        #expect(!cluster.hasDecided("node-2 is ill"))
+        #expect(!cluster.hasDecided("node-2 is degraded"))
         // One more move checks that it was no coincidence.
         cluster.run(seconds: 60)
         #expect(cluster.leaders.count == 3 && !cluster.hasDecided("probation"), cluster.log)
@@ -212,10 +212,10 @@ private final class GrayCluster {
         let cluster = try GrayCluster()
         cluster.leaderStall = 400
         cluster.run(seconds: 30)
-        #expect(!cluster.hasDecided("node-2 is ill"), cluster.log)
+        #expect(!cluster.hasDecided("node-2 is degraded"), cluster.log)
         if isDisk { cluster.logDelay = [2: 200] } else { cluster.stalled = [2: 880] }
         cluster.run(seconds: 3)
-        #expect(cluster.hasDecided("node-2 is ill"), cluster.log)
+        #expect(cluster.hasDecided("node-2 is degraded"), cluster.log)
     }
 
     @Test func theLeadersOfAnIllNodeAreSharedOut() {
@@ -283,7 +283,7 @@ private final class GrayCluster {
         cluster.run(seconds: 40)
         #expect(try reported() == [false])
         cluster.run(seconds: 10) { cluster.logDelay[order[min(3, $0 / 1_000)]] = nil }
-        #expect(cluster.leaders == [1] && !cluster.hasDecided("is ill"), cluster.log)
+        #expect(cluster.leaders == [1] && !cluster.hasDecided("is degraded"), cluster.log)
         #expect(cluster.replacement == nil)
     }
 
@@ -291,14 +291,14 @@ private final class GrayCluster {
         let cluster = try GrayCluster()
         cluster.bench.now = cluster.bench.now + .seconds(2)
         cluster.run(seconds: 3) { cluster.loopDelay = $0 <= 200 ? .seconds(2) : .zero }
-        #expect(cluster.leaders == [1] && !cluster.hasDecided("is ill"), cluster.log)
+        #expect(cluster.leaders == [1] && !cluster.hasDecided("is degraded"), cluster.log)
     }
 
     @Test func aNewControllerDoesNotBlameTheFirstNodeThatReportsAStall() throws {
         let cluster = try GrayCluster()
         cluster.logDelay = [1: 3_000, 2: 3_000, 3: 3_000, 4: 3_000]
         try cluster.changeController()
-        #expect(try cluster.node(1).isLive && !cluster.hasDecided("is ill"), cluster.log)
+        #expect(try cluster.node(1).isLive && !cluster.hasDecided("is degraded"), cluster.log)
     }
 
     @Test(arguments: [false, true]) func oneSlowDiskLosesItsLeaders(reportsVitals: Bool) throws {
@@ -409,7 +409,8 @@ private final class GrayCluster {
         cluster.logDelay = [3: 600, 4: 600]
         cluster.run(seconds: 40)
         #expect(
-            cluster.replacement == nil && cluster.hasDecided("skipped node-4: is ill"), cluster.log)
+            cluster.replacement == nil && cluster.hasDecided("skipped node-4: is degraded"),
+            cluster.log)
         cluster.silent = [3]
         cluster.run(seconds: 15)
         #expect(cluster.replacement?.new.node == NodeID(4), cluster.log)
@@ -614,6 +615,6 @@ private final class GrayCluster {
         let cluster = try GrayCluster(isDetecting: false)
         cluster.stalled = [1: 880]
         for _ in 0..<3 { cluster.restart([3]) }
-        #expect(!cluster.hasDecided("is ill") && !cluster.hasDecided("probation"), cluster.log)
+        #expect(!cluster.hasDecided("is degraded") && !cluster.hasDecided("probation"), cluster.log)
     }
 }

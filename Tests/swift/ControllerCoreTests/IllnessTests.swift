@@ -53,7 +53,7 @@ import Testing
         #expect(bench.controller.nodes[NodeID(1)]?.isLive == true)
         let texts = bench.store.durable.decisions.map(\.text)
         #expect(
-            texts.contains { $0.contains("is ill: its disk /disk takes 1612 ms for a write") })
+            texts.contains { $0.contains("is degraded: its disk /disk takes 1612 ms for a write") })
         #expect(texts.contains { $0.contains("moves the leaders of groups 1 off node-1") })
     }
 
@@ -196,8 +196,9 @@ import Testing
         }
         #expect(state(bench, 1) == "up")
         let texts = bench.store.durable.decisions.map(\.text)
-        #expect(texts.count { $0.contains("node-1 is ill") } == 1)
-        #expect(texts.contains { $0.contains("node-1 is well again: good reports for 10000 ms") })
+        #expect(texts.count { $0.contains("node-1 is degraded") } == 1)
+        #expect(
+            texts.contains { $0.contains("node-1 is healthy again: good reports for 10000 ms") })
     }
 
     /// Node 1 has a slow disk for 4 s, then a good one for as long as it takes.
@@ -280,7 +281,7 @@ import Testing
         let operation = try #require(replacement())
         #expect(operation.origin == "repair" && operation.old.node == NodeID(1))
         #expect(operation.new.node == NodeID(4))
-        #expect(operation.reason.contains("node-1 is ill for 30 s: its disk /disk"))
+        #expect(operation.reason.contains("node-1 is degraded for 30 s: its disk /disk"))
         #expect(!operation.isFinished)
         // Before the swap it gets well: it keeps its place.
         for _ in 0..<100 {

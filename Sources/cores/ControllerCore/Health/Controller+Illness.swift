@@ -67,7 +67,7 @@ extension Controller {
             let isRelapse = node.recoveredAt.map { now - $0 < Self.relapseMax } ?? false
             nodes.update(id) { $0.relapses = isRelapse ? $0.relapses + 1 : 0 }
             decide(
-                "\(node.record.name) is ill: \(isIll.reason)", event: .plain(.nodeDegraded),
+                "\(node.record.name) is degraded: \(isIll.reason)", event: .plain(.nodeDegraded),
                 nodes: [id], now: now,
                 into: &effects)
             evacuate(into: &effects)
@@ -77,8 +77,8 @@ extension Controller {
             // Those nominated in place of a leader here that stayed.
             for group in node.groups where groups[group]?.leader.node == id { endAttempt(group) }
             decide(
-                "\(node.record.name) is well again: good reports for "
-                    + "\(milliseconds(wellAfter)), after it was ill for "
+                "\(node.record.name) is healthy again: good reports for "
+                    + "\(milliseconds(wellAfter)), after it was degraded for "
                     + "\(milliseconds(now - wasIll.since))", event: .plain(.nodeHealthy),
                 nodes: [id], now: now,
                 into: &effects)

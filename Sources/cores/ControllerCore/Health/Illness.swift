@@ -66,7 +66,7 @@ extension NodeStatus {
     public func leadershipWarning(disk: UInt8) -> String? {
         if let illness = illness(onDisk: disk) {
             return
-                "\(record.name) is ill (\(illness.reason)), so the leader may be moved away again"
+                "\(record.name) is degraded (\(illness.reason)), so the leader may be moved away again"
         }
         return probation.isActive
             ? "\(record.name) is on probation after \(probation.summary)" : nil
@@ -135,7 +135,7 @@ extension ClusterView {
                 illness.lasted >= settings.illAfter * (illness.isRelative ? 10 : 1)
             else { return nil }
             let seconds = illness.lasted.count / 1_000_000_000
-            return (group, "\(node.record.name) is ill for \(seconds) s: \(illness.reason)")
+            return (group, "\(node.record.name) is degraded for \(seconds) s: \(illness.reason)")
         }
     }
 }

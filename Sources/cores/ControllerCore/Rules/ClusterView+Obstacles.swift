@@ -8,7 +8,7 @@ extension ClusterView {
     func obstacle(on node: NodeStatus) -> String? {
         if !node.isLive { return "\(node.record.name) is \(node.health.rawValue)" }
         if node.failedSince != nil { return "a disk or replica of \(node.record.name) failed" }
-        if node.isSlow { return "\(node.record.name) is ill" }
+        if node.isSlow { return "\(node.record.name) is degraded" }
         return node.isInMaintenance ? "\(node.record.name) is in maintenance" : nil
     }
 

@@ -63,7 +63,7 @@ struct EvacuationRule: Rule {
                 Attempt(term: group.leader.term, number: number, retryAt: cluster.now + pause),
                 for: id)
             if number == 0 { begun.append(id) }
-            let reason = node.isIll ? "it is ill" : "it is on probation"
+            let reason = node.isIll ? "it is degraded" : "it is on probation"
             proposals.append(Proposal(action: action, reason: reason))
         }
         return begun.isEmpty ? proposals : [note(begun, off: node)] + proposals

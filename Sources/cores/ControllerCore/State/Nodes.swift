@@ -124,7 +124,7 @@ public struct NodeStatus: Sendable {
 
     /// Why it is given no replica, whatever the group; nil when it may be. `now` is for the words only.
     func objection(now: Instant) -> String? {
-        firmObjection(now: now) ?? illness.map { "is ill: \($0.reason)" }
+        firmObjection(now: now) ?? illness.map { "is degraded: \($0.reason)" }
             ?? (probation.isActive ? "is on probation" : nil)
     }
 
@@ -137,7 +137,7 @@ public struct NodeStatus: Sendable {
         }
         if !hasReported { return "has not reported yet" }
         for case let illness? in diskIllnesses where illness.isFull {
-            return "is ill: \(illness.reason)"
+            return "is degraded: \(illness.reason)"
         }
         if isHeld { return "is being drained" }
         if isInMaintenance { return "is in maintenance" }

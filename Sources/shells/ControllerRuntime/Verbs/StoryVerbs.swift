@@ -15,7 +15,7 @@ extension ControllerServer {
         let (kind, limit) = (call.arguments.kind, call.limit(max: 5_000))
         if let kind, !Self.storyKinds.contains(kind) {
             throw DatabaseError(
-                .invalidRequest, "kind is one of \(Self.storyKinds.joined(separator: ", "))")
+                .invalidRequest, "kind must be one of \(Self.storyKinds.joined(separator: ", "))")
         }
         let words = try StoryWords(call.arguments.words ?? "")
         let isOperation = if case .operation = subject { true } else { false }
@@ -39,7 +39,8 @@ extension ControllerServer {
         let subject = try views().subject(call.arguments)
         if case .operation = subject {
             throw DatabaseError(
-                .invalidRequest, "tables, nodes, groups and shards are compared, no operations")
+                .invalidRequest, "operations cannot be compared: name a table, node, group or shard"
+            )
         }
         let (since, limit) = (try required(call.arguments.since, "since"), call.limit(max: 5_000))
         withCommands(call) { (views, commands) throws(DatabaseError) in

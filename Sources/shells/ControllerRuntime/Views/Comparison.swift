@@ -75,10 +75,10 @@ extension ClusterViews {
     ) -> (since: UInt64, reason: String)? {
         var bounds: [(since: UInt64, reason: String)] = []
         if let decision, decision.number > 1 {
-            bounds.append((decision.at, "earlier decisions are not kept any more"))
+            bounds.append((decision.at, "earlier events are no longer retained"))
         }
         if let command, auditFirst > 1 {
-            bounds.append((command.at, "earlier commands are not kept any more"))
+            bounds.append((command.at, "earlier commands are no longer retained"))
         }
         if restoredAt > 0 {
             bounds.append(
@@ -99,7 +99,7 @@ extension ClusterViews {
             return DifferenceView(
                 kind: "table", what: "table \(name)",
                 then: change.wasThere == nil ? Self.perhaps : wasThere ? "there" : "",
-                now: isAnother ? "dropped and made anew" : isThere ? "there" : "", at: change.at,
+                now: isAnother ? "dropped and recreated" : isThere ? "there" : "", at: change.at,
                 table: name)
         }
     }
@@ -142,7 +142,7 @@ extension ClusterViews {
                 one.groups = [change.then, change.now].compactMap { UInt32($0) }
             case .revival(let id):
                 (one.kind, one.what, one.groups) = ("replicas", "group \(id)", [id.rawValue])
-                (one.then, one.now) = ("had those that were lost", "went on with \(change.now)")
+                (one.then, one.now) = ("before quorum loss", "recovered with \(change.now)")
             case .replica(let group, let node):
                 var moved = replicas[group] ?? ([], [], 0)
                 if change.now.isEmpty { moved.left.append(node) } else { moved.came.append(node) }

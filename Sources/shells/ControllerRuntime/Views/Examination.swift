@@ -38,10 +38,10 @@ struct FindingView: Encodable {
         let parts = reason.split(separator: ";", maxSplits: 1)
         return FindingView(
             code: "RK028", severity: "notice",
-            text: "\(name) is refused again and again: \(parts.first ?? "")",
+            text: "\(name) is repeatedly refused: \(parts.first ?? "")",
             advice: parts.count > 1
                 ? String(parts[1].drop { $0 == " " })
-                : "see its log, and compare the clocks if a certificate is not taken; stop what runs there if it is to take no part"
+                : "check its log, and the clocks if its certificate is rejected; stop it if it does not belong to this cluster"
         )
     }
 }
@@ -67,7 +67,7 @@ extension ClusterViews {
         let revive = "kvctl group revive \(group.record.id)"
         if !lacking.isEmpty {
             return
-                "writes are missing on \(names(lacking)), as after a disk was put back from a copy: "
+                "writes are missing on \(names(lacking)), possibly because a disk was restored from an older copy: "
                 + "\(start)if no node has them any more: \(revive)"
         }
         if 2 * wiped.count >= hosts.count {
@@ -76,8 +76,8 @@ extension ClusterViews {
         }
         if away.isEmpty {
             return group.record.isLed
-                ? "an election is under way: repeat in a second"
-                : "it is being created: repeat in a second"
+                ? "an election is in progress: retry in a second"
+                : "it is being created: retry in a second"
         }
         return "start \(names(away))"
             + (group.record.isLed ? "" : "; if their disks are lost for good: \(revive)")
@@ -115,7 +115,7 @@ extension ClusterViews {
                 "the replica of group \(lag.group) on \(nodeName(lag.node)) lags: it is "
                     + "\(lag.reason), and \(lag.entries) entries behind now",
                 atIt([lag.replica], of: lag.group)
-                    ?? "see what keeps \(nodeName(lag.node)) from its leader, or: kvctl replace "
+                    ?? "check the disk and network of \(nodeName(lag.node)), or: kvctl replace "
                     + "--group \(lag.group) --replica \(Shell.quote(nodeName(lag.node)))")
         }
         for id in controller.burdenedGroups {
@@ -123,24 +123,23 @@ extension ClusterViews {
             add(
                 "RK013", "warning",
                 "most followers of group \(id) are behind its leader on \(nodeName(leader))",
-                "the leader is overloaded: see kvctl top, and hand the group to another "
-                    + "node: kvctl transfer \(id) NODE")
+                "the leader is overloaded: see kvctl top, and transfer leadership: kvctl transfer \(id) NODE"
+            )
         }
         for (replica, entries) in controller.stranded {
             add(
                 "RK014", "warning",
-                "the replica of group \(replica.group) on \(nodeName(replica.node)), which the group went on "
-                    + "without, "
+                "the replica of group \(replica.group) on \(nodeName(replica.node)), excluded by quorum recovery, "
                     + (controller.groups[replica.group]?.record.isLed == false
                         ? "may have writes that the group lacks"
                         : "has \(entries) or more log entries that the group lacks"),
-                "get back what you need of them; to delete them: kvctl group release \(replica.group)"
+                "recover the data that you need, then delete the replica: kvctl group release \(replica.group)"
             )
         }
         for (zone, names) in silentZones {
             add(
                 "RK020", "warning", "no node of zone \(zone) sends heartbeats: \(names)",
-                "look for what they share, as power, a switch or a firewall, before you replace any of them"
+                "check for a shared cause (power, switch, firewall) before you replace any of them"
             )
         }
         // Others: wiped nodes took their names over, and nothing of them is left.
@@ -166,8 +165,8 @@ extension ClusterViews {
                 node.slowDisks(patience: controller.settings.illAfter).isEmpty
             else { continue }
             add(
-                "RK024", "warning", "\(node.record.name) is ill: \(illness.reason)",
-                "see what keeps it busy; it leads only if healthy replicas cannot take over, and is replaced if it stays ill"
+                "RK024", "warning", "\(node.record.name) is degraded: \(illness.reason)",
+                "check its CPU, memory and disk load; it leads only if healthy replicas cannot take over, and is replaced if it stays degraded"
             )
         }
         findings += nodes.compactMap(FindingView.probation)
@@ -180,9 +179,9 @@ extension ClusterViews {
                 "RK026", "warning",
                 "\(other ?? "a router") does not reach \(node.name) at \(node.rpcAddress)",
                 address?.isLoopback == true
-                    ? "only its own machine reaches it there: set listen.rpc = :\(address?.port ?? 0) in the "
+                    ? "that is a loopback address: set listen.rpc = :\(address?.port ?? 0) in the "
                         + "settings of \(node.name)"
-                    : "let firewalls pass it; if others reach \(node.name) elsewhere, as in a container: set "
+                    : "check firewalls; if \(node.name) is behind NAT or in a container: set "
                         + "announce.rpc in its settings")
         }
         let datedAhead = controller.nodes.elements.filter(\.isLive).flatMap(\.datedAhead)
@@ -192,10 +191,10 @@ extension ClusterViews {
             let groups = numbers.prefix(8).map { "\($0)" }.joined(separator: ", ")
             add(
                 "RK027", "notice",
-                "versions of records are dated up to \(most.count / 1_000_000_000) s ahead of the clocks, in "
+                "record timestamps are up to \(most.count / 1_000_000_000) s ahead of the clocks, in "
                     + "groups \(groups)" + (numbers.count > 8 ? " and more" : ""),
-                "they count on from there until the clocks have caught up; until then do not go by their times, "
-                    + "nor by deadlines of records in these groups")
+                "until the clocks catch up, do not rely on record timestamps "
+                    + "or TTLs in these groups")
         }
         for node in controller.nodes.elements where node.isInMaintenance {
             let missed = node.groups.count(where: { misses(node, in: $0) })
@@ -203,7 +202,8 @@ extension ClusterViews {
                 "RK025", "notice",
                 "\(node.record.name) is in maintenance, \(timeLeft(node)): it leads nothing and is not replaced"
                     + (missed == 0
-                        ? "" : "; \(count(missed, "group")) can lose one replica less meanwhile"),
+                        ? ""
+                        : "; \(count(missed, "group")) can tolerate one failure fewer meanwhile"),
                 "when it is done: "
                     + Shell.kvctl("node maintenance", node.record.name, flags: ["--end"]))
         }
@@ -235,17 +235,17 @@ extension ClusterViews {
                             ? "full: clients may only delete there"
                             : "\(100 - disk.freeBytes * 100 / disk.totalBytes) % full"),
                     node.replicas == 0
-                        ? "free space there: what it held is elsewhere"
+                        ? "free space there: it holds no replicas"
                         : node.groups.contains(where: controller.canReplace)
                             ? "free space there, or: " + Shell.kvctl("drain", node.record.name)
-                            : "free space there, or add a node: nobody can take over what it holds now"
+                            : "free space there, or add a node: no other node can take its replicas"
                 )
             }
         }
         if looksAhead, let (node, reason) = controller.firstWithoutHeir(now: now) {
             add(
                 "RK030", "notice", "if \(nodeName(node)) failed, \(reason)",
-                "start a node with spare = true, or for one that holds nothing: kvctl node spare NODE"
+                "start a node with spare = true, or make an empty node a spare: kvctl node spare NODE"
             )
         }
         if let (reason, advice) = controller.repairWait {
@@ -275,7 +275,8 @@ extension ClusterViews {
         let (shard, load) = (found.shard.id, found.load)
         let elsewhere =
             found.hasCompany
-            ? "; to spare the other shards of group \(found.shard.group): kvctl move \(shard)" : ""
+            ? "; to protect the other shards of group \(found.shard.group): kvctl move \(shard)"
+            : ""
         switch found.pattern {
         case .oneKey(let key, let percent):
             return FindingView(
@@ -284,31 +285,33 @@ extension ClusterViews {
                     + "\(percent) % of \(load.operations) requests/s to shard \(shard) in group "
                     + "\(found.shard.group)",
                 advice:
-                    "no split spreads one key: keep it in the clients for a while, or spread it "
+                    "a hot key cannot be split: cache it in the clients, or spread it "
                     + "over several keys" + elsewhere)
         case .writesInOrder:
             return FindingView(
                 code: "RK051", severity: "notice",
                 text:
-                    "the keys of table \(table.name) are written in their order: all \(load.writes) "
+                    "the keys of table \(table.name) are written sequentially: all \(load.writes) "
                     + "writes/s go to shard \(shard) in group \(found.shard.group)",
                 advice:
-                    "no split spreads them: begin the keys with something that varies, or use a "
-                    + "table made with --partition hash" + elsewhere)
+                    "a split does not help: give the keys a varying prefix, or use a "
+                    + "table created with --partition hash" + elsewhere)
         case .readsInOrder:
             return FindingView(
                 code: "RK052", severity: "notice",
-                text: "table \(table.name) is read in the order of its keys, with \(load.reads) "
+                text: "table \(table.name) is scanned sequentially, with \(load.reads) "
                     + "reads/s of shard \(shard) in group \(found.shard.group)",
-                advice: "see whose scan that is: kvctl who" + elsewhere)
+                advice: "find the client: kvctl who" + elsewhere)
         }
     }
 
     /// How long its maintenance still lasts at most.
     private func timeLeft(_ node: NodeStatus) -> String {
-        guard let end = node.maintenanceEnd, end != .distantFuture else { return "for a time" }
+        guard let end = node.maintenanceEnd, end != .distantFuture else {
+            return "end time unknown"
+        }
         let minutes = ((end - now).count / 1_000_000_000 + 59) / 60
-        return minutes < 120 ? "\(minutes) min more at most" : "\(minutes / 60) h more at most"
+        return minutes < 120 ? "\(minutes) min left" : "\(minutes / 60) h left"
     }
 
     /// Whether the group has to do without its replica there.
@@ -342,17 +345,18 @@ extension ClusterViews {
             ? "it came back empty, as a new node: after a wrong path or a missing mount, start \(node.startTarget)"
             : node.connection == nil
                 ? "start it again"
-                : "its connection is still open, so it hangs or its machine does: end it, then start it again"
+                : "its connection is still open, so the process or its machine hangs: kill and restart it"
         if node.replicas == 0 {
             return "\(start); if it is gone for good: \(removal(of: node))"
         }
         if controller.isHeardByLeaders(node.record.id) {
-            return "it runs, and answers the leaders of its groups: check the network between it "
+            return
+                "it is running and responds to the leaders of its groups: check the network between it "
                 + "and the controllers"
         }
         return node.groups.contains(where: controller.canReplace)
             ? "\(start), or: " + Shell.kvctl("replace", name)
-            : "\(start): nobody can take over what it holds now, see: "
+            : "\(start): no other node can take its replicas, see: "
                 + Shell.kvctl("why node", name)
     }
 
@@ -372,9 +376,9 @@ extension ClusterViews {
             ? removal(of: node)
             : node.groups.contains(where: controller.canReplace)
                 ? Shell.kvctl("replace", name)
-                : "add a node, nobody can take over what it holds now"
+                : "add a node, no other node can take its replicas"
         return
-            "if it is to come back: kvctl join-token --role node --name \(Shell.quote(node.configuredName)); if not: "
+            "if it should rejoin: kvctl join-token --role node --name \(Shell.quote(node.configuredName)); if not: "
             + other
     }
 
@@ -417,11 +421,11 @@ extension ClusterViews {
                 let isShutOut = controller.security.isShutOut(Identity(.node, node))
                 let start =
                     isShutOut
-                    ? "let it in again (RK020)"
+                    ? "let it rejoin (RK020)"
                     : failed.contains(node) ? "check its disk and log" : "start it"
                 return canReplace
                     ? "\(start), or: kvctl replace --group \(id) --replica \(Shell.quote(node))"
-                    : "\(start): nobody can take over from it now, see: kvctl why group \(id)"
+                    : "\(start): no other node can take its replica, see: kvctl why group \(id)"
             } ?? catchingUp
         return FindingView(
             code: "RK011", severity: "warning",
@@ -433,8 +437,8 @@ extension ClusterViews {
     private func atIt(_ lost: [ReplicaID], of id: GroupID) -> String? {
         controller.operation(replacing: lost, of: id).map { record in
             record.step == .proposed
-                ? "operation \(record.id) would do it: kvctl apply \(record.id)"
-                : "operation \(record.id) is at it: kvctl ops show \(record.id)"
+                ? "operation \(record.id) is proposed to repair it: kvctl apply \(record.id)"
+                : "operation \(record.id) is repairing it: kvctl ops show \(record.id)"
         }
     }
 
@@ -457,8 +461,8 @@ extension ClusterViews {
                         code: "RK042", severity: "critical",
                         text: "operation \(record.id) is stopped: \(record.outcome)",
                         advice:
-                            "keep both groups as they are and find the replica that is wrong; go "
-                            + "back with: kvctl ops cancel \(record.id)"))
+                            "keep both groups as they are and find the replica that is wrong; roll back with: kvctl ops cancel \(record.id)"
+                    ))
             } else if record.isPaused {
                 findings.append(
                     FindingView(
@@ -484,7 +488,7 @@ extension ClusterViews {
                         + "operation \(record.operation) left there: \(former.note)",
                     advice: former.isDisputed
                         ? "if the replica that differs leads, first: kvctl transfer GROUP OTHER; then replace it: "
-                            + "kvctl replace --group GROUP --replica NODE; the copy goes once the others agree"
+                            + "kvctl replace --group GROUP --replica NODE; the copy is deleted once the others agree"
                         : "kvctl ops show \(record.operation)"))
         }
         if let first = proposals.first {

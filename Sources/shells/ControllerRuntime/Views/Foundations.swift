@@ -15,7 +15,7 @@ struct Foundations {
             findings.append(
                 FindingView(
                     code: "RK005", severity: "notice",
-                    text: "there is one router: clients reach nothing while it is away",
+                    text: "there is only one router: clients cannot connect while it is down",
                     advice: "start another one on another machine, and give clients both addresses")
             )
         }
@@ -24,8 +24,9 @@ struct Foundations {
                 FindingView(
                     code: "RK033", severity: "notice",
                     text:
-                        "no node says in which zone it is: all replicas of a group may share a rack",
-                    advice: "set zone in the settings of every node; the same one if they share all"
+                        "no node has a zone set: all replicas of a group may share a rack",
+                    advice:
+                        "set zone in the settings of every node; use the same zone if they share one failure domain"
                 ))
         }
         if !isBackedUp {

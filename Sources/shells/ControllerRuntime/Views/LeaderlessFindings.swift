@@ -19,9 +19,9 @@ extension ClusterViews {
                 FindingView(
                     code: "RK080", severity: "notice",
                     text: "reads of \(listed(weak)) may miss acknowledged writes: "
-                        + (weak.count == 1 ? "it was" : "they were") + " made as weak",
+                        + (weak.count == 1 ? "it was" : "they were") + " created with --weak",
                     advice:
-                        "if that is not wanted, make a table without --weak and copy the records"
+                        "to avoid that, create a table without --weak and copy the records"
                 ))
         }
         // For look-up only.
@@ -45,12 +45,12 @@ extension ClusterViews {
             findings.append(
                 FindingView(
                     code: "RK081", severity: "warning",
-                    text: "deletes in table \(table.name) take up room since "
+                    text: "tombstones in table \(table.name) have not been purged for "
                         + "\((wallClock - since) / 3_600_000) h"
-                        + (names.isEmpty ? "" : ": \(names) must confirm them first"),
+                        + (names.isEmpty ? "" : ": \(names) must acknowledge them first"),
                     advice: names.isEmpty
-                        ? "see what keeps its owners busy: kvctl groups"
-                        : "start what is off, or: kvctl replace NODE"))
+                        ? "check the load on its replicas: kvctl groups"
+                        : "start the nodes that are down, or: kvctl replace NODE"))
         }
         return findings
     }

@@ -47,7 +47,7 @@ extension Obstacle {
         case .sequentialKeys(let shard):
             (
                 "the keys of shard \(shard) are accessed in order, so no split divides the load",
-                "begin the keys with something that varies, or use a table made with --partition hash"
+                "give the keys a varying prefix, or use a table created with --partition hash"
             )
         case .keyspace(let shard):
             (
@@ -66,7 +66,7 @@ extension Obstacle {
             )
         case .indivisible(let shard):
             (
-                "no cut is known that divides the load of shard \(shard)",
+                "no known split point divides the load of shard \(shard)",
                 "see kvctl who; split the shard at a key of your choice, or \(limit)"
             )
         case .splitRate:

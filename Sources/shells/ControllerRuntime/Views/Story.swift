@@ -99,7 +99,8 @@ struct StoryWords {
         guard words.count <= Self.countMax, text.utf8.count <= Self.bytesMax else {
             throw DatabaseError(
                 .invalidRequest,
-                "at most \(Self.countMax) words of \(Self.bytesMax) bytes in all are looked for")
+                "the search is too long: use at most \(Self.countMax) words and \(Self.bytesMax) bytes"
+            )
         }
     }
 
