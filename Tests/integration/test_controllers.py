@@ -253,7 +253,7 @@ def test_the_data_plane_serves_without_controllers(controllers):
     def of_a_node():
         return run("kvctl", "status", "--nodes", controllers.info["nodes"][0]["rpc"]).stdout
 
-    wait_for(lambda: of_a_node().startswith("unknown: a controller acts"), what="what a node knows")
+    wait_for(lambda: of_a_node().startswith("unknown: cluster health is known to the active controller"), what="what a node knows")
     controllers.kill(*NAMES)
     wait_for(lambda: of_a_node().startswith("uncontrolled: no node reaches"), what="that nodes miss them")
     with controllers.redis() as client:

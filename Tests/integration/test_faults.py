@@ -194,7 +194,7 @@ def test_a_leader_dies_while_no_controller_answers(fresh_cluster):
         result = fresh_cluster.kvctl("status", "-o", "json")
         status = json.loads(result.stdout)
         assert result.returncode == 5 and status["verdict"] == "uncontrolled", result
-        assert f"{leader} does not answer" in status["findings"], status["findings"]
+        assert f"{leader} does not respond" in status["findings"], status["findings"]
         led = {group["id"]: group["leader"] for group in status["groups"]}
         assert len(led) == 2 and not {None, leader} & set(led.values()), led
         fresh_cluster.start("controller-1")

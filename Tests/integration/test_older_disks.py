@@ -105,7 +105,7 @@ def test_what_no_node_has_is_given_up_by_an_operator(cluster):
     start_without_leaders(cluster, *nodes)
     group = cluster.group_of("t")["id"]
     assert f"if no node has them any more: kvctl group revive {group}" in advice(cluster)
-    assert "entries that are known of" in cluster.kvctl("group", "revive", group, "--dry-run").stdout
+    assert "known entries, and any later ones" in cluster.kvctl("group", "revive", group, "--dry-run").stdout
     revive_all(cluster)
     assert wait_for(lambda: cluster.redis().hgetall("t"), 30, "the table") == {b"old": b"1"}
     wait_for(lambda: cluster.kvctl("doctor").returncode == 0, 60, "a healthy cluster")
@@ -124,7 +124,7 @@ def test_a_revival_keeps_what_the_copy_has(cluster):
         cluster.kill(lost)
     start_without_leaders(cluster, victim, laggard)
     plan = wait_for(lambda: cluster.kvctl("group", "revive", group["id"], "--dry-run").stdout, what="a plan")
-    assert f"from its replica on {victim}" in plan and f"make sure yourself that {lost} are off" in plan
+    assert f"from its replica on {victim}" in plan and f"make sure that {lost} are stopped" in plan
     revive_all(cluster)
     assert wait_for(lambda: cluster.redis().hgetall("t"), 30, "the table") == {b"old": b"1", b"copied": b"1"}
 

@@ -157,7 +157,7 @@ def test_ctrl_c_ends_the_watching_only():
         process.send_signal(signal.SIGINT)
         _, errors = process.communicate(timeout=10)
         assert process.returncode == 130
-        assert errors == "kvctl: operation 7 goes on; to see its end: kvctl ops watch 7\n"
+        assert errors == "kvctl: operation 7 is still running; to follow it: kvctl ops watch 7\n"
         assert set(fake.verbs()) == {"ops.show"}
 
 
@@ -192,7 +192,7 @@ def test_a_paused_copy_rests_for_the_sake_of_nobody():
     held = operation("copying", paused=True, throttled=True, bytesDone=5 * MIB)
     with FakeController(ops_show={"operation": held}) as fake:
         shown = run("kvctl", "ops", "show", 7, *fake.flags).stdout
-    assert "paused, copying" in shown and "for the sake" not in shown
+    assert "paused, copying" in shown and "throttled" not in shown
 
 
 @pytest.mark.timing
@@ -260,7 +260,7 @@ def test_a_plan_as_text_and_as_a_file(tmp_path):
     lines = text.stdout.splitlines()
     assert lines[0] == "plan: " + PLAN["summary"]
     assert "  copies   12.0 MiB, 123,456 records" in lines
-    assert "  takes    about 1 min 30 s, at the pace of the last copy" in lines
+    assert "  takes    about 1 min 30 s, at the rate of the last copy" in lines
     assert any(re.fullmatch(r"1 +4310 -> 2155 +24\.0 MiB -> 12\.0 MiB +3", line) for line in lines)
     assert any(re.fullmatch(r"new +0 -> 2155 +0 B -> 12\.0 MiB +0 -> 1", line) for line in lines)
     assert lines[-1] == "group 2: takes part in operation 5"
@@ -270,12 +270,12 @@ def test_what_is_not_known_of_a_plan_is_not_made_up():
     plan = PLAN | {"bytes": 12 * MIB, "seconds": None}
     with FakeController(split=plan) as fake:
         lines = run("kvctl", "split", "stocks", "--dry-run", *fake.flags).stdout.splitlines()
-    assert "  takes    not known: no copy was timed yet" in lines
+    assert "  takes    unknown: no copy has been timed yet" in lines
     unknown = {"operations": None, "bytes": None, "shards": 3}
     plan = PLAN | {"bytes": None, "groups": [PLAN["groups"][0] | {"after": unknown}], "seconds": None}
     with FakeController(split=plan) as fake:
         lines = run("kvctl", "split", "stocks", "--dry-run", *fake.flags).stdout.splitlines()
-    assert "  copies   how much is not known: it was not counted yet" in lines
+    assert "  copies   unknown: the size has not been measured yet" in lines
     assert any(re.fullmatch(r"1 +4310 -> - +24\.0 MiB -> - +3", line) for line in lines), lines
 
 
@@ -283,11 +283,11 @@ def test_an_operation_shows_its_pace():
     entry = operation(bytesDone=5 * MIB, bytesPerSecond=10 * MIB, secondsLeft=10)
     with FakeController(ops_show={"operation": entry}) as fake:
         shown = run("kvctl", "ops", "show", 7, *fake.flags).stdout
-    assert "  pace     10.0 MiB/s, 10 s left" in shown
+    assert "  rate     10.0 MiB/s, 10 s left" in shown
 
 
 @pytest.mark.parametrize("contents, code, message", [
-    ("", 2, "holds no plan"), ("[]", 2, "holds no plan"), ('{"plan": "x"}', 2, "holds no plan"),
+    ("", 2, "is not a plan"), ("[]", 2, "is not a plan"), ('{"plan": "x"}', 2, "is not a plan"),
     ('{"plan": 2}', 7, "a plan of version 2"), (None, 1, "No such file"),
 ])
 def test_files_that_are_no_plans(tmp_path, contents, code, message):

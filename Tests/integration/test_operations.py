@@ -369,7 +369,7 @@ def test_a_group_formed_short_is_filled(tmp_path):
         create(cluster, "five", "REPLICAS", 5)
         group = cluster.group_of("five")["id"]
         assert sizes() == {1: (3, 3), group: (3, 5)}
-        assert "2 lacking" in cluster.kvctl("groups").stdout
+        assert "2 missing" in cluster.kvctl("groups").stdout
         finding = next(one for one in cluster.json("doctor")["findings"] if one["code"] == "RK011")
         assert f"kvctl replica add {group}" in finding["advice"], finding
         assert f"replicas are lacking in {group}" in refusal(cluster, "replica", "add", 1)

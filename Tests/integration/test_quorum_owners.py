@@ -61,7 +61,7 @@ def test_what_operators_are_told(cluster):
     assert refused.returncode == 2 and "may not overlap" in refused.stderr
     assert cluster.kvctl("table", "create", "led").returncode == 0
     refused = cluster.kvctl("table", "create", "led", "--if-missing", "--consistency", "quorum")
-    assert refused.returncode == 7 and "has a leader: it was there" in refused.stderr
+    assert refused.returncode == 7 and "is not a quorum table: it already existed" in refused.stderr
     assert "drop" not in refused.stderr
     shard = cluster.json("table", "describe", "loose")["shards"][0]["id"]
     refused = cluster.kvctl("move", str(shard))
@@ -95,7 +95,7 @@ def test_a_group_goes_on_without_owners_that_are_lost_for_good(five_nodes):
         return cluster.kvctl("group", "revive", bereft[0], "--dry-run")
 
     wait_for(lambda: plan().returncode == 0, what="nodes that are taken for lost")
-    assert "had are lost, of the tables q" in plan().stdout
+    assert "had are lost in the tables q" in plan().stdout
     # Nobody is there to say yes.
     refused = cluster.kvctl("group", "revive", bereft[0])
     assert refused.returncode == 7 and "--yes" in refused.stderr, refused

@@ -200,7 +200,7 @@ def test_a_plan_is_applied_and_only_once(cluster, table, tmp_path):
     assert len(table.shards()) == 2
     table.check()
     message = refusal(cluster, "apply", file)
-    assert "does not hold any more" in message and f"shard {shard['id']} had the keys" in message
+    assert "is out of date" in message and f"shard {shard['id']} had the keys" in message
     assert "--dry-run" in message
 
 
@@ -217,13 +217,13 @@ def test_a_plan_is_refused_when_the_world_moved(cluster, table, tmp_path):
     changed["basis"] = {"cluster": changed["basis"]["cluster"], "shards": [], "groups": [],
                         "places": []}
     message = refusal(cluster, "apply", "-", input=json.dumps(changed))
-    assert "rests on other records" in message, message
+    assert "would involve other shards or groups" in message, message
     changed = json.loads(plan)
     changed["basis"]["cluster"] = "0" * 16
     assert "was made for cluster" in refusal(cluster, "apply", "-", input=json.dumps(changed))
     for broken in ('{"plan": 1}', '{"plan": 1, "verb": "split", "arguments": 7, "basis": {}}'):
         message = refusal(cluster, "apply", "-", input=broken, code=2)
-        assert "no plan" in message, message
+        assert "not a plan" in message, message
     assert table.places() == before
     table.check()
 

@@ -18,7 +18,7 @@ struct Cluster {
         timeout = try invocation.requestTimeout()
         if let directory = invocation.string("dir") {
             let file = try ClusterAddress.playground(directory)
-            // Who may only read there goes on with what there is.
+            // Without write access to the directory, the existing certificate is used.
             if file.identity != nil { try? Playground.renewIdentity(in: directory) }
             controllers = ControllerClient(
                 addresses: file.controllers.map(\.rpc),
@@ -154,10 +154,10 @@ enum ClusterAddress {
         throw Failure(
             .usage,
             """
-            which cluster? Name one by --dir DIR (a playground), by \
-            --controllers HOST:PORT,... or by KVCTL_CONTROLLERS in the environment.
-            Where it requires proof: kvctl login USER --controllers HOST:PORT,...
-            To make one: kvctl playground up --dir DIR --detach
+            no cluster specified: use --dir DIR (a playground), \
+            --controllers HOST:PORT,... or the environment variable KVCTL_CONTROLLERS.
+            If the cluster requires authentication: kvctl login USER --controllers HOST:PORT,...
+            To start a local cluster: kvctl playground up --dir DIR --detach
             """)
     }
 
@@ -166,14 +166,14 @@ enum ClusterAddress {
         invocation.string("identity") ?? getenv("KVCTL_IDENTITY").map { String(cString: $0) }
     }
 
-    /// Nil: nobody, by plain text.
+    /// Nil: connect anonymously, without TLS.
     static func clientIdentity(
         _ invocation: Invocation, _ contexts: Contexts
     ) throws(Failure) -> ClientIdentity? {
         if let directory = identity(invocation) { return try clientIdentity(in: directory) }
         let named = list("controllers", "KVCTL_CONTROLLERS", invocation)
         guard named.isEmpty || invocation.has("context") else {
-            // Who logged in there, as long as that lasts: the cluster says whether it is needed.
+            // Use an unexpired login for these controllers; the cluster decides whether one is required.
             let context = contexts.name(of: named).flatMap { contexts.contexts[$0] }
             return try? clientIdentity(in: context?.identity)
         }

@@ -6,16 +6,15 @@ import OperatorClient
 extension Command {
     static let loadCommands: [Command] = [
         Command(
-            path: ["top"], summary: "the busiest tables, groups and shards",
+            path: ["top"], summary: "show the busiest tables, groups and shards (hot shards)",
             details: """
-                Requests per second as the groups' leaders counted them over the last seconds. On a \
-                terminal it is
-                redrawn until Ctrl-C; elsewhere, with --once and with -o json it is shown once.
+                Shows requests per second, as counted by group leaders over the last few seconds.
+                On a terminal it refreshes until Ctrl-C, unless --once or -o json is given.
                 """,
             flags: [
-                .toggle("once", "show it once"),
+                .toggle("once", "print once and exit"),
                 .option("limit", "N", "groups and shards shown; default: 10 of each"),
-                .option("interval", "TIME", "between two updates; default: 1s"),
+                .option("interval", "TIME", "refresh interval; default: 1s"),
             ],
             examples: ["top --dir /tmp/rk", "top --once --limit 3 --dir /tmp/rk -o json"],
             run: top)
@@ -38,13 +37,13 @@ extension Command {
         defer { Terminal.leaveFullScreen() }
         repeat {
             let lines = LoadReport.lines(answer, palette) + [""]
-            Terminal.redraw(lines + [palette.strong("Ctrl-C ends") + trouble])
+            Terminal.redraw(lines + [palette.strong("Ctrl-C to quit") + trouble])
             if signals.waitForStop(milliseconds: Int(interval * 1000)) { return .ok }
             do throws(Failure) {
                 answer = try cluster.call(request).body
                 trouble = ""
             } catch {
-                trouble = "  " + palette.bad("not new: \(error.message)")
+                trouble = "  " + palette.bad("refresh failed: \(error.message)")
             }
         } while true
     }
@@ -90,7 +89,7 @@ enum LoadReport {
     }
 
     private static func shards(_ shards: [TopView.ShardLine], _ palette: Palette) -> [String] {
-        guard !shards.isEmpty else { return ["no shard gets requests"] }
+        guard !shards.isEmpty else { return ["no shard is receiving requests"] }
         var table = TextTable([
             .number("SHARD"), .text("TABLE"), .number("OPS/S"), .key("HOTTEST KEY"),
             .key("FROM"), .key("TO"), .number("GROUP"), .number("READS/S"), .number("WRITES/S"),

@@ -15,23 +15,24 @@ extension Command {
             }),
         Command(
             path: ["node", "weight"],
-            summary: "a node's share of load and replicas",
-            details: "10 is the default; 20 takes twice as much, 0 nothing new.",
+            summary: "set a node's share of load and replicas",
+            details:
+                "The default is 10. A node with weight 20 gets twice as much; with 0, nothing new.",
             positionals: [node, Positional(name: "WEIGHT")],
             examples: ["node weight node-2 20 --dir /tmp/rk"], run: weightNode),
         Command(
-            path: ["node", "spare"], summary: "put a node that holds nothing into the spare pool",
-            positionals: [node], flags: [.toggle("end", "take it out: it may hold replicas")],
+            path: ["node", "spare"], summary: "move an empty node to the spare pool",
+            positionals: [node], flags: [.toggle("end", "take the node out of the spare pool")],
             examples: ["node spare node-5 --dir /tmp/rk", "node spare node-5 --end --dir /tmp/rk"],
             run: spareNode),
         Command(
             path: ["node", "maintenance"],
-            summary: "leaders leave a node and repair leaves it alone, for a while",
-            details: "It ends by itself after the time of --for, at the latest.",
+            summary: "move leaders off a node and suspend its repair for a time",
+            details: "Maintenance ends after the --for duration, or earlier with --end.",
             positionals: [node],
             flags: [
                 .option("for", "TIME", "such as 30m or 1d; at most 7d"),
-                .toggle("end", "the maintenance is over"),
+                .toggle("end", "end the maintenance now"),
             ],
             examples: [
                 "node maintenance node-2 --for 30m --dir /tmp/rk",
@@ -40,14 +41,15 @@ extension Command {
             run: maintainNode),
         Command(
             path: ["node", "probation"], summary: "end the probation of a node that kept failing",
-            details: "Its failures are forgotten, and it may get leaders and replicas again.",
+            details:
+                "Clears the node's failure history, so that it can receive leaders and replicas again.",
             positionals: [node], flags: [.toggle("end", "the cause of the failures is fixed")],
             examples: ["node probation node-2 --end --dir /tmp/rk"], run: endProbation),
         nodeScrub,
         Command(
-            path: ["node", "remove"], summary: "forget a node that holds nothing and does not run",
-            details: "Asks for the node's name on a terminal; elsewhere --yes is needed.",
-            positionals: [node], flags: [.toggle("yes", "do not ask")],
+            path: ["node", "remove"], summary: "remove an empty, stopped node from the cluster",
+            details: "Asks for confirmation. Without a terminal, --yes is required.",
+            positionals: [node], flags: [.toggle("yes", "skip the confirmation prompt")],
             examples: [
                 "node remove node-2 --dir /tmp/rk", "node remove node-2 --yes --dir /tmp/rk",
             ],
@@ -57,7 +59,7 @@ extension Command {
     private static func weightNode(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let (name, text) = (invocation.positionals[0], invocation.positionals[1])
         guard let weight = UInt8(text) else {
-            throw invocation.usage("WEIGHT is a number from 0 to 100, not '\(text)'")
+            throw invocation.usage("WEIGHT must be a number from 0 to 100, not '\(text)'")
         }
         return try change(
             API.SetNodeWeight(node: name, weight: Int(weight)),
@@ -75,7 +77,7 @@ extension Command {
     private static func maintainNode(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
         guard invocation.has("for") != invocation.has("end") else {
-            throw invocation.usage("say either --for TIME or --end")
+            throw invocation.usage("specify either --for TIME or --end")
         }
         guard let seconds = try invocation.seconds("for") else {
             return try change(
@@ -101,10 +103,10 @@ extension Command {
     private static func removeNode(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
         if !invocation.has("yes") {
-            try confirm("removing '\(name)' makes the cluster forget it", word: name)
+            try confirm("node '\(name)' will be removed from the cluster", word: name)
         }
         let code = try change(
-            API.RemoveNode(node: name), "\(name) is forgotten", invocation)
+            API.RemoveNode(node: name), "\(name) was removed", invocation)
         let certificates =
             (try? Cluster(invocation).call("certs.list"))?["certificates"].elements ?? []
         let own = certificates.first { $0["kind"].text == "node" && $0["name"].text == name }

@@ -7,16 +7,16 @@ import WireProtocol
 extension Command {
     static let nodeScrub = Command(
         path: ["node", "scrub"],
-        summary: "have a node read and check everything that is on its disks",
+        summary: "verify the checksums of all data on a node's disks",
         details: """
-            Every node does so by itself (scrub.period). Waits for the end and shows how far it is, unless \
-            --no-wait. Exits with 1 when something is damaged: that disk has failed then, and its replicas \
-            are replaced: of several nodes, check one after the other.
+            Nodes also scrub periodically (scrub.period). Shows progress until the scrub ends,
+            unless --no-wait is given. Exits 1 if it finds corruption: the disk is then marked
+            as failed and its replicas are replaced, so scrub one node at a time.
             """,
         positionals: [Positional(name: "NODE", kind: .node)],
         flags: [
-            .toggle("no-wait", "return when it is under way"),
-            .toggle("status", "start nothing: show how far it is, or how the newest one ended"),
+            .toggle("no-wait", "return once the scrub has started"),
+            .toggle("status", "show the progress or result of the latest scrub"),
         ],
         examples: [
             "node scrub node-2 --dir /tmp/rk", "node scrub node-2 --status --dir /tmp/rk -o json",
@@ -26,7 +26,7 @@ extension Command {
     private static func scrubNode(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
         if invocation.has("no-wait"), invocation.has("status") {
-            throw invocation.usage("--status waits for nothing")
+            throw invocation.usage("--status and --no-wait are mutually exclusive")
         }
         let cluster = try Cluster(invocation)
         let nodes = try cluster.call(API.ListNodes()).nodes

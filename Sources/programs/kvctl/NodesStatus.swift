@@ -24,8 +24,8 @@ struct NodesStatus {
 
     private var json: JSONValue {
         let groups = self.groups
-        var findings = [reason + "; asked the nodes themselves"]
-        findings += nodes.filter { answer(of: $0.id) == nil }.map { "\($0.name) does not answer" }
+        var findings = [reason + "; queried the nodes directly"]
+        findings += nodes.filter { answer(of: $0.id) == nil }.map { "\($0.name) does not respond" }
         findings += groups.filter { $0["leader"] == .null && $0["leaderless"] != true }.map {
             "group \($0["id"].text) has no leader"
         }

@@ -12,13 +12,13 @@ extension Command {
             details: """
                 Each group gets a new replica on the spare, waits until it has caught up, and swaps it
                 with the old one. The node may be dead.
-                Without --with the controller chooses; --dry-run shows what.
+                Without --with, the controller chooses the target; --dry-run shows its choice.
                 \(sloppyWarning)
                 """,
             positionals: [Positional(name: "NODE", isRequired: false, kind: .node)],
             flags: [
                 .option("with", "SPARE", "the node that takes over"),
-                .option("group", "GROUP", "only in this group; then with --replica"),
+                .option("group", "GROUP", "replace only in this group; requires --replica"),
                 .option("replica", "NODE", "the node whose replica of --group is replaced"),
             ] + planFlags,
             examples: [
@@ -29,56 +29,57 @@ extension Command {
             run: replace),
         Command(
             path: ["replica", "add"],
-            summary: "give a group that lacks replicas one more",
+            summary: "add a replica to an under-replicated group",
             details: """
-                Up to the number that its tables ask for, see REPLICAS in: kvctl groups. The
-                rule repair does it automatically. Without --to the controller chooses the node;
-                --dry-run shows which.
+                A group cannot exceed its replication factor; see REPLICAS in kvctl groups. The
+                repair rule adds missing replicas automatically. Without --to, the controller
+                chooses the node; --dry-run shows its choice.
                 """,
             positionals: [Positional(name: "GROUP", kind: .group)],
-            flags: [.option("to", "NODE", "the node that gets it")] + planFlags,
+            flags: [.option("to", "NODE", "the node for the new replica")] + planFlags,
             examples: ["replica add 3 --dir /tmp/rk", "replica add 3 --to node-4 --dir /tmp/rk"],
             run: addReplica),
         Command(
             path: ["group", "revive"],
-            summary: "go on with what is left of a group that lost its majority for good",
+            summary: "recover a group from permanent quorum loss (unsafe)",
             details: """
-                First make sure that the lost nodes are off: one that still runs may serve the
-                group, and what it accepts from then on is lost. What only the lost replicas
-                have is gone: the plan says what is known of it. Start them instead if you can.
-                Without --from the replica with the longest log counts.
+                Unsafe quorum recovery discards writes that only the lost replicas had; the plan
+                shows the known loss. Restart the lost nodes instead if you can.
+                First make sure that they are stopped: one that still runs may keep serving the
+                group, and the writes that it accepts will be lost.
+                Without --from, the group recovers from the replica with the longest log.
                 """,
             positionals: [Positional(name: "GROUP", kind: .group)],
             flags: [
-                .option("from", "NODE", "the node whose replica counts"),
-                .toggle("yes", "do not ask"),
+                .option("from", "NODE", "recover from the replica on this node"),
+                .toggle("yes", "skip the confirmation prompt"),
             ] + planFlags,
             examples: ["group revive 3 --dry-run --dir /tmp/rk", "group revive 3 --dir /tmp/rk"],
             run: reviveGroup),
         Command(
             path: ["group", "release"],
-            summary: "delete what a revived group went on without",
+            summary: "delete the replicas that an unsafe quorum recovery excluded",
             details: """
-                Lost replicas that come back with log entries which the group lacks are kept until then; \
-                kvctl doctor
-                names them. Asks for the group on a terminal; elsewhere --yes is needed.
+                If a lost replica returns after group revive with writes that the group lacks, it
+                is kept until you run this command. kvctl doctor lists such replicas.
+                Asks for confirmation. Without a terminal, --yes is required.
                 """,
             positionals: [Positional(name: "GROUP", kind: .group)],
-            flags: [.toggle("yes", "do not ask")],
+            flags: [.toggle("yes", "skip the confirmation prompt")],
             examples: ["group release 3 --dir /tmp/rk", "group release 3 --yes --dir /tmp/rk"],
             run: releaseGroup),
         Command(
-            path: ["drain"], summary: "move every replica off a node and give it none",
-            details: "A drained node is given no replica until: kvctl drain NODE --end\n"
+            path: ["drain"], summary: "move all replicas off a node and place no new ones on it",
+            details: "To use the node again, run: kvctl drain NODE --end\n"
                 + sloppyWarning,
             positionals: [Positional(name: "NODE", kind: .node)],
-            flags: [.toggle("end", "the node may hold replicas again")] + planFlags,
+            flags: [.toggle("end", "let the node hold replicas again")] + planFlags,
             examples: ["drain node-2 --wait --dir /tmp/rk", "drain node-2 --end --dir /tmp/rk"],
             run: drain),
         Command(
-            path: ["transfer"], summary: "hand a group's leadership to another of its nodes",
+            path: ["transfer"], summary: "transfer a group's leadership to another of its nodes",
             details: """
-                Clients of the group wait some 10 ms, and get no error.
+                Requests to the group pause for about 10 ms and do not fail.
                 """,
             positionals: [
                 Positional(name: "GROUP", kind: .group), Positional(name: "NODE", kind: .node),
@@ -86,57 +87,58 @@ extension Command {
             flags: planFlags, examples: ["transfer 1 node-3 --dir /tmp/rk"], run: transfer),
         Command(
             path: ["rebalance"],
-            summary: "even out replicas, load, bytes and leaders, step by step",
+            summary: "balance replicas, load, data and leaders",
             details: """
-                Replicas over nodes by their weight, requests and bytes over groups, leaders over \
-                nodes: the steps of
-                the rule of this name, whatever its mode, without its waiting times. One step after \
-                the other until
-                none is a gain. Refused when there is nothing to do.
+                Balances replicas across nodes by weight, load and data across groups, and leaders
+                across nodes. Runs the steps of the rebalance rule one at a time, ignoring its mode
+                and delays, until no step improves the balance. Refused if there is nothing to do.
                 """,
             flags: planFlags,
             examples: ["rebalance --dry-run --dir /tmp/rk", "rebalance --wait --dir /tmp/rk"],
             run: { invocation throws(Failure) in try startOrPlan(API.Rebalance(), invocation) }),
         Command(
-            path: ["ops", "list"], summary: "operations under way and the last that ended",
-            flags: [.toggle("open", "only those under way"), sinceFlag],
+            path: ["ops", "list"], summary: "list running and recent operations",
+            flags: [.toggle("open", "only unfinished operations"), sinceFlag],
             examples: ["ops list --dir /tmp/rk", "ops list --open --dir /tmp/rk -o json"],
             run: listOperations),
         Command(
-            path: ["ops", "show"], summary: "one operation: step, progress, reason, outcome",
+            path: ["ops", "show"],
+            summary: "show an operation's step, progress, reason and outcome",
             positionals: [Positional(name: "ID", kind: .operation)],
             examples: ["ops show 7 --dir /tmp/rk"],
             run: showOperation),
         Command(
-            path: ["ops", "watch"], summary: "wait until an operation has ended",
+            path: ["ops", "watch"], summary: "follow an operation until it finishes",
             positionals: [Positional(name: "ID", kind: .operation)],
             examples: ["ops watch 7 --dir /tmp/rk"],
             run: watchOperation),
         Command(
-            path: ["ops", "cancel"], summary: "stop an operation and take back what is unfinished",
-            details: "Past the point of no return it ends as done. A proposal is dropped.",
+            path: ["ops", "cancel"],
+            summary: "cancel an operation and roll back its unfinished work",
+            details:
+                "An operation that can no longer be rolled back completes. A proposal is discarded.",
             positionals: [Positional(name: "ID", kind: .operation)], flags: waitFlags,
             examples: ["ops cancel 7 --dir /tmp/rk"], run: cancelOperation),
         Command(
-            path: ["ops", "pause"], summary: "hold an operation where it is",
-            details: "It stays so over restarts of the controller, until: kvctl ops resume ID",
+            path: ["ops", "pause"], summary: "pause an operation",
+            details:
+                "It stays paused across controller restarts. To continue, run: kvctl ops resume ID",
             positionals: [Positional(name: "ID", kind: .operation)],
             examples: ["ops pause 7 --dir /tmp/rk"], run: pauseOperation),
         Command(
-            path: ["ops", "resume"], summary: "let a paused operation go on",
+            path: ["ops", "resume"], summary: "resume a paused operation",
             positionals: [Positional(name: "ID", kind: .operation)], flags: waitFlags,
             examples: ["ops resume 7 --dir /tmp/rk"], run: resumeOperation),
         Command(
-            path: ["ops", "reverse"], summary: "take back what an operation did, ended or not",
+            path: ["ops", "reverse"], summary: "undo a running or finished operation",
             details: """
-                One under way is cancelled; a move that is done becomes a new operation that moves \
-                back.
+                A running operation is cancelled. A finished move is undone by a new move.
                 """,
             positionals: [Positional(name: "ID", kind: .operation)], flags: waitFlags,
             examples: ["ops reverse 7 --wait --dir /tmp/rk"], run: reverseOperation),
         Command(
-            path: ["doctor"], summary: "one verdict, then everything that needs attention",
-            details: "Exits 5 unless the verdict is healthy; notices leave it so.",
+            path: ["doctor"], summary: "diagnose problems and suggest remedies",
+            details: "Exits 5 unless the cluster is healthy. Notices do not affect the exit code.",
             examples: ["doctor --dir /tmp/rk"],
             run: doctor),
     ]
@@ -151,7 +153,7 @@ extension Command {
             let group = try invocation.int("group", in: 1...Int(UInt32.max))
             request = API.Replace(node: node, group: group.map { UInt32($0) })
         default:
-            throw invocation.usage("say either NODE, or --group GROUP --replica NODE")
+            throw invocation.usage("specify either NODE, or --group GROUP --replica NODE")
         }
         request.with = invocation.string("with")
         return try startOrPlan(request, invocation)
@@ -166,8 +168,8 @@ extension Command {
             // What was shown is what is done.
             request.node = plan.arguments["node"]?.string ?? request.node
             try confirm(
-                "are the lost nodes off? What one that still runs accepts from now on is lost. This "
-                    + "cannot be taken back", word: "group \(group)")
+                "are the lost nodes stopped? Any writes that they accept from now on will be lost. This "
+                    + "cannot be undone", word: "group \(group)")
         }
         return try startOrPlan(request, invocation)
     }
@@ -176,10 +178,11 @@ extension Command {
         let group = try number(invocation.positionals[0], "GROUP", invocation)
         if !invocation.has("yes") {
             try confirm(
-                "what only the lost replicas have is deleted", word: "group \(group)")
+                "data that exists only on the excluded replicas will be deleted",
+                word: "group \(group)")
         }
         let answer = try Cluster(invocation).document(API.ReleaseGroup(group: group))
-        Terminal.say("what group \(group) went on without may be deleted")
+        Terminal.say("the excluded replicas of group \(group) will be deleted")
         if invocation.wantsJSON { Terminal.data(answer.encoded(pretty: true)) }
         return .ok
     }

@@ -47,10 +47,12 @@ enum OperationReport {
             if total > 0, done != total { line += " of \(Quantity.bytes(total))" }
             if let records = entry.recordsDone { line += ", \(Quantity.grouped(records)) records" }
             if let lag = entry.lag { line += ", \(Quantity.count(lag)) entries behind" }
-            if entry.throttled == true, !entry.paused { line += ", rests for the sake of requests" }
+            if entry.throttled == true, !entry.paused {
+                line += ", throttled to protect request latency"
+            }
             lines.append(line)
         }
-        if let pace = pace(entry) { lines.append("  pace     \(pace.rate), \(pace.left)") }
+        if let pace = pace(entry) { lines.append("  rate     \(pace.rate), \(pace.left)") }
         if !entry.note.isEmpty {
             let isOfBackup = ["backup", "verifyBackup", "backupData", "verifyData"]
                 .contains(entry.kind)
@@ -63,7 +65,7 @@ enum OperationReport {
             lines.append("  source   " + formerCopy(copy))
         }
         if entry.step == "proposed" {
-            lines.append("  to do it kvctl apply \(id); to drop it: kvctl ops cancel \(id)")
+            lines.append("  to start kvctl apply \(id); to discard: kvctl ops cancel \(id)")
         }
         return lines
     }
@@ -138,7 +140,7 @@ enum OperationReport {
         if entry.finished { return step }
         if entry.paused { return "paused, \(step)" }
         let isBack = entry.cancelled || entry.work?.turned == true
-        return isBack ? "taking back, \(step)" : step
+        return isBack ? "rolling back, \(step)" : step
     }
 
     static func decisions(_ entries: [DecisionView], _ palette: Palette) -> [String] {

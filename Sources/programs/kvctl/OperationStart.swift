@@ -4,12 +4,12 @@ import OperatorClient
 
 extension Command {
     static let waitFlags: [Flag] = [
-        .toggle("wait", "return when it has ended (the default on a terminal)"),
-        .toggle("no-wait", "return when it is stored and under way (the default elsewhere)"),
+        .toggle("wait", "wait until the operation finishes (default on a terminal)"),
+        .toggle("no-wait", "return once the operation has started (default in scripts)"),
     ]
     /// Of commands that have a plan.
     static let planFlags: [Flag] =
-        [.toggle("dry-run", "show the plan and do nothing; -o json makes a file for: kvctl apply")]
+        [.toggle("dry-run", "only show the plan; with -o json, save it for kvctl apply")]
         + waitFlags
 
     /// Starts an operation or, with `--dry-run`, shows its plan.
@@ -18,7 +18,7 @@ extension Command {
     where Request.Response == StartedView, Request.Plan == PlanDocument {
         guard invocation.has("dry-run") else { return try start(request, invocation) }
         guard !invocation.has("wait") else {
-            throw invocation.usage("--dry-run starts nothing that could be waited for")
+            throw invocation.usage("--dry-run and --wait are mutually exclusive")
         }
         print(try Cluster(invocation).plan(request), invocation, PlanReport.lines)
         return .ok
@@ -34,7 +34,7 @@ extension Command {
         wanted: String? = "done", waitsUnlessTold: Bool = Terminal.outputIsTTY
     ) throws(Failure) -> ExitCode where Request.Response == StartedView {
         if invocation.has("wait"), invocation.has("no-wait") {
-            throw invocation.usage("--wait and --no-wait exclude each other")
+            throw invocation.usage("--wait and --no-wait are mutually exclusive")
         }
         guard !invocation.has("dry-run") else {
             throw invocation.usage("this command does not support --dry-run")
@@ -68,7 +68,8 @@ extension Command {
     ) throws(Failure) -> UInt32 {
         guard let number = UInt32(text), number > 0 else {
             throw invocation.usage(
-                "\(what) is a number\(UInt32(text) == 0 ? " from 1 on" : ""), not '\(text)'")
+                "\(what) must be a number\(UInt32(text) == 0 ? " greater than 0" : ""), not '\(text)'"
+            )
         }
         return number
     }

@@ -63,14 +63,15 @@ struct OperationWatch {
                 absentSince = since
                 guard Double(now - since) / 1e9 < Self.absenceSecondsMax else { throw error }
                 if Terminal.errorIsTTY {
-                    Terminal.redrawMessage("operation \(id): waits for a controller")
+                    Terminal.redrawMessage("operation \(id): waiting for a controller")
                 }
             }
             interval = min(interval + 1, Self.intervalMilliseconds.upperBound)
             if signals.waitForStop(milliseconds: interval) {
                 if Terminal.errorIsTTY { Terminal.redrawMessage("") }
                 throw Failure(
-                    .interrupted, "operation \(id) goes on; to see its end: kvctl ops watch \(id)")
+                    .interrupted,
+                    "operation \(id) is still running; to follow it: kvctl ops watch \(id)")
             }
         }
     }
@@ -78,7 +79,7 @@ struct OperationWatch {
     private func tellOfStop(_ cause: String) {
         if Terminal.errorIsTTY { Terminal.redrawMessage("") }
         Terminal.say("operation \(id) is paused: \(cause)")
-        Terminal.say("it waits for an operator: see kvctl doctor")
+        Terminal.say("it needs operator action: see kvctl doctor")
     }
 
     /// `operation 7: copying [##########..........] 52 %  1.2 GiB of 2.3 GiB, 80.0 MiB/s, 14 s left`.

@@ -12,18 +12,18 @@ enum PlanFile {
         let name = path == "-" ? "standard input" : path
         let bytes = try Terminal.read(
             path, bytesMax: bytesMax,
-            tooLong: Failure(.usage, "\(name) is over \(bytesMax >> 20) MiB: that is no plan"))
+            tooLong: Failure(.usage, "\(name) is over \(bytesMax >> 20) MiB: too large for a plan"))
         guard let plan = JSONValue(parsing: bytes), case .object = plan,
             let version = plan["plan"].int
         else {
             throw Failure(
                 .usage,
-                "\(name) holds no plan; make one with: kvctl COMMAND --dry-run -o json")
+                "\(name) is not a plan; create one with: kvctl COMMAND --dry-run -o json")
         }
         guard version == PlanDocument.version else {
             throw Failure(
                 .refused,
-                "\(name) holds a plan of version \(version); this kvctl takes version "
+                "\(name) holds a plan of version \(version); this kvctl supports version "
                     + "\(PlanDocument.version): make a new plan")
         }
         return plan

@@ -26,7 +26,7 @@ enum PlanReport {
             lines += section
         }
         let skipped = plan.skipped
-        if !skipped.isEmpty { lines += ["", palette.strong("NOT TAKEN")] }
+        if !skipped.isEmpty { lines += ["", palette.strong("REJECTED")] }
         for entry in skipped {
             let what = entry.group.map { "group \($0)" } ?? entry.node ?? "-"
             lines.append("\(what): \(entry.reason)")
@@ -37,23 +37,23 @@ enum PlanReport {
     /// What is copied, and about how long that takes.
     private static func copies(_ plan: PlanDocument) -> [String] {
         guard let bytes = plan.bytes.value else {
-            return ["  copies   how much is not known: it was not counted yet"]
+            return ["  copies   unknown: the size has not been measured yet"]
         }
         guard bytes > 0 else { return ["  copies   nothing"] }
         let records = plan.records.map { ", \(Quantity.grouped($0)) records" } ?? ""
         let time = plan.seconds.value.map {
-            "about \(Quantity.duration(seconds: Double($0))), at the pace of the last copy"
+            "about \(Quantity.duration(seconds: Double($0))), at the rate of the last copy"
         }
         return [
             "  copies   \(Quantity.bytes(bytes))\(records)",
-            "  takes    " + (time ?? "not known: no copy was timed yet"),
+            "  takes    " + (time ?? "unknown: no copy has been timed yet"),
         ]
     }
 
     private static func replacements(_ entries: [ReplacementView], _ palette: Palette) -> [String] {
         var table = TextTable([
             .number("GROUP"), .text("FROM"), .text("TO"), .number("DISK"), .number("TO COPY"),
-            .number("FREE THERE"), .text("NOT TAKEN"),
+            .number("DISK FREE"), .text("REJECTED"),
         ])
         for entry in entries {
             let skipped = entry.skipped.map {

@@ -23,14 +23,14 @@ extension Command {
                 "quota set --table events --bytes 10MiB --dir /tmp/rk",
             ], run: setQuota),
         Command(
-            path: ["quota", "remove"], summary: "lift the limits of a user or table",
+            path: ["quota", "remove"], summary: "remove the limits of a user or table",
             flags: subjectFlags, examples: ["quota remove --user shop --dir /tmp/rk"],
             run: removeQuota),
     ]
 
     private static let subjectFlags: [Flag] = [
         .option("user", "NAME", "a user; default covers clients that do not log in"),
-        .option("table", "NAME", "a table; _keys covers plain keys and small hashes"),
+        .option("table", "NAME", "a table; _keys covers plain keys and inline hashes"),
     ]
 
     private static func quotaSubject(_ invocation: Invocation) throws(Failure) -> (

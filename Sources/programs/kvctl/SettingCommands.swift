@@ -6,15 +6,16 @@ extension Command {
     static let settingCommands: [Command] = [
         Command(
             path: ["config", "list"],
-            summary: "all run-time settings; a star marks what was changed",
+            summary: "list runtime settings; * marks non-default values",
             examples: ["config list --dir /tmp/rk", "config list --dir /tmp/rk -o json"],
             run: listSettings),
         Command(
-            path: ["config", "get"], summary: "the value of one setting",
+            path: ["config", "get"], summary: "print the value of a setting",
             positionals: [Positional(name: "NAME", kind: .setting)],
             examples: ["config get repair --dir /tmp/rk"], run: getSetting),
         Command(
-            path: ["config", "set"], summary: "change a setting; it counts at once and is kept",
+            path: ["config", "set"],
+            summary: "change a runtime setting, immediately and persistently",
             positionals: [
                 Positional(name: "NAME", kind: .setting), Positional(name: "VALUE"),
             ],

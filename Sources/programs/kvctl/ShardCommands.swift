@@ -8,12 +8,12 @@ extension Command {
         Command(
             path: ["split"], summary: "split a shard and move one half",
             details: """
-                Without --at the key halves the load, or the bytes if there is little load.
-                Without --shard it is the shard that holds the key of --at, otherwise the
-                busiest, otherwise the largest. Without --to the controller chooses the group of
-                the half that moves. Reads and writes go on.
-                Bytes of a key outside printable ASCII, and the backslash, are written \\xNN. A
-                hash table is split between virtual ranges: --at hash:N
+                The shard stays online. By default the split key halves the load, or the data if
+                there is little load. Without --shard, the shard that contains --at is split,
+                otherwise the busiest, otherwise the largest. Without --to, the controller chooses
+                the target group.
+                In a key, write backslashes and bytes outside printable ASCII as \\xNN. A hash
+                table is split between virtual ranges: --at hash:N
                 """,
             positionals: [Positional(name: "TABLE", kind: .table)],
             flags: [
@@ -21,7 +21,7 @@ extension Command {
                 .option("shard", "ID", "the shard to split"),
                 .option(
                     "to", "GROUP|new|none",
-                    "the group that takes one half; new: one formed for it; none: both stay"),
+                    "target group for one half; new: create a group; none: move nothing"),
             ] + planFlags,
             examples: [
                 "split stocks --dir /tmp/rk", "split stocks --at M --to new --dir /tmp/rk",
@@ -33,11 +33,11 @@ extension Command {
         Command(
             path: ["move"], summary: "move a shard to another group",
             details: """
-                Without --to the controller chooses. Reads and writes go on.
+                The shard stays online. Without --to, the controller chooses the target group.
                 """,
             positionals: [Positional(name: "SHARD", kind: .shard)],
             flags: [
-                .option("to", "GROUP|new", "the group that takes it; new: one formed for it")
+                .option("to", "GROUP|new", "target group; new: create a group")
             ] + planFlags,
             examples: [
                 "move 3 --dir /tmp/rk", "move 3 --to 2 --wait --dir /tmp/rk",
@@ -50,14 +50,14 @@ extension Command {
             positionals: [Positional(name: "SHARD", kind: .shard)], flags: planFlags,
             examples: ["merge 3 --dir /tmp/rk", "merge 3 --dry-run --dir /tmp/rk"], run: merge),
         Command(
-            path: ["apply"], summary: "do what a plan says, unless the cluster has changed",
+            path: ["apply"], summary: "carry out a saved plan or a proposed operation",
             details: """
-                A plan is what --dry-run -o json printed: a file, or - for standard input. A number is \
-                the operation
-                that a rule proposed, as: kvctl ops list; --dry-run shows what that would do now.
+                PLAN is a file written by --dry-run -o json, or - for standard input. It is refused
+                if the shards or groups that it involves have changed since.
+                ID is an operation that a rule proposed; see kvctl ops list.
                 """,
             positionals: [Positional(name: "PLAN|-|ID")],
-            flags: [.toggle("dry-run", "show what a proposal would do, and do nothing")]
+            flags: [.toggle("dry-run", "show a proposal's plan without starting it")]
                 + waitFlags,
             examples: [
                 "apply plan.json --dir /tmp/rk",
@@ -102,7 +102,7 @@ extension Command {
         }
         guard !invocation.has("dry-run") else {
             throw invocation.usage(
-                "--dry-run is for the number of a proposal: this is a plan already")
+                "--dry-run applies to a proposal ID, not to a plan file")
         }
         let plan = try PlanFile.read(source)
         return try start(API.ApplyPlan(plan: plan), invocation)
@@ -115,7 +115,7 @@ extension Command {
         guard let text = invocation.string("to") else { return nil }
         guard words.contains(text) || UInt32(text).map({ $0 > 0 }) == true else {
             throw invocation.usage(
-                "--to is the number of a group or \(words.joined(separator: " or ")), not '\(text)'"
+                "--to must be a group ID or \(words.joined(separator: " or ")), not '\(text)'"
             )
         }
         return text
@@ -130,7 +130,8 @@ extension Command {
             }
             guard rest.count >= 3, rest.first == UInt8(ascii: "x"), isHexadecimal else {
                 throw invocation.usage(
-                    "--at '\(text)': after a backslash comes xNN; the backslash itself is \\x5C")
+                    "--at '\(text)': a backslash must be followed by xNN; write a literal backslash as \\x5C"
+                )
             }
             rest = rest.dropFirst(3)
         }

@@ -6,18 +6,17 @@ import ShardCore
 extension Command {
     static let statusCommands: [Command] = [
         Command(
-            path: ["status"], summary: "one verdict on the cluster, then its parts",
+            path: ["status"],
+            summary: "show cluster health, controllers, routers, nodes and groups",
             details: """
-                Exits 5 when the cluster is not healthy; the first line says why. While no controller \
-                acts, the nodes
-                are asked themselves: those of --nodes, of KVCTL_NODES in the environment or of the \
-                playground, and every
-                one that these know of. So they are if only nodes are named.
+                Exits 5 when the cluster is not healthy; the first line says why.
+                If no controller is active, or only nodes are specified, kvctl queries the nodes
+                directly: those in --nodes, KVCTL_NODES or the playground, and their peers.
                 """,
             flags: [
                 .option(
                     "nodes", "HOST:PORT,...",
-                    "RPC addresses of nodes to ask while no controller acts")
+                    "RPC addresses of nodes to query if no controller is active")
             ],
             examples: [
                 "status --dir /tmp/rk", "status --controllers 127.0.0.1:7020 -o json",
@@ -25,24 +24,22 @@ extension Command {
             ],
             run: status),
         Command(
-            path: ["nodes"], summary: "nodes, their state, replicas and disks",
+            path: ["nodes"], summary: "list nodes with their state, replicas and disks",
             details: """
-                STATE: ill is a node with a slow disk or event loop, suspect and down are nodes
-                without heartbeats. HEARTBEAT is the age of the last one.
+                STATE: ill means degraded by a slow disk or event loop; suspect and down mean
+                that heartbeats are missing. HEARTBEAT is the age of the last heartbeat.
                 """,
             examples: ["nodes --dir /tmp/rk", "nodes --dir /tmp/rk -o json"], run: nodes),
         Command(
-            path: ["groups"], summary: "replication groups, their leaders and replicas",
+            path: ["groups"], summary: "list replication groups with their leaders and replicas",
             details: """
-                The leader answers all requests of its group. A replica that is N behind lacks
-                so many log entries.
+                "N behind" is a replica's replication lag, in log entries.
                 """,
             examples: ["groups --dir /tmp/rk"], run: groups),
         Command(
-            path: ["shards"], summary: "shards: which key range lies in which group",
+            path: ["shards"], summary: "list shards with their key ranges and groups",
             details: """
-                FROM belongs to the shard, TO to the next one. GROUP is the group that serves
-                it.
+                FROM is inclusive and TO is exclusive. GROUP is the group that serves the shard.
                 """,
             positionals: [Positional(name: "TABLE", isRequired: false, kind: .table)],
             examples: ["shards --dir /tmp/rk", "shards stocks --dir /tmp/rk"], run: shards),
@@ -106,11 +103,14 @@ extension Command {
             timeout: try invocation.requestTimeout())
         let (verdict, reason) =
             census.holdings.contains(where: \.isControlled)
-            ? ("unknown", "a controller acts, and has the verdict: name it by --controllers")
-            : ("uncontrolled", "no node reaches an acting controller")
+            ? (
+                "unknown",
+                "cluster health is known to the active controller: specify it with --controllers"
+            )
+            : ("uncontrolled", "no node reaches an active controller")
         guard let nodes = NodesStatus(census, verdict, reason: reason) else {
             let reasons = census.failures.map(\.reason).joined(separator: "; ")
-            throw Failure(.unreachable, "no node answers: \(reasons)")
+            throw Failure(.unreachable, "no node responds: \(reasons)")
         }
         return try nodes.reply()
     }

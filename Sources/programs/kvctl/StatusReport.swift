@@ -1,8 +1,8 @@
-// The answers of a controller as lines of text.
+// Formats nodes, groups, shards and tables as text.
 
 import OperatorClient
 
-/// Lines about a `status` answer (or one of its parts: `nodes`, `groups`).
+/// The sections of `kvctl status`.
 struct StatusReport {
     let status: StatusView
 
@@ -16,7 +16,7 @@ struct StatusReport {
     /// Of `status` and of `doctor`.
     static func verdict(_ verdict: String, isWhole: Bool?, _ palette: Palette) -> String {
         palette.state(verdict)
-            + (verdict == "healthy" && isWhole == false ? ", with less reserve" : "")
+            + (verdict == "healthy" && isWhole == false ? ", with reduced redundancy" : "")
     }
 
     /// What the verdict rests on.
@@ -44,7 +44,7 @@ struct StatusReport {
 
     static func controllers(_ controllers: [ControllerView], _ palette: Palette) -> [String] {
         var table = TextTable([
-            .text("CONTROLLER"), .text("ROLE"), .text("ACTING"), .number("TERM"),
+            .text("CONTROLLER"), .text("ROLE"), .text("ACTIVE"), .number("TERM"),
             .text("REACHABLE"), .number("LAG"), .text("STATE"), .text("RPC"), .text("ADMIN"),
         ])
         for controller in controllers {
@@ -131,7 +131,7 @@ struct StatusReport {
             }
             let count = group.replicas.count(where: isMember)
             let lacking = group.replicasWanted - count
-            let rest = lacking > 0 ? [palette.bad("\(lacking) lacking")] : []
+            let rest = lacking > 0 ? [palette.bad("\(lacking) missing")] : []
             table.add(
                 [
                     "\(group.id)", group.engine, palette.state(group.state),
@@ -187,12 +187,12 @@ struct StatusReport {
         return table.lines(palette)
     }
 
-    /// Of a table where a write is not answered once a majority has it.
+    /// Empty for the default, `majority`.
     private static func acks(of table: TableView) -> String {
         table.acks.isEmpty || table.acks == "majority" ? "" : ", acks \(table.acks)"
     }
 
-    /// Of a table without a leader.
+    /// Empty unless it is a quorum table.
     private static func terms(of table: TableView) -> String {
         guard let terms = table.quorum else { return "" }
         return ", write \(terms.write), read \(terms.read)"

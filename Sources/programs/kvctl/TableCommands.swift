@@ -8,15 +8,13 @@ extension Command {
         Command(
             path: ["table", "create"], summary: "create a table",
             details: """
-                RANGE tables are divided at keys, so that a range of keys lies together; --split pre-splits \
-                them. HASH
-                tables spread their keys evenly over the groups. Bytes of a split key that are no \
-                printable ASCII, and
-                the backslash, are written \\xNN.
+                A RANGE table keeps adjacent keys together; --split pre-splits it. A HASH table
+                spreads its keys evenly over the groups. In a split key, write backslashes and
+                bytes outside printable ASCII as \\xNN.
 
-                With --consistency quorum a hash table has no leader: a write is done when --write of its
-                --replicas have it on disk, and a read asks --read of them; both are a majority by default.
-                Terms under which reads may miss acknowledged writes need --weak.
+                --consistency quorum creates a quorum table (leaderless replication). A write
+                succeeds once --write replicas have it on disk, and a read queries --read replicas;
+                both default to a majority. Options that allow stale reads require --weak.
                 """,
             positionals: [Positional(name: "NAME")],
             flags: [
@@ -27,25 +25,25 @@ extension Command {
                     "engine", "ENGINE", choices: ["lsm", "btree", "LSM", "BTREE"],
                     "lsm (default; write heavy) or btree (read heavy)"),
                 .option(
-                    "replicas", "N", "replicas of its groups; default: the cluster's"),
+                    "replicas", "N", "replication factor; default: the cluster's"),
                 .option("vranges", "N", "virtual ranges of a hash table"),
                 .option(
                     "acks", "WHO", choices: ["leader", "majority", "all"],
-                    "who has a write on disk before it is answered; majority by default"),
+                    "replicas that must persist a write before it succeeds; default: majority"),
                 .option(
                     "consistency", "KIND", choices: ["leader", "quorum"],
-                    "leader (default): one replica orders all writes of a group; quorum: none does"),
-                .option("write", "N", "quorum: replicas that have a write when it is answered"),
-                .option("read", "N", "quorum: replicas that a read asks"),
+                    "leader (default): a leader orders all writes; quorum: leaderless replication"),
+                .option("write", "N", "quorum: replicas that must acknowledge a write"),
+                .option("read", "N", "quorum: replicas that a read queries"),
                 .option(
                     "conflicts", "WHAT", choices: ["last", "keep"],
-                    "quorum: of concurrent writes the last one stays (last, default) or all do (keep)"
+                    "quorum: last write wins (last, default), or keep concurrent versions (keep)"
                 ),
-                .toggle("sloppy", "quorum: other nodes stand in for replicas that do not answer"),
+                .toggle("sloppy", "quorum: use hinted handoff for unreachable replicas"),
                 .toggle("weak", "quorum: reads may miss acknowledged writes"),
                 .option(
-                    "split", "KEY", "start of a further shard of a range table; may be repeated"),
-                .toggle("if-missing", "a table of this name is fine"),
+                    "split", "KEY", "pre-split a range table at this key; may be repeated"),
+                .toggle("if-missing", "succeed if the table already exists"),
             ],
             examples: [
                 "table create stocks --dir /tmp/rk",
@@ -55,17 +53,17 @@ extension Command {
             ],
             run: createTable),
         Command(
-            path: ["table", "list"], summary: "all tables", examples: ["table list --dir /tmp/rk"],
+            path: ["table", "list"], summary: "list tables", examples: ["table list --dir /tmp/rk"],
             run: listTables),
         Command(
-            path: ["table", "describe"], summary: "one table and its shards",
+            path: ["table", "describe"], summary: "show a table and its shards",
             positionals: [Positional(name: "NAME", kind: .table)],
             examples: ["table describe stocks --dir /tmp/rk -o json"], run: describeTable),
         Command(
             path: ["table", "drop"], summary: "drop a table with all its records",
-            details: "Asks for the table's name on a terminal; elsewhere --yes is needed.",
+            details: "Asks for confirmation. Without a terminal, --yes is required.",
             positionals: [Positional(name: "NAME", kind: .table)],
-            flags: [.toggle("yes", "do not ask")],
+            flags: [.toggle("yes", "skip the confirmation prompt")],
             examples: ["table drop stocks --dir /tmp/rk", "table drop stocks --yes --dir /tmp/rk"],
             run: dropTable),
     ]
@@ -105,15 +103,15 @@ extension Command {
         if request.acks != nil, result.table.acks.isEmpty {
             throw Failure(
                 .refused,
-                "the controller is of an earlier version and made '\(name)' without --acks: drop it, "
+                "the controller runs an earlier version and made '\(name)' without --acks: drop it, "
                     + "and upgrade the controllers first")
         }
         if isQuorum, result.table.quorum == nil {
             throw Failure(
                 .refused,
                 invocation.has("if-missing")
-                    ? "'\(name)' has a leader: it was there, or the controller is of an earlier version"
-                    : "the controller is of an earlier version and made '\(name)' with a leader: drop it, and "
+                    ? "'\(name)' is not a quorum table: it already existed, or the controller runs an earlier version"
+                    : "the controller runs an earlier version and made '\(name)' with a leader: drop it, and "
                         + "upgrade the controllers first")
         }
         print(result, invocation) { StatusReport.tables([$0.table], $1) }
@@ -146,10 +144,11 @@ extension Command {
         return .ok
     }
 
-    /// Asks before something is destroyed; refuses where nobody can be asked.
+    /// Prompts before a destructive action. Refuses if there is no terminal.
     static func confirm(_ impact: String, word: String) throws(Failure) {
         guard Terminal.inputIsTTY else {
-            throw Failure(.refused, "\(impact): this needs --yes where nobody can be asked")
+            throw Failure(
+                .refused, "\(impact): this needs --yes when standard input is not a terminal")
         }
         guard Terminal.confirms(impact, word: word) else {
             throw Failure(.refused, "not confirmed: nothing was done")

@@ -6,17 +6,17 @@ import OperatorClient
 extension Command {
     static let waitCommands: [Command] = [
         Command(
-            path: ["wait"], summary: "return when the cluster is healthy, or nothing is under way",
+            path: ["wait"], summary: "wait until the cluster is healthy or idle",
             details: """
-                healthy: as the first line of status says, and without "less reserve". idle: no
-                operation is under way; what is only proposed does not count. Also waits for a
-                cluster that does not answer. Exits 6 when the time is over.
+                healthy: kvctl status reports healthy, with full redundancy.
+                idle: no operation is running; proposals do not count.
+                Keeps waiting while the cluster is unreachable. Exits 6 on timeout.
                 """,
             flags: [
                 .option(
                     "for", "CONDITION", choices: WaitCondition.allCases.map(\.rawValue),
                     "healthy (default) or idle"),
-                .option("timeout", "TIME", "how long at most; default: 5m"),
+                .option("timeout", "TIME", "maximum time to wait; default: 5m"),
             ],
             examples: ["wait --dir /tmp/rk", "wait --for idle --timeout 1h --dir /tmp/rk"],
             run: wait)
@@ -34,7 +34,7 @@ extension Command {
         while true {
             let obstacle = try obstacle(to: condition, cluster)
             guard let obstacle else { break }
-            if Terminal.errorIsTTY { Terminal.redrawMessage("waits: \(obstacle)") }
+            if Terminal.errorIsTTY { Terminal.redrawMessage("waiting: \(obstacle)") }
             guard !deadline.hasPassed else {
                 throw Failure(
                     .timeout, "not \(condition.rawValue) after \(Int(limit)) s: \(obstacle)")
@@ -50,7 +50,7 @@ extension Command {
         return .ok
     }
 
-    /// Why it is not so yet; nil when it is. Only what waiting cannot mend is an error.
+    /// Why the condition is not met; nil if it is. Throws only errors that waiting cannot resolve.
     private static func obstacle(
         to condition: WaitCondition, _ cluster: Cluster
     ) throws(Failure) -> String? {

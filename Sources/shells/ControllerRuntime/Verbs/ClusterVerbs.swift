@@ -129,36 +129,36 @@ extension ControllerServer {
             let count = arguments.virtualRanges ?? Int(Partitioning.virtualRangesDefault)
             guard let ranges = UInt16(exactly: count) else {
                 throw DatabaseError(
-                    .invalidRequest, "virtualRanges is from 2 to 4096, not \(count)")
+                    .invalidRequest, "virtualRanges must be from 2 to 4096, not \(count)")
             }
             partitioning = .hash(virtualRanges: ranges)
         case let other:
-            throw DatabaseError(.invalidRequest, "partitioning is RANGE or HASH, not \(other)")
+            throw DatabaseError(.invalidRequest, "partitioning must be RANGE or HASH, not \(other)")
         }
         let engine: EngineKind
         switch (arguments.engine ?? "LSM").uppercased() {
         case "LSM": engine = .lsm
         case "BTREE": engine = .btree
         case let other:
-            throw DatabaseError(.invalidRequest, "engine is LSM or BTREE, not \(other)")
+            throw DatabaseError(.invalidRequest, "engine must be LSM or BTREE, not \(other)")
         }
         var replicas: UInt8?
         if let wanted = arguments.replicas {
             guard 1...5 ~= wanted else {
-                throw DatabaseError(.invalidRequest, "replicas is from 1 to 5, not \(wanted)")
+                throw DatabaseError(.invalidRequest, "replicas must be from 1 to 5, not \(wanted)")
             }
             replicas = UInt8(wanted)
         }
         let acksName = arguments.acks ?? WriteAcks.majority.description
         guard let acks = WriteAcks(name: acksName) else {
             throw DatabaseError(
-                .invalidRequest, "acks is leader, majority or all, not \(acksName)")
+                .invalidRequest, "acks must be leader, majority or all, not \(acksName)")
         }
         var splits: [Bytes] = []
         for text in arguments.splits ?? [] {
             guard let key = KeyText.key(text) else {
                 throw DatabaseError(
-                    .invalidRequest, "split \(text): after a backslash comes xNN")
+                    .invalidRequest, "split \(text): a backslash must be followed by xNN")
             }
             splits.append(key)
         }
@@ -168,7 +168,7 @@ extension ControllerServer {
             quorum: try quorum(arguments))
     }
 
-    /// What is asked of a table without a leader; nil for others.
+    /// The options of a quorum table; nil for other tables.
     private func quorum(
         _ arguments: API.CreateTable
     ) throws(DatabaseError) -> QuorumWish? {
@@ -176,14 +176,15 @@ extension ControllerServer {
         case "leader": return nil
         case "quorum": break
         case let other:
-            throw DatabaseError(.invalidRequest, "consistency is leader or quorum, not \(other)")
+            throw DatabaseError(
+                .invalidRequest, "consistency must be leader or quorum, not \(other)")
         }
         let conflicts: Conflicts
         switch arguments.conflicts ?? "last" {
         case "last": conflicts = .last
         case "keep": conflicts = .keep
         case let other:
-            throw DatabaseError(.invalidRequest, "conflicts is last or keep, not \(other)")
+            throw DatabaseError(.invalidRequest, "conflicts must be last or keep, not \(other)")
         }
         return QuorumWish(
             writes: arguments.write, reads: arguments.read, conflicts: conflicts,

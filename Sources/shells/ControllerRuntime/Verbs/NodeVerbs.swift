@@ -20,7 +20,7 @@ extension ControllerServer {
         let node = call.request.node
         guard let weight = UInt8(exactly: call.request.weight) else {
             throw DatabaseError(
-                .invalidRequest, "a weight is a number from 0 to \(NodeStatus.weightMax)")
+                .invalidRequest, "weight must be a number from 0 to \(NodeStatus.weightMax)")
         }
         submit(.setWeight(node: node, weight: weight), call)
     }
@@ -37,7 +37,7 @@ extension ControllerServer {
         let node = call.request.node
         let seconds = call.request.seconds
         guard seconds > 0, seconds < 1e9 else {
-            throw DatabaseError(.invalidRequest, "seconds is above 0 and below 1e9")
+            throw DatabaseError(.invalidRequest, "seconds must be above 0 and below 1e9")
         }
         submit(.maintenance(node: node, for: Nanoseconds(UInt64(seconds * 1e9))), call)
     }

@@ -73,7 +73,9 @@ extension ControllerServer {
     func applyPlan(_ call: APICall<API.ApplyPlan>) throws(DatabaseError) {
         guard let plan: SavedPlan = try? AdminJSON.decode(AdminJSON.encode(call.request.plan))
         else {
-            throw DatabaseError(.invalidRequest, "this is no plan; make one with --dry-run -o json")
+            throw DatabaseError(
+                .invalidRequest,
+                "the argument plan is not a plan; create one with --dry-run -o json")
         }
         let verb = verbs.first { $0.name == plan.verb }
         if let verb,
@@ -85,18 +87,19 @@ extension ControllerServer {
         guard plan.plan == PlanDocument.version else {
             throw DatabaseError(
                 .refused,
-                "this controller takes plans of version \(PlanDocument.version), not \(plan.plan)")
+                "this controller supports plans of version \(PlanDocument.version), not \(plan.plan)"
+            )
         }
         try check(plan.basis.changes(until: views.current(plan.basis)))
         guard let type = verb?.requestType as? any PlacementRequest.Type else {
-            throw DatabaseError(.invalidRequest, "there are no plans to \(plan.verb)")
+            throw DatabaseError(.invalidRequest, "\(plan.verb) cannot be applied from a plan")
         }
         let operation = try type.init(arguments: .object(plan.arguments)).operation(in: self)
         let current = try views.plan(operation).basis
-        // What the plan leaves out counts as changed too: nobody gets past this by deleting lines.
+        // Omitted records count as changed, so editing the plan cannot bypass the check.
         try check(
             current.changes(until: plan.basis).isEmpty
-                ? [] : ["a plan made now rests on other records"])
+                ? [] : ["a new plan would involve other shards or groups"])
         try check(plan.basis.choices(otherThanIn: current))
         submit(operation, call)
     }
@@ -110,7 +113,7 @@ extension ControllerServer {
         guard !changes.isEmpty else { return }
         throw DatabaseError(
             .refused,
-            "the plan does not hold any more: \(changes.joined(separator: "; ")); make a new one with "
+            "the plan is out of date: \(changes.joined(separator: "; ")); make a new one with "
                 + "--dry-run")
     }
 

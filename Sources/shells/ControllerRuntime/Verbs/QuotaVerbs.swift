@@ -38,7 +38,7 @@ extension ControllerServer {
     private func quotaSubject(_ kind: String, _ name: String) throws(DatabaseError) -> QuotaSubject
     {
         guard let kind = QuotaSubject.Kind.allCases.first(where: { $0.name == kind })
-        else { throw DatabaseError(.invalidRequest, "the argument kind is user or table") }
+        else { throw DatabaseError(.invalidRequest, "the argument kind must be user or table") }
         return QuotaSubject(kind, name)
     }
 }

@@ -45,7 +45,7 @@ extension ClusterViews {
             let call = API.Drain(node: node)
             return document(
                 call, plans,
-                "moves the replicas of \(count(plans.count, "group")) off \(node) and gives it none"
+                "moves the replicas of \(count(plans.count, "group")) off \(node) and places no new ones on it"
             )
         case .transfer(let group, let node):
             return try planTransfer(of: group, to: node)
@@ -97,7 +97,7 @@ extension ClusterViews {
             steps.append(
                 "group \(plan.group): a new replica on \(nodeName(plan.node)) catches up, then "
                     + (plan.isAddition
-                        ? "votes with the others"
+                        ? "becomes a voter"
                         : "takes the place of the one on \(nodeName(plan.old.node))"))
             for node in plan.isAddition ? [plan.node] : [plan.old.node, plan.node] { concern(node) }
             nodes.update(plan.node) { $0.after.bytes.value? += plan.bytes }
@@ -131,7 +131,7 @@ extension ClusterViews {
             madeAt: wallClock, summary: summary,
             warning: domains.risks(after: plans, in: controller.groups).warning, steps: steps,
             pause: isLeader
-                ? "some 10 ms, while the leader hands over to another of the group's nodes"
+                ? "about 10 ms, while the leader hands over to another of the group's nodes"
                 : "none",
             bytes: bytes, seconds: controller.secondsToCopy(replicas: plans),
             replacements: replacements(plans),
@@ -175,7 +175,7 @@ extension ClusterViews {
             madeAt: wallClock,
             summary: "moves the leader of group \(id) from \(nodeName(leader.node)) to \(node)",
             steps: ["\(nodeName(leader.node)) hands the leadership over once \(node) has its log"],
-            pause: "some 10 ms", bytes: 0, seconds: 0, groups: [], nodes: nodes, skipped: [])
+            pause: "about 10 ms", bytes: 0, seconds: 0, groups: [], nodes: nodes, skipped: [])
         document.warning = controller.nodes[next.node]?.leadershipWarning(disk: next.disk)
         return document
     }
@@ -197,30 +197,30 @@ extension ClusterViews {
                 + (replica.lastIndex.map { "entry \($0)" } ?? "not known")
         }
         let caution =
-            "make sure yourself that \(lost) are off: those that run unheard serve the group on, and it "
-            + "loses what they take"
+            "make sure that \(lost) are stopped: a partitioned node may keep serving the group, and "
+            + "the writes that it accepts will be lost"
         let loss =
             plan.lostEntries > 0
-            ? "\(plan.lostEntries) entries that are known of, and what came later"
+            ? "\(plan.lostEntries) known entries, and any later ones"
             : lacking.isEmpty
-                ? "nothing that is known of, but what may have come later"
-                : "it is not known how much, but writes are missing on \(lacking)"
+                ? "no known entries, but possibly unreported ones"
+                : "an unknown amount; writes are missing on \(lacking)"
         return PlanDocument(
             request: call, basis: basis,
             madeAt: wallClock,
             summary:
-                "forms group \(plan.group) again from its replica on \(nodeName(plan.chosen.node))",
+                "recovers group \(plan.group) from its replica on \(nodeName(plan.chosen.node))",
             grounds: "the logs end at " + entries.joined(separator: ", "),
             steps: (lost.isEmpty ? [] : [caution]) + [
-                "the group goes on without what "
-                    + (lost.isEmpty ? "it had beyond that" : "only \(lost) had") + ": \(loss)",
-                "shards that were made, split, merged or moved in what is lost "
+                "the group loses the writes that "
+                    + (lost.isEmpty ? "this replica lacks" : "only \(lost) had") + ": \(loss)",
+                "shards that were created, split, merged or moved in the lost entries "
                     + (controller.level >= .fifth
-                        ? "go on with the newest records that any group has of them, or empty"
-                        : "do not answer afterwards, below level 5: see Runbooks/lose-a-quorum.md"),
-                "a replica of theirs that comes back is deleted, or kept and shown by doctor when it has "
-                    + "what the group lacks",
-                "repair adds replicas until the group has as many as its tables ask for",
+                        ? "continue from the newest copy in any group, or empty if there is none"
+                        : "stay unavailable below format version 5: see Runbooks/lose-a-quorum.md"),
+                "a lost replica that returns is deleted, or kept and shown by doctor when it has "
+                    + "writes that the group lacks",
+                "repair adds replicas until the group reaches its replication factor",
             ], pause: "none: no node serves the group", bytes: 0, seconds: 0, groups: [],
             nodes: [], skipped: [])
     }
@@ -238,18 +238,18 @@ extension ClusterViews {
         return PlanDocument(
             request: call, basis: basis,
             madeAt: wallClock,
-            summary: "has group \(plan.group) go on with its replicas on \(names(plan.left))",
+            summary: "recovers group \(plan.group) from its replicas on \(names(plan.left))",
             grounds: "\(lost) \(plan.lost.count == 1 ? "is" : "are") lost",
             steps: [
-                "make sure yourself that \(lost) are off: those that run unheard serve the group on, and it "
-                    + "loses what they take",
+                "make sure that \(lost) are stopped: a partitioned node may keep serving the group, and "
+                    + "the writes that it accepts will be lost",
                 plan.tables.isEmpty
                     ? "no acknowledged write is lost: each is on more disks than are gone"
-                    : "writes that only \(lost) had are lost, of the tables "
+                    : "writes that only \(lost) had are lost in the tables "
                         + plan.tables.map(\.name).joined(separator: ", "),
-                "a replica of theirs that comes back is kept and shown by doctor, as it may have what the "
+                "a lost replica that returns is kept and shown by doctor, as it may have writes that the "
                     + "group lacks",
-                "repair adds replicas until the group has as many as its tables ask for",
+                "repair adds replicas until the group reaches its replication factor",
             ], pause: "none: reads and writes of the group fail until then", bytes: 0, seconds: 0,
             groups: [], nodes: [], skipped: [])
     }

@@ -44,13 +44,14 @@ extension ClusterViews {
         return PlanDocument(
             request: API.Rebalance(), basis: basis,
             madeAt: wallClock,
-            summary: "evens out the cluster in \(count(plan.steps.count, "step"))"
+            summary: "balances the cluster in \(count(plan.steps.count, "step"))"
                 + (plan.isCut ? " or more" : ""),
             grounds:
-                "the cluster is uneven; later steps are chosen from new reports, and may differ",
+                "the cluster is unbalanced; later steps are chosen from new reports, and may differ",
             warning: domains.risks(after: replacements, in: controller.groups).warning,
             steps: steps,
-            pause: "some 10 ms for a group whose leader moves, under 50 ms for the keys of a shard "
+            pause:
+                "about 10 ms for a group whose leader moves, under 50 ms for the keys of a shard "
                 + "that moves",
             bytes: plan.bytes, seconds: seconds(plan), groups: groups(plan), nodes: nodes(plan),
             skipped: [])

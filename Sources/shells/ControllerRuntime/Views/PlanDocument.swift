@@ -27,7 +27,7 @@ extension PlanBasis {
         var changes: [String] = []
         for shard in shards {
             guard let current = now.shards.first(where: { $0.id == shard.id }) else {
-                changes.append("shard \(shard.id) is no more")
+                changes.append("shard \(shard.id) no longer exists")
                 continue
             }
             if current.group != shard.group {
@@ -47,7 +47,7 @@ extension PlanBasis {
         }
         for group in groups {
             guard let current = now.groups.first(where: { $0.id == group.id }) else {
-                changes.append("group \(group.id) is no more")
+                changes.append("group \(group.id) no longer exists")
                 continue
             }
             if current.nodes != group.nodes {
@@ -57,8 +57,8 @@ extension PlanBasis {
             }
             if current.leader != group.leader {
                 changes.append(
-                    "group \(group.id) was led by \(group.leader ?? "nobody") and is led by "
-                        + (current.leader ?? "nobody"))
+                    "group \(group.id) was led by \(group.leader ?? "no node") and is led by "
+                        + (current.leader ?? "no node"))
             }
         }
         return changes
