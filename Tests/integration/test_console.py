@@ -407,7 +407,7 @@ def test_a_change_is_found_behind_much_else(cluster):
     told = cluster.json("story", "--kind", "operation", "--limit", "1")
     assert [one["kind"] for one in told["entries"]] == ["operation"]
     assert told["omitted"] == sum(one["kind"] == "operation" for one in cluster.json("story", "--since", "1h")["entries"]) - 1
-    assert "kind is one of" in cluster.kvctl("story", "--kind", "commands").stderr
+    assert "kind must be one of" in cluster.kvctl("story", "--kind", "commands").stderr
 
 
 def test_slow_requests_are_chosen_by_the_controller(page):
@@ -478,7 +478,7 @@ def test_the_steps_of_a_runbook_are_done_one_by_one(page, cluster):
     page.get_by_role("button", name="Do it").click()
     expect(page.locator(".step.done")).to_contain_text(f"kvctl replace {lost}")
     assert cluster.kvctl("runbook", "RK020", "node", lost).stdout.endswith(f": kvctl node remove {lost}\n")
-    page.get_by_role("button", name=f"Forget {lost}").click()
+    page.get_by_role("button", name=f"Remove {lost}").click()
     page.get_by_label(f"Type {lost}").fill(lost)
     page.get_by_role("button", name="Do it").click()
     expect(page.locator(".step.done")).to_have_count(2)

@@ -1,5 +1,6 @@
 // `audit`: the audit log of admin requests.
 
+import AdminAPI
 import OperatorClient
 
 extension Command {
@@ -29,50 +30,47 @@ extension Command {
     ]
 
     private static func audit(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let arguments = try span(invocation, limitMax: 5_000)
-        return try show("audit", .object(arguments), invocation) {
-            AuditReport.commands($0["commands"].elements, $1)
+        let span = try span(invocation, limitMax: 5_000)
+        let request = try failing { () throws(ClientError) in
+            try JSONValue.object(span).decoded(as: API.ListAudit.self)
+        }
+        return try show(request, invocation) {
+            AuditReport.commands($0.commands, $1)
         }
     }
 
     private static func verifyAudit(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        var arguments: [String: JSONValue] = [:]
-        if let anchor = invocation.string("since") { arguments["value"] = .string(anchor) }
-        let result = try Cluster(invocation).call("audit.verify", .object(arguments))
-        let isWhole = result["isWhole"].bool == true
-        if invocation.wantsJSON {
-            Terminal.data(result.encoded(pretty: true))
-        } else {
-            for line in AuditReport.verdict(result, Palette(invocation)) { Terminal.data(line) }
-        }
-        return isWhole ? .ok : .unhealthy
+        let result = try Cluster(invocation).call(
+            API.VerifyAudit(value: invocation.string("since")))
+        print(result, invocation, AuditReport.verdict)
+        return result.isWhole ? .ok : .unhealthy
     }
 }
 
 enum AuditReport {
-    static func commands(_ commands: [JSONValue], _ palette: Palette) -> [String] {
+    static func commands(_ commands: [AuditedCommandView], _ palette: Palette) -> [String] {
         guard !commands.isEmpty else { return ["no audit log entries"] }
         return commands.map { command in
-            let outcome = command["outcome"].text
-            let text = TextTable.plain(command["text"].text)
+            let outcome = command.outcome
+            let text = TextTable.plain(command.text)
             let words = text.isEmpty ? outcome : "\(outcome): \(text)"
             // The authenticated identity, then the name that the tool reported.
-            let proven = command["proven"].string.map { "\($0) as " } ?? ""
-            return "\(OperationReport.time(command["at"].int))  #\(command["number"].text)  "
-                + "\(proven)\(TextTable.plain(command["caller"].text)) (\(command["address"].text))  "
-                + "\(command["verb"].text) \(TextTable.plain(command["arguments"].text))  "
+            let proven = command.proven.value.map { "\($0) as " } ?? ""
+            return "\(OperationReport.time(Int(clamping: command.at)))  #\(command.number)  "
+                + "\(proven)\(TextTable.plain(command.caller)) (\(command.address))  "
+                + "\(command.verb) \(TextTable.plain(command.arguments))  "
                 + (outcome == "done" ? palette.good(words) : palette.warning(words))
         }
     }
 
-    static func verdict(_ result: JSONValue, _ palette: Palette) -> [String] {
-        if let fault = result["fault"].string {
+    static func verdict(_ result: AuditVerdictView, _ palette: Palette) -> [String] {
+        if let fault = result.fault.value {
             return [palette.bad("broken") + ": \(fault)"]
         }
-        guard let head = result["head"].string else { return ["intact: the audit log is empty"] }
+        guard let head = result.head.value else { return ["intact: the audit log is empty"] }
         return [
             palette.good("intact")
-                + ": entries \(result["first"].text) to \(result["last"].text) are unmodified",
+                + ": entries \(result.first) to \(result.last) are unmodified",
             "head \(head)",
         ]
     }

@@ -1,5 +1,6 @@
 // `certs` and `join-token`: mTLS certificates, the CA and join tokens.
 
+import AdminAPI
 import Checksum
 import Cryptography
 import KVBase
@@ -38,7 +39,7 @@ extension Command {
                 "list mTLS certificates, join tokens and CA rotation progress",
             examples: ["certs --dir /tmp/rk", "certs --dir /tmp/rk -o json"],
             run: { (invocation) throws(Failure) in
-                try show("certs.list", [:], invocation, CertificateReport.lines)
+                try show(API.ListCertificates(), invocation, CertificateReport.lines)
             }),
         Command(
             path: ["certs", "authority"],
@@ -88,7 +89,7 @@ extension Command {
         guard let number = UInt64(hex: text) else {
             throw invocation.usage("--end takes 16 hexadecimal digits, not '\(text)'")
         }
-        _ = try Cluster(invocation).call("token.end", ["number": .unsigned(number)])
+        try Cluster(invocation).call(API.RevokeJoinToken(number: number))
         print(["number": .string(text), "ended": true], invocation) { _, _ in
             ["join token \(text) is revoked"]
         }
@@ -102,9 +103,9 @@ extension Command {
         }
         let seconds = try invocation.seconds("for") ?? 1_800
         let cluster = try Cluster(invocation)
-        let authorities = try cluster.call("security.status")["authorities"].elements
-        guard let signing = authorities.first(where: { $0["phase"].string == "signing" }),
-            let fingerprint = try? HexText.decode(signing["fingerprint"].text),
+        let authorities = try cluster.call(API.SecurityStatus()).authorities
+        guard let signing = authorities.first(where: { $0.phase == "signing" }),
+            let fingerprint = try? HexText.decode(signing.fingerprint),
             fingerprint.count == JoinToken.fingerprintByteCount
         else {
             throw Failure(
@@ -114,40 +115,39 @@ extension Command {
         let token = JoinToken(
             fingerprint: fingerprint, number: SecureRandom.number(),
             secret: SecureRandom.bytes(JoinToken.secretByteCount))
-        var arguments: [String: JSONValue] = [
-            "number": .unsigned(token.number), "kind": .string(role), "seconds": .number(seconds),
-            "secret": .string(HexText.encode(SHA256.digest(token.secret))),
-        ]
-        if let name = invocation.string("name") { arguments["name"] = .string(name) }
-        _ = try cluster.call("token.create", .object(arguments))
+        let name = invocation.string("name")
+        try cluster.call(
+            API.CreateJoinToken(
+                seconds: seconds, kind: role, name: name,
+                secret: HexText.encode(SHA256.digest(token.secret)), number: token.number))
         let text = token.text { crc32c($0) }
         let document: JSONValue = [
             "token": .string(text), "number": .string(hex(token.number)), "role": .string(role),
-            "name": arguments["name"] ?? .null, "seconds": .number(seconds),
+            "name": name.map(JSONValue.string) ?? .null, "seconds": .number(seconds),
         ]
         print(document, invocation) { _, _ in [text] }
         return .ok
     }
 
     private static func showAuthorities(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let status = try Cluster(invocation).call("security.status")
-        var authorities = status["authorities"].elements
+        let status = try Cluster(invocation).call(API.SecurityStatus())
+        var authorities = status.authorities
         guard !authorities.isEmpty else {
             throw Failure(.refused, "certificates are not enabled; run kvctl security accept")
         }
         // During a rotation the next CA is already listed.
         if invocation.has("next"), authorities.count == 1 {
-            guard status["nextAuthority"]["certificate"].string != nil else {
+            guard let next = status.nextAuthority else {
                 throw Failure(
                     .refused,
                     "the next CA is unknown: the active controller lacks the CA root secret, or the cluster uses an external CA"
                 )
             }
-            authorities.append(status["nextAuthority"])
+            authorities.append(next)
         }
-        print(["authorities": .array(authorities)], invocation) { _, _ in
+        print(["authorities": JSONValue(encoding: authorities)], invocation) { _, _ in
             // Each ends its own last line.
-            authorities.map { String($0["certificate"].text.dropLast()) }
+            authorities.map { String($0.certificate.dropLast()) }
         }
         return .ok
     }
@@ -156,11 +156,11 @@ extension Command {
         let cluster = try Cluster(invocation)
         let words = invocation.positionals
         let (kind, name) = (words.count > 1 ? words[0] : nil, words[words.count - 1])
-        let known = try cluster.call("certs.list")["certificates"].elements.filter {
-            $0["name"].string == name && (kind == nil || $0["kind"].string == kind)
+        let known = try cluster.call(API.ListCertificates()).certificates.filter {
+            $0.name == name && (kind == nil || $0.kind == kind)
         }
-        guard let found = kind ?? known.first?["kind"].string, known.count <= 1 else {
-            let kinds = known.map(\.["kind"].text)
+        guard let found = kind ?? known.first?.kind, known.count <= 1 else {
+            let kinds = known.map(\.kind)
             throw Failure(
                 .refused,
                 known.isEmpty
@@ -169,22 +169,30 @@ extension Command {
                         + Shell.kvctl("certs revoke", kinds[0], name))
         }
         // Not an error: an external CA may have issued a certificate that the cluster has never seen.
-        if known.isEmpty {
-            let members = try cluster.call(found == "user" ? "user.list" : "status")["\(found)s"]
-            if !members.elements.contains(where: { $0["name"].string == name }) {
-                Terminal.say(
-                    "warning: the cluster has no \(found) named \(name); check the spelling")
-            }
+        if known.isEmpty, try !memberNames(ofKind: found, cluster).contains(name) {
+            Terminal.say("warning: the cluster has no \(found) named \(name); check the spelling")
         }
         if !invocation.has("yes") {
             try confirm("\(found) \(name) will be cut off immediately", word: name)
         }
-        _ = try cluster.call("certs.revoke", ["kind": .string(found), "name": .string(name)])
+        try cluster.call(API.RevokeCertificates(name: name, kind: found))
         print(["kind": .string(found), "name": .string(name), "revoked": true], invocation) {
             _, _ in
             ["the certificates of \(found) \(name) are revoked"]
         }
         return .ok
+    }
+
+    private static func memberNames(ofKind kind: String, _ cluster: Cluster) throws(Failure)
+        -> [String]
+    {
+        switch Identity.Kind(rawValue: kind) {
+        case .user: try cluster.call(API.ListUsers()).users.map(\.name)
+        case .node: try cluster.call(API.Status()).nodes.map(\.name)
+        case .router: try cluster.call(API.Status()).routers.map(\.name)
+        case .controller: try cluster.call(API.Status()).controllers.map(\.name)
+        case nil: []
+        }
     }
 
     private static func rotate(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -193,52 +201,52 @@ extension Command {
             guard !invocation.has("new-seal") else {
                 throw invocation.usage("--finish and --new-seal cannot be used together")
             }
-            let missing = try cluster.call("certs.list")["missing"].elements
+            let missing = try cluster.call(API.ListCertificates()).missing
             if !missing.isEmpty, !invocation.has("yes") {
-                let names = missing.map { "\($0["kind"].text) \($0["name"].text)" }
+                let names = missing.map { "\($0.kind) \($0.name)" }
                 try confirm(
                     "these will be cut off: \(names.joined(separator: ", "))", word: "finish")
             }
-            _ = try cluster.call("certs.rotate.end")
+            try cluster.call(API.FinishCARotation())
         } else {
-            _ = try cluster.call(
-                "certs.rotate", invocation.has("new-seal") ? ["to": "new-seal"] : [:])
+            try cluster.call(
+                API.RotateCA(to: invocation.has("new-seal") ? "new-seal" : nil))
         }
-        print(try cluster.call("certs.list"), invocation, CertificateReport.lines)
+        print(try cluster.call(API.ListCertificates()), invocation, CertificateReport.lines)
         return .ok
     }
 }
 
 enum CertificateReport {
-    static func lines(_ answer: JSONValue, _ palette: Palette) -> [String] {
+    static func lines(_ answer: CertificatesView, _ palette: Palette) -> [String] {
         var table = TextTable([
             .text("KIND"), .text("NAME"), .text("STATE"), .text("EXPIRES"), .text("CA"),
         ])
-        for holder in answer["certificates"].elements {
-            let state = holder["state"].text
+        for holder in answer.certificates {
+            let state = holder.state
             table.add([
-                holder["kind"].text, holder["name"].text,
+                holder.kind, holder.name,
                 ["good", "own"].contains(state) ? palette.good(state) : palette.warning(state),
-                holder["until"].int.map { OperationReport.time($0) } ?? "-",
-                holder["authority"].text,
+                holder.until.value.map { OperationReport.time(Int(clamping: $0)) } ?? "-",
+                holder.authority.value.map { "\($0)" } ?? "-",
             ])
         }
         var lines = table.lines(palette)
-        for token in answer["tokens"].elements {
-            let name = token["name"].string.map { " \($0)" } ?? ""
+        for token in answer.tokens {
+            let name = token.name.value.map { " \($0)" } ?? ""
             lines.append(
-                "join token \(token["number"].text) for a \(token["kind"].text)\(name): "
-                    + (token["usedBy"].string.map { "used by \($0)" }
-                        ?? "until \(OperationReport.time(token["until"].int))"))
+                "join token \(token.number) for a \(token.kind)\(name): "
+                    + (token.usedBy.value.map { "used by \($0)" }
+                        ?? "until \(OperationReport.time(Int(clamping: token.until)))"))
         }
-        let authorities = answer["authorities"].elements
+        let authorities = answer.authorities
         if authorities.count > 1 {
-            let phases = authorities.map { "\($0["number"].text) \($0["phase"].text)" }
+            let phases = authorities.map { "\($0.number) \($0.phase)" }
             lines.append("CAs: \(phases.joined(separator: ", "))")
         }
-        for one in answer["missing"].elements {
+        for one in answer.missing {
             lines.append(
-                "  \(one["kind"].text) \(one["name"].text) " + palette.warning(one["reason"].text))
+                "  \(one.kind) \(one.name) " + palette.warning(one.reason))
         }
         return lines
     }

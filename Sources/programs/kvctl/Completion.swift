@@ -1,5 +1,6 @@
 // Completion: the shells ask `kvctl __complete WORD...` for what may stand in place of the last word.
 
+import AdminAPI
 import OperatorClient
 
 enum Completion {
@@ -35,25 +36,25 @@ enum Completion {
         let rest = Array(before.dropFirst(command.path.count))
         let given = positionals(in: rest, of: command)
         guard given < command.positionals.count else { return [] }
+        func live<Request: APIRequest>(_ request: Request, _ names: (Request.Response) -> [String])
+            -> [String]
+        {
+            (try? cluster(namedBy: rest, command)?.call(request)).map { names($0.body) } ?? []
+        }
         switch command.positionals[given].kind {
         case .text: return []
         case .shell: return ["bash", "zsh", "fish"]
-        case .table: return names("name", in: live("tables", rest, command)["tables"])
-        case .controller:
-            return names("name", in: live("controller.list", rest, command)["controllers"])
-        case .node: return names("name", in: live("nodes", rest, command)["nodes"])
-        case .group: return names("id", in: live("groups", rest, command)["groups"])
-        case .shard: return names("id", in: live("shards", rest, command)["shards"])
-        case .operation: return names("id", in: live("ops.list", rest, command)["operations"])
-        case .setting: return names("name", in: live("config.list", rest, command)["settings"])
-        case .user: return names("name", in: live("user.list", rest, command)["users"])
+        case .table: return live(API.ListTables()) { $0.tables.map(\.name) }
+        case .controller: return live(API.ListControllers()) { $0.controllers.map(\.name) }
+        case .node: return live(API.ListNodes()) { $0.nodes.map(\.name) }
+        case .group: return live(API.ListGroups()) { $0.groups.map { "\($0.id)" } }
+        case .shard: return live(API.ListShards()) { $0.shards.map { "\($0.id)" } }
+        case .operation: return live(API.ListOperations()) { $0.operations.map { "\($0.id)" } }
+        case .setting: return live(API.ListSettings()) { $0.settings.map(\.name) }
+        case .user: return live(API.ListUsers()) { $0.users.map(\.name) }
         case .context: return ((try? Contexts.read()) ?? Contexts()).contexts.keys.sorted()
         case .daemon: return daemons(rest)
         }
-    }
-
-    private static func names(_ field: String, in list: JSONValue) -> [String] {
-        list.elements.map { $0[field].text }
     }
 
     private static func positionals(in words: [String], of command: Command) -> Int {
@@ -69,8 +70,8 @@ enum Completion {
         return count
     }
 
-    /// An answer of the cluster that `words` name; empty when it does not answer at once.
-    private static func live(_ verb: String, _ words: [String], _ command: Command) -> JSONValue {
+    /// Has a short timeout, so that an unreachable cluster does not block the shell.
+    private static func cluster(namedBy words: [String], _ command: Command) -> Cluster? {
         let open = Command(path: command.path, summary: "", flags: command.flags, examples: []) {
             (_) throws(Failure) in .ok
         }
@@ -78,8 +79,7 @@ enum Completion {
             word.hasPrefix("-") || (index > 0 && command.flag(words[index - 1])?.value != nil)
         }.map(\.element)
         let invocation = try? Invocation(open, flags + ["--request-timeout", "500ms"])
-        guard let invocation, let cluster = try? Cluster(invocation) else { return .null }
-        return (try? cluster.call(verb)) ?? .null
+        return invocation.flatMap { try? Cluster($0) }
     }
 
     private static func daemons(_ words: [String]) -> [String] {

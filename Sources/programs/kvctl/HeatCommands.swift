@@ -1,5 +1,6 @@
 // `heat`: a text heat map of load by key range.
 
+import AdminAPI
 import Glibc
 import OperatorClient
 
@@ -36,27 +37,22 @@ extension Command {
     ]
 
     private static func heat(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        var arguments = try span(invocation, limitMax: 1_000)
-        if let table = invocation.argument(0) { arguments["table"] = .string(table) }
-        if let measure = invocation.string("by") { arguments["by"] = .string(measure) }
-        if let node = invocation.string("node") { arguments["node"] = .string(node) }
-        if let client = invocation.string("client") { arguments["name"] = .string(client) }
-        if !invocation.wantsJSON {
-            let columns = HeatReport.columns(namesTables: invocation.argument(0) == nil)
-            arguments["columns"] = .integer(Int64(columns))
+        let span = try span(invocation, limitMax: 1_000)
+        var request = try failing { () throws(ClientError) in
+            try JSONValue.object(span).decoded(as: API.Heat.self)
         }
-        let answer = try Cluster(invocation).call("heat", .object(arguments))
+        (request.table, request.by) = (invocation.argument(0), invocation.string("by"))
+        (request.node, request.name) = (invocation.string("node"), invocation.string("client"))
+        if !invocation.wantsJSON {
+            request.columns = HeatReport.columns(namesTables: request.table == nil)
+        }
+        let answer = try Cluster(invocation).call(request)
         // A controller reads past arguments that it does not know.
-        for flag in ["node", "client"]
-        where invocation.string(flag) != nil && answer[flag].string == nil {
+        for (flag, applied) in [("node", answer.node), ("client", answer.client)]
+        where invocation.has(flag) && applied == nil {
             throw Failure(.refused, "the active controller does not support --\(flag); upgrade it")
         }
-        if invocation.wantsJSON {
-            Terminal.data(answer.encoded(pretty: true))
-        } else {
-            let report = HeatReport(answer, table: invocation.argument(0))
-            for line in report.lines(Palette(invocation)) { Terminal.data(line) }
-        }
+        print(answer, invocation) { HeatReport($0, table: request.table).lines($1) }
         return .ok
     }
 }
@@ -68,31 +64,31 @@ struct HeatReport {
     private static let letters = Array("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ")
     private static let labelWidth = 16
 
-    private let answer: JSONValue
+    private let answer: HeatView
     private let table: String?
-    private let columns: [JSONValue]
-    private let rows: [JSONValue]
+    private let columns: [HeatView.Column]
+    private let rows: [HeatView.Row]
     /// The newest, as many as there are letters. Those at one place have the same.
-    private let marks: [(letter: Character, mark: JSONValue)]
+    private let marks: [(letter: Character, mark: HeatView.Mark)]
     /// Of any row in any column, per second.
     private let greatest: Double
 
     /// `table`: that was asked for; nil: all.
-    init(_ answer: JSONValue, table: String?) {
+    init(_ answer: HeatView, table: String?) {
         self.answer = answer
         self.table = table
-        columns = answer["columns"].elements
-        rows = answer["rows"].elements
+        columns = answer.columns
+        rows = answer.rows
         var places: [[Int?]] = []
-        marks = answer["marks"].elements.suffix(Self.letters.count).map { mark in
-            let place = [mark["row"].int, mark["column"].int]
+        marks = answer.marks.suffix(Self.letters.count).map { mark in
+            let place = [mark.row.value, mark.column]
             if !places.contains(place) { places.append(place) }
             return (Self.letters[places.firstIndex(of: place) ?? 0], mark)
         }
-        let seconds = columns.map { $0["seconds"].number ?? 0 }
+        let seconds = columns.map { Double($0.seconds) }
         greatest =
             rows.flatMap { row in
-                zip(row["amounts"].elements, seconds).map { Self.rate($0, $1) }
+                zip(row.amounts, seconds).map { Self.rate($0, $1) }
             }.max() ?? 0
     }
 
@@ -102,12 +98,12 @@ struct HeatReport {
         return max(20, Terminal.size().columns - labels * (labelWidth + 2))
     }
 
-    private static func rate(_ amount: JSONValue, _ seconds: Double) -> Double {
-        seconds > 0 ? (amount.number ?? 0) / seconds : 0
+    private static func rate(_ amount: UInt64, _ seconds: Double) -> Double {
+        seconds > 0 ? Double(amount) / seconds : 0
     }
 
     func lines(_ palette: Palette) -> [String] {
-        let notes = answer["notes"].elements.map { TextTable.plain($0.text) }
+        let notes = answer.notes.map { TextTable.plain($0) }
         guard !columns.isEmpty else {
             return [isOfSlow ? nothing : "no load was recorded in this period"] + notes
         }
@@ -118,7 +114,7 @@ struct HeatReport {
         let above = marksAbove
         if !above.isEmpty { lines.append(indent + palette.strong(above)) }
         for (place, row) in rows.enumerated() {
-            let dropped = row["dropped"].bool == true ? "  (dropped)" : ""
+            let dropped = row.dropped == true ? "  (dropped)" : ""
             lines.append("\(labels[place])  \(picture(of: row, at: place, palette))\(dropped)")
         }
         if rows.isEmpty {
@@ -131,28 +127,28 @@ struct HeatReport {
         return lines + notes + told(palette)
     }
 
-    private var isOfSlow: Bool { answer["by"].text == "slow" }
-    private var client: String? { answer["client"].string.map(TextTable.plain) }
+    private var isOfSlow: Bool { answer.by == "slow" }
+    private var client: String? { answer.client.map(TextTable.plain) }
 
     /// Where there is no row.
     private var nothing: String {
-        let isConfined = table != nil || client != nil || answer["node"].string != nil
+        let isConfined = table != nil || client != nil || answer.node != nil
         if isOfSlow { return "no \(isConfined ? "matching " : "")slow requests in this period" }
         return isConfined ? "no matching requests in this period" : "no requests in this period"
     }
 
     // MARK: Time
 
-    private var stepMinutes: Int { (answer["stepSeconds"].int ?? 60) / 60 }
+    private var stepMinutes: Int { Int(answer.stepSeconds / 60) }
     private var isLong: Bool { columns.count * stepMinutes > 24 * 60 }
 
-    private func time(_ value: JSONValue) -> LocalTime {
-        LocalTime(milliseconds: value["at"].int ?? 0)
+    private func time(_ milliseconds: UInt64) -> LocalTime {
+        LocalTime(milliseconds: Int(clamping: milliseconds))
     }
 
     private var title: String {
-        let first = columns.first.map { time($0).day } ?? ""
-        let measure = isOfSlow ? "slow requests" : answer["by"].text
+        let first = columns.first.map { time($0.at).day } ?? ""
+        let measure = isOfSlow ? "slow requests" : answer.by
         let what = "\(measure) of \(client.map { "\($0) to " } ?? "")\(table ?? "all tables")"
         let step = Quantity.duration(seconds: Double(stepMinutes * 60))
         return "\(what), a column is \(step); from \(first)"
@@ -162,7 +158,7 @@ struct HeatReport {
     private var timeAxis: String {
         var axis = ""
         for (place, column) in columns.enumerated() where axis.isEmpty || axis.count + 2 <= place {
-            let time = time(column)
+            let time = time(column.at)
             let clock = String(time.clock.prefix(5))
             let day = String(time.day.dropFirst(5).prefix(5))
             let text = "|" + (isLong ? "\(day) \(clock)" : clock)
@@ -175,13 +171,13 @@ struct HeatReport {
     // MARK: Rows
 
     private var labels: [String] {
-        let isOfPart = client != nil || answer["node"].string != nil
+        let isOfPart = client != nil || answer.node != nil
         let rest = isOfSlow || isOfPart ? "(the rest)" : "(small tables)"
         let cells = rows.map { row -> [String] in
-            if table != nil, row["table"].string == nil { return [rest, ""] }
-            let start = row["start"].text
-            return (table == nil ? [row["table"].string ?? rest] : [])
-                + [start.isEmpty ? "(first)" : start, row["end"].string ?? "(last)"]
+            if table != nil, row.table.value == nil { return [rest, ""] }
+            let start = row.start
+            return (table == nil ? [row.table.value ?? rest] : [])
+                + [start.isEmpty ? "(first)" : start, row.end.value ?? "(last)"]
         }
         guard let count = cells.first?.count else { return [""] }
         let short = cells.map { $0.map(Self.short) }
@@ -197,17 +193,17 @@ struct HeatReport {
         text.count > labelWidth ? "\(text.prefix(6))..\(text.suffix(labelWidth - 8))" : text
     }
 
-    private func picture(of row: JSONValue, at place: Int, _ palette: Palette) -> String {
+    private func picture(of row: HeatView.Row, at place: Int, _ palette: Palette) -> String {
         var picture = ""
-        for (column, (amount, about)) in zip(row["amounts"].elements, columns).enumerated() {
+        for (column, (amount, about)) in zip(row.amounts, columns).enumerated() {
             let mark = marks.last {
-                $0.mark["row"].int == place && $0.mark["column"].int == column
+                $0.mark.row.value == place && $0.mark.column == column
             }
             if let mark {
                 picture += palette.strong(String(mark.letter))
                 continue
             }
-            let seconds = about["seconds"].number ?? 0
+            let seconds = Double(about.seconds)
             guard seconds > 0 else {
                 picture += "?"
                 continue
@@ -229,18 +225,18 @@ struct HeatReport {
     }
 
     private var unknownWords: String {
-        columns.contains { $0["seconds"].int == 0 } ? "; ?: no data" : ""
+        columns.contains { $0.seconds == 0 } ? "; ?: no data" : ""
     }
 
     private func amount(_ rate: Double) -> String {
         let count = rate < 10 ? Quantity.fine(rate) : Quantity.count(Int(min(rate, 1e15)))
-        return switch answer["by"].text {
+        return switch answer.by {
         case "bytes" where rate < 10: "\(count) B/s"
         case "bytes": "\(Quantity.bytes(Int(min(rate, 1e15))))/s"
         case "slow": "\(Int((min(rate, 1e6) * Double(stepMinutes) * 60).rounded())) in a column"
         // Microseconds in a second.
         case "time": "\(Quantity.fine(min(rate, 1e12) / 10_000)) % of a node's time"
-        default: "\(count) \(answer["by"].text)/s"
+        default: "\(count) \(answer.by)/s"
         }
     }
 
@@ -249,10 +245,8 @@ struct HeatReport {
     /// Those that are about many rows, or none.
     private var marksAbove: String {
         var line = [Character](repeating: " ", count: columns.count)
-        for (letter, mark) in marks where mark["row"].int == nil {
-            if let column = mark["column"].int, line.indices.contains(column) {
-                line[column] = letter
-            }
+        for (letter, mark) in marks where mark.row.value == nil {
+            if line.indices.contains(mark.column) { line[mark.column] = letter }
         }
         return line.allSatisfy { $0 == " " } ? "" : String(line)
     }
@@ -260,15 +254,15 @@ struct HeatReport {
     private func told(_ palette: Palette) -> [String] {
         guard !marks.isEmpty else { return [] }
         var lines = [""]
-        let omitted = (answer["omitted"].int ?? 0) + answer["marks"].elements.count - marks.count
+        let omitted = answer.omitted + answer.marks.count - marks.count
         if omitted > 0 { lines.append("\(Quantity.grouped(omitted)) earlier events: kvctl story") }
         for (letter, mark) in marks {
-            let time = time(mark)
+            let time = time(mark.at)
             let day = isLong ? time.day.dropFirst(5).prefix(5) + " " : ""
             lines.append(
-                "\(palette.strong(String(letter)))  \(day)\(time.clock)  \(mark["text"].text)")
-            let undo = mark["undo"].string.map { "; to undo: \($0)" } ?? ""
-            lines.append("   \(mark["show"].text)\(undo)")
+                "\(palette.strong(String(letter)))  \(day)\(time.clock)  \(mark.text)")
+            let undo = mark.undo.value.map { "; to undo: \($0)" } ?? ""
+            lines.append("   \(mark.show)\(undo)")
         }
         return lines
     }

@@ -1,5 +1,6 @@
 // `login` and `context`: saved clusters and the credentials for them.
 
+import AdminAPI
 import Cryptography
 import FoundationEssentials
 import Glibc
@@ -154,20 +155,21 @@ extension Command {
 
     private static func listContexts(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let contexts = try Contexts.read()
-        let list: [JSONValue] = contexts.contexts.sorted { $0.key < $1.key }.map { name, context in
+        let sorted = contexts.contexts.sorted { $0.key < $1.key }
+        let list: [JSONValue] = sorted.map { name, context in
             [
                 "name": .string(name), "current": .bool(name == contexts.current),
                 "controllers": .array(context.controllers.map { .string($0) }),
                 "identity": context.identity.map { .string($0) } ?? .null,
             ]
         }
-        print(["contexts": .array(list)], invocation) { answer, palette in
+        print(["contexts": .array(list)], invocation) { _, palette in
             guard !list.isEmpty else { return ["no contexts; kvctl login creates one"] }
             var table = TextTable([.text("CONTEXT"), .text("CONTROLLERS"), .text("IDENTITY")])
-            for context in answer["contexts"].elements {
+            for (name, context) in sorted {
                 table.add([
-                    context["name"].text + (context["current"].bool == true ? " *" : ""),
-                    context["controllers"].text, context["identity"].text,
+                    name + (name == contexts.current ? " *" : ""),
+                    context.controllers.joined(separator: ","), context.identity ?? "-",
                 ])
             }
             return table.lines(palette)

@@ -1,5 +1,6 @@
 // `runbook`: the page of a finding or an alert, with the answers of its diagnosis.
 
+import AdminAPI
 import BuildInfo
 import FoundationEssentials
 import OperatorClient
@@ -31,9 +32,12 @@ extension Command {
     private static func openRunbook(_ invocation: Invocation) throws(Failure) -> ExitCode {
         var arguments: [String: JSONValue] = ["name": .string(invocation.positionals[0])]
         try name(subjectOf: invocation, from: 1, in: &arguments)
-        let page: JSONValue
+        let request = try failing { () throws(ClientError) in
+            try JSONValue.object(arguments).decoded(as: API.ShowRunbook.self)
+        }
+        let page: APIReply<RunbookView>
         do throws(Failure) {
-            page = try Cluster(invocation).call("runbook", .object(arguments))
+            page = try Cluster(invocation).call(request)
         } catch {
             // Some pages are about just that.
             guard error.isOfNoController, !invocation.wantsJSON,
@@ -45,22 +49,21 @@ extension Command {
                 "\(error.message)\nshowing the locally installed runbook, without live diagnostics")
         }
         guard !invocation.wantsJSON else {
-            Terminal.data(page.encoded(pretty: true))
+            Terminal.data(page.json.encoded(pretty: true))
             return .ok
         }
         let palette = Palette(invocation)
-        for line in head(of: page, palette) { Terminal.data(line) }
-        for block in page["blocks"].elements {
-            switch block["kind"].text {
-            case "heading": Terminal.data("\n" + palette.strong(block["text"].text))
-            case "command" where block["step"] != .null:
-                Terminal.data(line(ofStep: block, palette))
-            case "command": tell(command: block, invocation, palette)
-            default: Terminal.data(block["text"].text)
+        for line in head(of: page.body, palette) { Terminal.data(line) }
+        for block in page.blocks {
+            switch (block.kind, block.step) {
+            case ("heading", _): Terminal.data("\n" + palette.strong(block.text))
+            case ("command", let step?): Terminal.data(line(of: step, block.text, palette))
+            case ("command", nil): tell(command: block, invocation, palette)
+            default: Terminal.data(block.text)
             }
         }
-        if let next = page["blocks"].elements.first(where: { $0["step"]["state"].text == "next" }) {
-            let line = palette.strong(TextTable.plain(next["text"].text))
+        if let next = page.blocks.first(where: { $0.step?.state == "next" }) {
+            let line = palette.strong(TextTable.plain(next.text))
             Terminal.data("\nnext step (check its conditions under Mitigation): \(line)")
         }
         return .ok
@@ -76,46 +79,47 @@ extension Command {
         }
     }
 
-    private static func line(ofStep block: JSONValue, _ palette: Palette) -> String {
-        let (step, line) = (block["step"], TextTable.plain(block["text"].text))
-        return switch step["state"].text {
+    private static func line(of step: StepView, _ command: String, _ palette: Palette) -> String {
+        let line = TextTable.plain(command)
+        return switch step.state {
         case "done": palette.good("[x] \(line)") + "  # done"
-        case "running": "[.] \(line)  # under way: kvctl ops show \(step["operation"].text)"
+        case "running": "[.] \(line)  # under way: kvctl ops show \(step.operation ?? 0)"
         case "next": palette.strong("[ ] \(line)") + "  # next"
-        case "needless": "[ ] \(line)  # not now: \(TextTable.plain(step["reason"].text))"
+        case "needless": "[ ] \(line)  # not now: \(TextTable.plain(step.reason ?? "-"))"
         default: "[ ] \(line)"
         }
     }
 
-    private static func head(of page: JSONValue, _ palette: Palette) -> [String] {
-        let verdict = TextTable.plain(page["verdict"].text)
+    private static func head(of page: RunbookView, _ palette: Palette) -> [String] {
+        let verdict = TextTable.plain(page.verdict)
         let colored =
-            switch page["urgency"].text {
+            switch page.urgency {
             case "now": palette.bad(verdict)
             case "no": palette.good(verdict)
             default: palette.warning(verdict)
             }
         var lines = ["Must you do something now? \(colored)"]
-        if let first = page["first"].string { lines.append("see first: kvctl runbook \(first)") }
-        lines += ["", palette.strong(page["title"].text)]
-        for one in page["cases"].elements {
-            lines.append(TextTable.plain(one["text"].text))
-            if let advice = one["advice"].string {
+        if let first = page.first { lines.append("see first: kvctl runbook \(first)") }
+        lines += ["", palette.strong(page.title)]
+        for one in page.cases {
+            lines.append(TextTable.plain(one.text))
+            if let advice = one.advice {
                 lines.append("      " + TextTable.plain(advice))
             }
         }
-        if let omitted = page["omitted"].int, omitted > 0 {
-            lines.append("and \(Quantity.grouped(omitted)) more")
+        if page.omitted > 0 {
+            lines.append("and \(Quantity.grouped(page.omitted)) more")
         }
         return lines
     }
 
     /// With its answer, if it only looks.
-    private static func tell(command block: JSONValue, _ invocation: Invocation, _ palette: Palette)
-    {
-        let line = TextTable.plain(block["text"].text)
-        let comment = block["comment"].string.map { "  # \($0)" } ?? ""
-        let words = block["words"].elements.map(\.text)
+    private static func tell(
+        command block: RunbookView.Block, _ invocation: Invocation, _ palette: Palette
+    ) {
+        let line = TextTable.plain(block.text)
+        let comment = block.comment.map { "  # \($0)" } ?? ""
+        let words = block.words ?? []
         guard onlyLooks(words), let command = named(words, in: all) else {
             return Terminal.data("(not run) \(line)\(comment)")
         }

@@ -1,5 +1,6 @@
 // `security`: the cluster's authentication mode.
 
+import AdminAPI
 import Glibc
 import KVBase
 import OperatorClient
@@ -12,7 +13,7 @@ extension Command {
             summary: "show the authentication (mTLS) mode and the next step",
             examples: ["security status --dir /tmp/rk", "security status --dir /tmp/rk -o json"],
             run: { (invocation) throws(Failure) in
-                try show("security.status", [:], invocation, SecurityReport.lines)
+                try show(API.SecurityStatus(), invocation, SecurityReport.lines)
             }),
         Command(
             path: ["security", "accept"],
@@ -65,17 +66,19 @@ extension Command {
 
     private static func acceptProof(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
-        _ = try cluster.call("security.accept")
-        var status = try cluster.call("security.status")
+        try cluster.call(API.EnableAuthentication())
+        var status = try cluster.call(API.SecurityStatus())
         let patience = Deadline(seconds: 120)
         // Daemons that can get a certificate have it by then.
         var hintAt: Deadline? = Deadline(seconds: 5)
         let signals = SignalWatch()
         defer { if Terminal.errorIsTTY { Terminal.redrawMessage("") } }
-        while status["dialsSecurely"].bool != true, !invocation.has("no-wait") {
-            let waiting = status["obstacles"].elements
-                .map { "\($0["name"].text) \($0["reason"].text)" }.joined(separator: ", ")
-            if hintAt?.hasPassed == true, let hint = SecurityReport.lackOfDirectory(status).first {
+        while !status.dialsSecurely, !invocation.has("no-wait") {
+            let waiting = status.obstacles
+                .map { "\($0.name) \($0.reason)" }.joined(separator: ", ")
+            if hintAt?.hasPassed == true,
+                let hint = SecurityReport.lackOfDirectory(status.body).first
+            {
                 if Terminal.errorIsTTY { Terminal.redrawMessage("") }
                 Terminal.say(hint)
                 hintAt = nil
@@ -88,10 +91,10 @@ extension Command {
                     "not all daemons are ready" + (waiting.isEmpty ? "" : ": \(waiting)")
                         + "\nthe change continues in the background; see: kvctl security status")
             }
-            status = try cluster.call("security.status")
+            status = try cluster.call(API.SecurityStatus())
         }
         if !invocation.has("no-wait") {
-            status = try settled("security.status", [:], cluster)
+            status = try settledStatus(cluster)
         }
         print(status, invocation, SecurityReport.lines)
         return .ok
@@ -100,71 +103,76 @@ extension Command {
     private static func requireProof(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         let names = (invocation.string("without") ?? "").split(separator: ",")
-            .map { JSONValue.string(String($0)) }
-        var plan = try settled("security.require", ["dryRun": true], cluster)
+            .map(String.init)
+        let plan = try settledStatus(cluster, planningRequire: true)
         let (clients, silent) = try unprovenClients(cluster)
-        if case .object(var fields) = plan {
-            fields["clients"] = .array(clients)
-            fields["silentRouters"] = .array(silent)
-            plan = .object(fields)
-        }
+        let cutOff = SecurityReport.cutOff(plan.body, clients, silent: silent, Palette(invocation))
         guard !invocation.has("dry-run") else {
-            print(plan, invocation, SecurityReport.cutOff)
+            var fields = plan.json.fields
+            fields["clients"] = JSONValue(encoding: clients)
+            fields["silentRouters"] = JSONValue(encoding: silent)
+            print(JSONValue.object(fields), invocation) { _, _ in cutOff }
             return .ok
         }
-        let count = plan["strangers"].elements.count + clients.count + names.count
+        let count = plan.strangers.count + clients.count + names.count
         if count > 0 || !silent.isEmpty, !invocation.has("yes") {
-            for line in SecurityReport.cutOff(plan, Palette(invocation)) { Terminal.say(line) }
+            for line in cutOff { Terminal.say(line) }
             try confirm("these will be cut off", word: "require")
         }
-        _ = try cluster.call("security.require", ["without": .array(names)])
+        try cluster.call(API.RequireAuthentication(without: names))
         // Our own connection may have been cut off. A playground issues its owner a certificate once
         // a controller has stored the new mode.
         let patience = Deadline(seconds: invocation.has("dir") ? 5 : 0)
-        var status = try? settled("security.status", [:], Cluster(invocation))
+        var status = try? settledStatus(Cluster(invocation))
         while status == nil, !patience.hasPassed {
             usleep(50_000)
-            status = try? settled("security.status", [:], Cluster(invocation))
+            status = try? settledStatus(Cluster(invocation))
         }
-        let others: JSONValue = [
-            "mode": "require", "summary": "to continue, run kvctl login or pass --identity DIR",
-        ]
-        print(status ?? others, invocation, SecurityReport.lines)
+        if let status {
+            print(status, invocation, SecurityReport.lines)
+        } else {
+            let summary = "to continue, run kvctl login or pass --identity DIR"
+            print(["mode": "require", "summary": .string(summary)], invocation) { _, palette in
+                [palette.state("require") + ": " + summary]
+            }
+        }
         return .ok
     }
 
     /// Waits up to 2 s for obstacles to clear: a recent change may not have reached every daemon.
-    private static func settled(
-        _ verb: String, _ arguments: JSONValue, _ cluster: Cluster
-    ) throws(Failure) -> JSONValue {
+    private static func settledStatus(
+        _ cluster: Cluster, planningRequire: Bool = false
+    ) throws(Failure) -> APIReply<SecurityView> {
         let patience = Deadline(seconds: 2)
-        var answer = try cluster.call(verb, arguments)
-        while answer["obstacles"] != [], !patience.hasPassed {
+        while true {
+            let status =
+                try planningRequire
+                ? cluster.plan(API.RequireAuthentication()) : cluster.call(API.SecurityStatus())
+            if status.obstacles.isEmpty || patience.hasPassed { return status }
             usleep(200_000)
-            answer = try cluster.call(verb, arguments)
         }
-        return answer
     }
 
     /// Unauthenticated clients of the last 24 h, and the routers that did not report theirs.
     private static func unprovenClients(
         _ cluster: Cluster
-    ) throws(Failure) -> (clients: [JSONValue], silent: [JSONValue]) {
-        let routers = try cluster.call("status")["routers"].elements
+    ) throws(Failure) -> (clients: [UnauthenticatedClient], silent: [String]) {
+        struct Page: Decodable { var clients: [UnauthenticatedClient] }
+        let routers = try cluster.call(API.Status()).routers
         let (timeout, identity) = (cluster.timeout, cluster.controllers.identity)
-        let answers = inParallel(routers, atOnce: 16) { router -> [JSONValue]? in
+        let answers = inParallel(routers, atOnce: 16) { router -> [UnauthenticatedClient]? in
             let page = try? AdminPage.get(
-                "/debug/unproven", from: router["admin"].text, identity: identity,
+                "/debug/unproven", from: router.admin, identity: identity,
                 deadline: Deadline(seconds: min(timeout, 2)))
             guard let page, page.status == 200, let body = JSONValue(parsing: Array(page.body.utf8))
             else { return nil }
-            return body["clients"].elements.map { client in
-                guard case .object(var fields) = client else { return client }
-                fields["router"] = router["name"]
-                return .object(fields)
+            return try? body.decoded(as: Page.self).clients.map { client in
+                var client = client
+                client.router = router.name
+                return client
             }
         }
-        let silent = zip(routers, answers).filter { $0.1 == nil }.map { $0.0["name"] }
+        let silent = zip(routers, answers).filter { $0.1 == nil }.map { $0.0.name }
         return (answers.flatMap { $0 ?? [] }, silent)
     }
 
@@ -174,23 +182,21 @@ extension Command {
             try confirm("anyone who can reach a port will have full access", word: "open")
         }
         // A daemon that has not yet learned that plaintext is allowed would refuse the others.
-        _ = try settled("security.status", [:], cluster)
-        _ = try cluster.call("security.open")
-        print(try cluster.call("security.status"), invocation, SecurityReport.lines)
+        _ = try settledStatus(cluster)
+        try cluster.call(API.DisableAuthentication())
+        print(try cluster.call(API.SecurityStatus()), invocation, SecurityReport.lines)
         return .ok
     }
 
     private static func makeAdmin(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
         let cluster = try Cluster(invocation)
-        let users = try cluster.call("user.list")["users"].elements
+        let users = try cluster.call(API.ListUsers()).users
         let password = try PasswordInput.read(invocation, of: name, isNew: true)
         let user = try change(
-            name,
-            [
-                "isNew": .bool(!users.contains { $0["name"].string == name }), "enabled": true,
-                "role": "admin", "password": "only", "secret": .string(verifier(of: password)),
-            ], cluster)
+            API.ChangeUser(
+                name: name, isNew: !users.contains { $0.name == name }, enabled: true,
+                role: "admin", password: "only", secret: verifier(of: password)), cluster)
         print(user, invocation) { _, _ in
             ["\(name) is an admin; to log in: " + Shell.kvctl("login", name)]
         }
@@ -198,33 +204,42 @@ extension Command {
     }
 }
 
+/// An entry of a router's `/debug/unproven` page, plus the router's name.
+struct UnauthenticatedClient: Codable, Sendable {
+    var address: String
+    var user: String
+    /// Milliseconds since 1970.
+    var lastSeen: Int
+    var router: String
+}
+
 enum SecurityReport {
-    static func lines(_ status: JSONValue, _ palette: Palette) -> [String] {
-        var lines = [palette.state(status["mode"].text) + ": " + status["summary"].text]
-        let obstacles = status["obstacles"].elements
+    static func lines(_ status: SecurityView, _ palette: Palette) -> [String] {
+        var lines = [palette.state(status.mode) + ": " + status.summary]
+        let obstacles = status.obstacles
         for obstacle in obstacles {
             lines.append(
-                "  \(obstacle["kind"].text) \(obstacle["name"].text) "
-                    + palette.warning(obstacle["reason"].text))
+                "  \(obstacle.kind) \(obstacle.name) "
+                    + palette.warning(obstacle.reason))
         }
         lines += lackOfDirectory(status)
-        for authority in status["authorities"].elements {
+        for authority in status.authorities {
             lines.append(
-                "CA \(authority["number"].text) (\(authority["phase"].text)): "
-                    + authority["fingerprint"].text)
+                "CA \(authority.number) (\(authority.phase)): "
+                    + authority.fingerprint)
         }
-        if status["mode"].string != "open" { lines += lackOfAdmins(status) }
-        if let next = status["next"].string, next != "kvctl security status" {
+        if status.mode != "open" { lines += lackOfAdmins(status) }
+        if let next = status.next.value, next != "kvctl security status" {
             lines.append("next: \(next)")
         }
         return lines
     }
 
     /// Only the router knows why, and tells its log. Nodes and controllers have their data directories.
-    static func lackOfDirectory(_ status: JSONValue) -> [String] {
-        let names = status["obstacles"].elements.filter {
-            $0["kind"].text == "router" && $0["reason"].text.hasPrefix("has no certificate")
-        }.map { TextTable.plain($0["name"].text) }
+    static func lackOfDirectory(_ status: SecurityView) -> [String] {
+        let names = status.obstacles.filter {
+            $0.kind == "router" && LegacyText.isMissingCertificate($0.reason)
+        }.map { TextTable.plain($0.name) }
         guard !names.isEmpty else { return [] }
         return [
             "\(names.joined(separator: ", ")): a router needs a directory for its certificate; unless "
@@ -232,36 +247,38 @@ enum SecurityReport {
         ]
     }
 
-    private static func lackOfAdmins(_ status: JSONValue) -> [String] {
-        guard status["admins"] == [] else { return [] }
+    private static func lackOfAdmins(_ status: SecurityView) -> [String] {
+        guard status.admins.isEmpty else { return [] }
         return [
             "no admin has a password: run kvctl security admin NAME, or only root on a controller's machine has admin access"
         ]
     }
 
     /// Who would be cut off.
-    static func cutOff(_ plan: JSONValue, _ palette: Palette) -> [String] {
+    static func cutOff(
+        _ plan: SecurityView, _ clients: [UnauthenticatedClient], silent: [String],
+        _ palette: Palette
+    ) -> [String] {
         var table = TextTable([.text("WHO"), .text("WHERE"), .text("WHY")])
-        for daemon in plan["obstacles"].elements {
+        for daemon in plan.obstacles {
             table.add([
-                "\(daemon["kind"].text) \(daemon["name"].text)", "-", daemon["reason"].text,
+                "\(daemon.kind) \(daemon.name)", "-", daemon.reason,
             ])
         }
-        for stranger in plan["strangers"].elements {
+        for stranger in plan.strangers {
             table.add([
-                stranger["name"].text, stranger["host"].text,
-                "unauthenticated, last seen \(OperationReport.time(stranger["lastSeen"].int))",
+                stranger.name, stranger.host,
+                "unauthenticated, last seen \(OperationReport.time(Int(clamping: stranger.lastSeen)))",
             ])
         }
-        for client in plan["clients"].elements {
-            let user = client["user"].string.flatMap { $0.isEmpty ? nil : $0 }
+        for client in clients {
             table.add([
-                "client" + (user.map { " (\($0))" } ?? "") + " of \(client["router"].text)",
-                client["address"].text,
-                "unauthenticated, last seen \(OperationReport.time(client["lastSeen"].int))",
+                "client" + (client.user.isEmpty ? "" : " (\(client.user))")
+                    + " of \(client.router)",
+                client.address,
+                "unauthenticated, last seen \(OperationReport.time(client.lastSeen))",
             ])
         }
-        let silent = plan["silentRouters"].elements.map(\.text)
         return (table.rows.isEmpty ? ["nothing would be cut off"] : table.lines(palette))
             + silent.map { "\($0) does not report its clients" } + lackOfDirectory(plan)
             + lackOfAdmins(plan)

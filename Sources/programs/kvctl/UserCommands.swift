@@ -1,5 +1,6 @@
 // `user`: people and programs, and what each of them may do.
 
+import AdminAPI
 import Cryptography
 import KVBase
 import OperatorClient
@@ -20,8 +21,8 @@ extension Command {
             path: ["user", "list"], summary: "list users with their roles and permissions",
             examples: ["user list --dir /tmp/rk"],
             run: { (invocation) throws(Failure) in
-                try show("user.list", [:], invocation) {
-                    UserReport.lines($0["users"].elements, $1)
+                try show(API.ListUsers(), invocation) {
+                    UserReport.lines($0.users, $1)
                 }
             }),
         Command(
@@ -83,18 +84,20 @@ extension Command {
 
     /// Sends the change; returns the user as it is now.
     static func change(
-        _ name: String, _ change: [String: JSONValue], _ cluster: Cluster
-    ) throws(Failure) -> JSONValue {
-        var arguments = change
-        arguments["name"] = .string(name)
-        _ = try cluster.call("user.change", .object(arguments))
-        let users = try cluster.call("user.list")["users"].elements
-        return users.first { $0["name"].string == name } ?? .null
+        _ change: API.ChangeUser, _ cluster: Cluster
+    ) throws(Failure) -> APIReply<UserView> {
+        try cluster.call(change)
+        let users = try cluster.call(API.ListUsers()).elements(\.users, "users")
+        guard let user = users.first(where: { $0.name == change.name }) else {
+            throw Failure(
+                .failure, "user \(change.name) was changed, then removed by another request")
+        }
+        return user
     }
 
     /// Pairs of a pattern and rights, of `--allow` and `--deny`.
-    private static func rules(_ invocation: Invocation) throws(Failure) -> JSONValue {
-        var rules: [JSONValue] = []
+    private static func rules(_ invocation: Invocation) throws(Failure) -> [[String]] {
+        var rules: [[String]] = []
         for text in invocation.strings("allow") {
             // Patterns may have the sign too.
             guard let place = text.lastIndex(of: "="),
@@ -103,50 +106,44 @@ extension Command {
                 throw invocation.usage(
                     "--allow takes PATTERN=PERMS, such as 'shop:*=read,write', not '\(text)'")
             }
-            rules.append([
-                .string(String(text[..<place])), .string(String(text[text.index(after: place)...])),
-            ])
+            rules.append([String(text[..<place]), String(text[text.index(after: place)...])])
         }
-        for pattern in invocation.strings("deny") { rules.append([.string(pattern), ""]) }
-        return .array(rules)
+        for pattern in invocation.strings("deny") { rules.append([pattern, ""]) }
+        return rules
     }
 
     private static func addUser(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
-        var change: [String: JSONValue] = ["isNew": true, "rules": try rules(invocation)]
-        if let role = invocation.string("role") { change["role"] = .string(role) }
+        var change = API.ChangeUser(
+            name: name, isNew: true, role: invocation.string("role"), rules: try rules(invocation))
         let cluster = try Cluster(invocation)
         if !invocation.has("no-password") {
             // Fail before prompting for a password.
-            guard
-                !(try cluster.call("user.list")["users"].elements.contains {
-                    $0["name"].string == name
-                })
-            else {
+            if try cluster.call(API.ListUsers()).users.contains(where: { $0.name == name }) {
                 throw Failure(
                     .refused, "user \(name) already exists; see: kvctl user set --help")
             }
-            change["password"] = "only"
-            change["secret"] = .string(
-                verifier(of: try PasswordInput.read(invocation, of: name, isNew: true)))
+            change.password = "only"
+            change.secret = verifier(of: try PasswordInput.read(invocation, of: name, isNew: true))
         }
-        return try print(self.change(name, change, cluster), invocation)
+        return try print(self.change(change, cluster), invocation)
     }
 
     private static func setUser(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        var change: [String: JSONValue] = ["rules": try rules(invocation)]
-        if let role = invocation.string("role") { change["role"] = .string(role) }
+        var change = API.ChangeUser(
+            name: invocation.positionals[0], role: invocation.string("role"),
+            rules: try rules(invocation))
         guard !invocation.has("on") || !invocation.has("off") else {
             throw invocation.usage("--on and --off cannot be used together")
         }
         if invocation.has("on") || invocation.has("off") {
-            change["enabled"] = .bool(invocation.has("on"))
+            change.enabled = invocation.has("on")
         }
-        guard change.count > 1 || change["rules"] != [] else {
+        guard change.role != nil || change.enabled != nil || change.rules != [] else {
             throw invocation.usage("nothing to change: pass --role, --allow, --deny, --on or --off")
         }
         return try print(
-            self.change(invocation.positionals[0], change, Cluster(invocation)), invocation)
+            self.change(change, Cluster(invocation)), invocation)
     }
 
     private static func setPassword(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -156,22 +153,20 @@ extension Command {
             throw invocation.usage("--\(modes[0]) and --\(modes[1]) cannot be used together")
         }
         let cluster = try Cluster(invocation)
-        var change: [String: JSONValue]
+        var change = API.ChangeUser(name: name)
         switch modes.first {
-        case "end-old": change = ["password": "newest"]
-        case "none": change = ["password": "none"]
+        case "end-old": change.password = "newest"
+        case "none": change.password = "none"
         default:
-            let users = try cluster.call("user.list")["users"].elements
-            guard users.contains(where: { $0["name"].string == name }) else {
+            let users = try cluster.call(API.ListUsers()).users
+            guard users.contains(where: { $0.name == name }) else {
                 throw Failure(.refused, "there is no user \(name); see: kvctl user list")
             }
             let password = try PasswordInput.read(invocation, of: name, isNew: true)
-            change = [
-                "password": .string(modes.isEmpty ? "only" : "beside"),
-                "secret": .string(verifier(of: password)),
-            ]
+            change.password = modes.isEmpty ? "only" : "beside"
+            change.secret = verifier(of: password)
         }
-        return try print(self.change(name, change, cluster), invocation)
+        return try print(self.change(change, cluster), invocation)
     }
 
     private static func removeUser(_ invocation: Invocation) throws(Failure) -> ExitCode {
@@ -180,7 +175,7 @@ extension Command {
         if !invocation.has("yes") {
             try confirm("user \(name) will be removed and lose access immediately", word: name)
         }
-        _ = try cluster.call("user.remove", ["name": .string(name)])
+        try cluster.call(API.RemoveUser(name: name))
         print(["name": .string(name), "removed": true], invocation) { _, _ in
             ["removed user \(name)"]
         }
@@ -188,7 +183,7 @@ extension Command {
     }
 
     private static func print(
-        _ user: JSONValue, _ invocation: Invocation
+        _ user: APIReply<UserView>, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
         print(user, invocation) { UserReport.lines([$0], $1) }
         return .ok
@@ -196,18 +191,18 @@ extension Command {
 }
 
 enum UserReport {
-    static func lines(_ users: [JSONValue], _ palette: Palette) -> [String] {
+    static func lines(_ users: [UserView], _ palette: Palette) -> [String] {
         guard !users.isEmpty else { return ["there are no users"] }
         var table = TextTable([
             .text("USER"), .text("ROLE"), .text("STATE"), .number("PASSWORDS"),
             .text("PERMISSIONS"),
         ])
         for user in users {
-            let rules = user["rules"].elements.map { "\($0["pattern"].text)=\($0["rights"].text)" }
+            let rules = user.rules.map { "\($0.pattern)=\($0.rights)" }
             table.add([
-                user["name"].text, user["role"].text,
-                user["enabled"].bool == true ? palette.good("on") : palette.warning("off"),
-                user["passwords"].text, rules.isEmpty ? "-" : rules.joined(separator: " "),
+                user.name, user.role.value ?? "-",
+                user.enabled ? palette.good("on") : palette.warning("off"),
+                "\(user.passwords)", rules.isEmpty ? "-" : rules.joined(separator: " "),
             ])
         }
         return table.lines(palette)

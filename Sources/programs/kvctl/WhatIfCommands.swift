@@ -1,6 +1,7 @@
 // `whatif`: what the cluster would do if something happened. The controller hands out a copy of what it knows; the real
 // decisions are made about it here.
 
+import AdminAPI
 import Compression
 import ControllerCore
 import FleetCore
@@ -154,31 +155,19 @@ extension Command {
     private static func clusterCopy(
         _ cluster: Cluster
     ) throws(Failure) -> (ClusterCopy, ControllerCensus) {
-        let answer = try cluster.call("whatif")
-        guard let packed = Base64.decode(Bytes(answer["copy"].text.utf8)),
-            let count = answer["bytes"].int, (0...copyBytesMax).contains(count),
-            let bytes = Zstd.decompress(packed, byteCount: count)
+        let answer = try cluster.call(API.CopyCluster())
+        guard let packed = Base64.decode(Bytes(answer.copy.utf8)),
+            (0...copyBytesMax).contains(answer.bytes),
+            let bytes = Zstd.decompress(packed, byteCount: answer.bytes)
         else { throw Failure(.failure, "the controller's copy of the cluster is damaged") }
         let copy = try answering { () throws(DatabaseError) in try ClusterCopy(bytes) }
-        return (
-            copy,
-            ControllerCensus(
-                names: answer["controllers"].elements.map(\.text), acting: answer["acting"].text,
-                live: answer["live"].elements.map(\.text), needed: answer["needed"].int ?? 1,
-                leaderless: answer["leaderless"].elements.map { group in
-                    LeaderlessGroup(
-                        id: UInt32(clamping: group["id"].int ?? 0),
-                        tables: group["tables"].elements.map { table in
-                            LeaderlessGroup.Table(
-                                name: table["name"].text, reads: table["reads"].int ?? 0,
-                                writes: table["writes"].int ?? 0,
-                                isSloppy: table["isSloppy"].bool == true)
-                        },
-                        owners: group["owners"].elements.map(\.text),
-                        substitutes: group["substitutes"].elements.map(\.text),
-                        copies: group["copies"].int ?? 0)
-                })
-        )
+        let quorumGroups = try failing { () throws(ClientError) in
+            try answer.leaderless?.decoded(as: [LeaderlessGroup].self)
+        }
+        let census = ControllerCensus(
+            names: answer.controllers, acting: answer.acting, live: answer.live,
+            needed: answer.needed, leaderless: quorumGroups ?? [])
+        return (copy, census)
     }
 
     private static func answering<Result>(
@@ -199,10 +188,8 @@ extension Command {
     ) throws(Failure) {
         var refusals: [String] = []
         for one in advice {
-            var arguments = one.arguments
-            arguments["dryRun"] = true
             do throws(Failure) {
-                let plan = try cluster.call(one.verb, .object(arguments))
+                let plan = try one.plan(on: cluster)
                 let text = plan.encoded(pretty: true) + "\n"
                 guard (try? Data(text.utf8).write(to: URL(fileURLWithPath: file))) != nil else {
                     throw Failure(.failure, "cannot write \(file)")
@@ -249,14 +236,13 @@ extension Command {
 }
 
 extension Forecast.Advice {
-    /// As the verb takes them.
-    var arguments: [String: JSONValue] {
-        var arguments: [String: JSONValue] = [:]
-        if let node { arguments["node"] = .string(node) }
-        if let table, verb == "split" { arguments["table"] = .string(table) }
-        if let shard { arguments["shard"] = .integer(Int64(shard)) }
-        if let at { arguments["at"] = .string(at) }
-        if let to { arguments["to"] = .string(to) }
-        return arguments
+    /// The plan document for `commandLine`.
+    fileprivate func plan(on cluster: Cluster) throws(Failure) -> JSONValue {
+        switch verb {
+        case API.Split.endpoint.verb:
+            try cluster.plan(API.Split(table: table ?? "", shard: shard, at: at, to: to)).json
+        case API.Move.endpoint.verb: try cluster.plan(API.Move(shard: shard ?? 0, to: to)).json
+        default: try cluster.plan(API.Drain(node: node ?? "")).json
+        }
     }
 }

@@ -1,5 +1,6 @@
 // `who` and `slow`: who takes up the cluster's time, and what took long. Routers and nodes are asked themselves.
 
+import AdminAPI
 import KVBase
 import OperatorClient
 
@@ -32,16 +33,18 @@ extension Command {
     private static func who(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let limit = try invocation.int("limit", in: 1...50) ?? 10
         let cluster = try Cluster(invocation)
-        let status = try cluster.call("status")
+        let status = try cluster.call(API.Status())
         var names: [Int: String] = [:]
-        for table in try cluster.call("tables")["tables"].elements {
-            if let id = table["id"].int { names[id] = table["name"].text }
+        for table in try cluster.call(API.ListTables()).tables {
+            names[Int(table.id)] = table.name
         }
-        let routers = try pages("/debug/who", ["routers"], status, cluster)
-        let nodes = try pages("/debug/who", ["nodes"], status, cluster)
+        let routers = try pages(
+            "/debug/who", "routers", status.routers.map { ($0.name, $0.admin) }, cluster)
+        let nodes = try pages(
+            "/debug/who", "nodes", status.nodes.map { ($0.name, $0.admin) }, cluster)
         let report = WhoReport(routers: routers, nodes: nodes, tableNames: names, limit: limit)
         if invocation.wantsJSON {
-            Terminal.data(report.json.encoded(pretty: true))
+            Terminal.data(JSONValue(encoding: report.view).encoded(pretty: true))
         } else {
             for line in report.lines(Palette(invocation)) { Terminal.data(line) }
         }
@@ -53,17 +56,18 @@ extension Command {
         let since = try invocation.pastTime("since") ?? 0
         let table = invocation.string("table")
         let cluster = try Cluster(invocation)
-        let routers = try pages("/debug/slow", ["routers"], try cluster.call("status"), cluster)
+        let addresses = try cluster.call(API.Status()).routers.map { ($0.name, $0.admin) }
+        let routers = try pages("/debug/slow", "routers", addresses, cluster)
         let requests = SlowRequests.list(routers, since: since, table: table, limit: limit)
         // A name that was mistyped is no good news.
         if requests.isEmpty, let table {
-            let names = try cluster.call("tables")["tables"].elements.map { $0["name"].text }
+            let names = try cluster.call(API.ListTables()).tables.map { $0.name }
             guard names.contains(table) else {
                 throw Failure(.refused, "there is no table named \(table)")
             }
         }
         if invocation.wantsJSON {
-            let json: JSONValue = ["requests": .array(requests)]
+            let json = JSONValue(encoding: SlowRequestsView(requests: requests))
             Terminal.data(json.encoded(pretty: true))
         } else {
             for line in SlowReport.lines(requests) { Terminal.data(line) }
@@ -71,19 +75,17 @@ extension Command {
         return .ok
     }
 
-    /// That page of each daemon of these kinds. One that does not answer is named, and left out.
+    /// Fetches a page from each daemon, with a warning for each that does not respond.
     private static func pages(
-        _ path: String, _ kinds: [String], _ status: JSONValue, _ cluster: Cluster
+        _ path: String, _ kind: String, _ daemons: [(name: String, admin: String)],
+        _ cluster: Cluster
     ) throws(Failure) -> [DaemonPage] {
-        let daemons = kinds.flatMap { status[$0].elements }.map {
-            (name: $0["name"].text, admin: $0["admin"].text)
-        }
         let (pages, silent) = DaemonPage.read(
             path, of: daemons, identity: cluster.controllers.identity,
             timeout: min(cluster.timeout, 2))
         for daemon in silent { Terminal.say("skipped \(daemon.name): \(daemon.reason)") }
         guard daemons.isEmpty || !pages.isEmpty else {
-            throw Failure(.unreachable, "none of the \(kinds.joined(separator: " and ")) answers")
+            throw Failure(.unreachable, "none of the \(kind) answers")
         }
         return pages
     }
@@ -156,40 +158,40 @@ extension WhoReport {
 
 /// Slow requests as lines of text.
 enum SlowReport {
-    static func lines(_ requests: [JSONValue]) -> [String] {
+    static func lines(_ requests: [SlowRequestView]) -> [String] {
         guard !requests.isEmpty else { return ["no slow requests"] }
         var lines: [String] = []
         var day = ""
         for request in requests {
-            let time = LocalTime(milliseconds: request["at"].int ?? 0)
+            let time = LocalTime(milliseconds: request.at)
             if time.day != day {
                 day = time.day
                 lines.append(day)
             }
-            let what = ["command", "table", "key"].map { request[$0].text }.filter { !$0.isEmpty }
+            let what = [request.command, request.table, request.key].filter { !$0.isEmpty }
                 .map(TextTable.shortened).joined(separator: " ")
-            let who = ["client", "user", "address"].map { request[$0].text }
+            let who = [request.client, request.user, request.address]
                 .filter { !$0.isEmpty }.joined(separator: " ")
             lines.append(
-                "\(time.clock)  \(Quantity.milliseconds(request["took_ms"].int))  \(what): "
-                    + "\(request["result"].text), \(Quantity.bytes(request["bytes"].int)), for \(who)"
-                    + " by \(request["router"].text)" + stages(request))
+                "\(time.clock)  \(Quantity.milliseconds(request.tookMillis))  \(what): "
+                    + "\(request.result), \(Quantity.bytes(request.bytes)), for \(who)"
+                    + " by \(request.router)" + stages(request))
         }
         return lines
     }
 
     /// Where its time went.
-    private static func stages(_ request: JSONValue) -> String {
-        let tried = request["tried"].elements
-        guard tried.count > 1 || tried.first?["node"].string == nil && !tried.isEmpty else {
-            guard let node = request["node"].string else { return "" }
-            return "\n          \(Quantity.milliseconds(request["queue_ms"].int)) in the router, "
-                + "\(Quantity.milliseconds(request["upstream_ms"].int)) at \(node)"
+    private static func stages(_ request: SlowRequestView) -> String {
+        let tried = request.tried
+        guard tried.count > 1 || tried.first?.node.value == nil && !tried.isEmpty else {
+            guard let node = request.node.value else { return "" }
+            return "\n          \(Quantity.milliseconds(request.queueMillis.value)) in the router, "
+                + "\(Quantity.milliseconds(request.upstreamMillis.value)) at \(node)"
         }
         let stays = tried.map { stay in
-            "\(Quantity.milliseconds(stay["took_ms"].int)) "
-                + (stay["node"].string.map { "at \($0)" } ?? "waiting for an available node")
-                + (stay["reason"].string.map { " (\($0))" } ?? "")
+            "\(Quantity.milliseconds(stay.tookMillis)) "
+                + (stay.node.value.map { "at \($0)" } ?? "waiting for an available node")
+                + (stay.reason.value.map { " (\($0))" } ?? "")
         }
         return "\n          " + stays.joined(separator: ", then ")
     }

@@ -1,20 +1,16 @@
 // How clients are answered: what routers count, added up.
 
+import AdminAPI
+
 public struct AnswerReport {
-    /// Five minutes in which requests were slow, or failed.
-    public struct Trouble {
-        /// When they begin, in milliseconds since 1970.
-        public var at: Int
-        public var slow = 0.0
-        public var errors = 0.0
-    }
+    public typealias Trouble = ResponseStatisticsView.Interval
 
     private static let stepMs = 300_000.0
 
     public private(set) var commands = 0.0
     /// Commands that failed, but not by what their client asked for.
     public private(set) var errors = 0.0
-    /// About how long the fastest of the slowest 1 % took; nil when no node was asked.
+    /// The estimated p99 latency; nil when no node was asked.
     public private(set) var slowestPercentMs: Double?
     /// In the order of time.
     public private(set) var troubles: [Trouble] = []
@@ -69,19 +65,9 @@ public struct AnswerReport {
         return nil
     }
 
-    var json: JSONValue {
-        [
-            "commands": .number(commands), "errors": .number(errors),
-            "slowestPercentMs": slowestPercentMs.map { .number($0) } ?? .null,
-            "troubleSeconds": .number(troubleSeconds),
-            "troubles": .array(
-                troubles.map {
-                    [
-                        "at": .integer(Int64($0.at)), "slow": .number($0.slow),
-                        "errors": .number($0.errors),
-                    ]
-                }),
-            "without": .array(without.map { .string($0) }),
-        ]
+    var view: ResponseStatisticsView {
+        ResponseStatisticsView(
+            commands: commands, errors: errors, slowestPercentMs: Nullable(slowestPercentMs),
+            troubleSeconds: troubleSeconds, troubles: troubles, without: without)
     }
 }

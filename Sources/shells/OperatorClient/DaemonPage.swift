@@ -1,5 +1,6 @@
 // The same page of many daemons, and what is read from them together.
 
+import AdminAPI
 import Glibc
 import ShardCore
 import Threads
@@ -30,13 +31,12 @@ public struct DaemonPage: Sendable {
     }
 
     /// Those of a router, oldest first, and dated by this machine's clock.
-    public var slowRequests: [JSONValue] {
-        page["requests"].elements.map { request in
-            guard case .object(var fields) = request, let at = request["at"].int else {
-                return request
-            }
-            fields["at"] = .integer(Int64(at &- lead))
-            return .object(fields)
+    public var slowRequests: [SlowRequestView] {
+        page["requests"].elements.compactMap { entry in
+            guard var request = try? entry.decoded(as: SlowRequestView.self) else { return nil }
+            request.at &-= lead
+            request.router = name
+            return request
         }
     }
 
@@ -82,41 +82,31 @@ public enum SlowRequests {
     /// From when on no router has let one go, in milliseconds since 1970; nil when none has.
     public static func keptSince(_ routers: [DaemonPage]) -> Int? {
         routers.map(\.slowRequests).filter { $0.count >= keptMax }
-            .compactMap { $0.first?["at"].int }.max()
+            .compactMap { $0.first?.at }.max()
     }
 
     /// Routers name none for plain keys.
-    public static func table(of request: JSONValue) -> String {
-        let name = request["table"].text
-        return name.isEmpty && !request["key"].text.isEmpty ? Table.ofNames : name
+    public static func table(of request: SlowRequestView) -> String {
+        request.table.isEmpty && !request.key.isEmpty ? Table.ofNames : request.table
     }
 
     /// What people know its client by.
-    public static func client(of request: JSONValue) -> String? {
-        ["client", "user", "address"].map { request[$0].text }.first { !$0.isEmpty }
+    public static func client(of request: SlowRequestView) -> String? {
+        [request.client, request.user, request.address].first { !$0.isEmpty }
     }
 
     /// The node that had it longest; nil when it waited longer for one.
-    public static func holder(of request: JSONValue) -> String? {
-        let longest = request["tried"].elements.max {
-            ($0["took_ms"].int ?? 0) < ($1["took_ms"].int ?? 0)
-        }
-        return (longest ?? request)["node"].string
+    public static func holder(of request: SlowRequestView) -> String? {
+        let longest = request.tried.max { $0.tookMillis < $1.tookMillis }
+        return (longest?.node ?? request.node).value
     }
 
     /// Those of all routers, the newest last. `since`: in milliseconds since 1970.
     public static func list(
         _ routers: [DaemonPage], since: UInt64, table: String?, limit: Int
-    ) -> [JSONValue] {
-        routers.flatMap { router in
-            router.slowRequests.compactMap { request -> JSONValue? in
-                guard case .object(var fields) = request,
-                    UInt64(clamping: request["at"].int ?? 0) >= since,
-                    table == nil || Self.table(of: request) == table
-                else { return nil }
-                fields["router"] = .string(router.name)
-                return .object(fields)
-            }
-        }.sorted { ($0["at"].int ?? 0) < ($1["at"].int ?? 0) }.suffix(limit)
+    ) -> [SlowRequestView] {
+        routers.flatMap(\.slowRequests).filter {
+            UInt64(clamping: $0.at) >= since && (table == nil || Self.table(of: $0) == table)
+        }.sorted { $0.at < $1.at }.suffix(limit)
     }
 }

@@ -1,5 +1,7 @@
 // Who takes up the cluster's time: what routers and nodes count, added up.
 
+import AdminAPI
+
 /// What all routers and nodes have counted, put together.
 public struct WhoReport {
     public struct Line {
@@ -112,33 +114,21 @@ public struct WhoReport {
         }
     }
 
-    public var json: JSONValue {
-        func figures(_ line: Line) -> [String: JSONValue] {
-            [
-                "routersPercent": .number(line.routers), "operations": .number(line.operations),
-                "records": .number(line.records), "receivedBytes": .number(line.receivedBytes),
-                "sentBytes": .number(line.sentBytes),
-            ]
-        }
-        return [
-            "seconds": .number(seconds), "operations": .number(operations),
-            "answers": answers?.json ?? .null,
-            "tables": .array(
-                tables.prefix(limit).map { line in
-                    var fields = figures(line)
-                    fields["name"] = .string(line.name[0])
-                    fields["nodesPercent"] = .number(line.nodes)
-                    return .object(fields)
-                }),
-            "clients": .array(
-                clients.prefix(limit).map { line in
-                    var fields = figures(line)
-                    fields["tables"] = .array(line.tables.sorted().map { .string($0) })
-                    for (field, value) in zip(["name", "user", "address"], line.name) {
-                        fields[field] = .string(value)
-                    }
-                    return .object(fields)
-                }),
-        ]
+    public var view: WhoView {
+        WhoView(
+            seconds: seconds, operations: operations, answers: Nullable(answers?.view),
+            tables: tables.prefix(limit).map {
+                WhoView.Table(
+                    name: $0.name[0], routersPercent: $0.routers, nodesPercent: $0.nodes,
+                    operations: $0.operations, records: $0.records, receivedBytes: $0.receivedBytes,
+                    sentBytes: $0.sentBytes)
+            },
+            clients: clients.prefix(limit).map {
+                WhoView.Client(
+                    name: $0.name[0], user: $0.name[1], address: $0.name[2],
+                    tables: $0.tables.sorted(), routersPercent: $0.routers,
+                    operations: $0.operations, records: $0.records, receivedBytes: $0.receivedBytes,
+                    sentBytes: $0.sentBytes)
+            })
     }
 }

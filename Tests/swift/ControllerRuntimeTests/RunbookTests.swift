@@ -1,5 +1,6 @@
 // A runbook gets names only where they can do no harm, and says first whether something has to be done.
 
+import AdminAPI
 import ControllerCore
 import KVBase
 import ShardCore
@@ -76,7 +77,7 @@ import Testing
         #expect(steps(.done, .done).map(\.state) == ["done", "done"])
         let second = steps(.done, .due)
         #expect(second.map(\.verb) == [nil, "node.maintenance.end"])
-        #expect(second[1].arguments?.node == "a'; b")
+        #expect(second[1].arguments == ["node": "a'; b"])
         // What is found now is about another node.
         #expect(steps(.due, .due, present: [:]).map(\.state) == ["needless", "later"])
         // No node is left in maintenance because that has ended the alert.

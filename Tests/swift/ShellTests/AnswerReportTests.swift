@@ -1,5 +1,6 @@
 // How clients are answered, added up over routers.
 
+import AdminAPI
 import Testing
 
 @testable import OperatorClient
@@ -28,7 +29,7 @@ import Testing
                 "answers": ["commands": 1, "troubles": [trouble]],
             ], clock: Int(now) + 30)
         let slow = SlowRequests.list([page], since: UInt64(now - 1_000), table: nil, limit: 9)
-        #expect(slow.map { $0["at"].int } == [Int(now) - 900])
+        #expect(slow.map(\.at) == [Int(now) - 900])
         let at = try #require(AnswerReport([page])?.troubles.first?.at)
         #expect(abs(Int64(at) - now) <= step)
     }
@@ -61,11 +62,26 @@ import Testing
         #expect(AnswerReport([old, Self.router([1, 0, 0])])?.without == ["old"])
     }
 
-    @Test func aSlowRequestIsOfTheNodeThatHadItLongest() {
+    @Test func aSlowRequestIsOfTheNodeThatHadItLongest() throws {
         let tried: JSONValue = [
             ["node": "frozen", "took_ms": 900], ["node": "next", "took_ms": 2],
         ]
-        #expect(SlowRequests.holder(of: ["node": "next", "tried": tried]) == "frozen")
-        #expect(SlowRequests.holder(of: ["node": "next", "tried": []]) == "next")
+        func holder(_ entry: JSONValue) throws -> String? {
+            SlowRequests.holder(of: try entry.decoded())
+        }
+        #expect(try holder(["node": "next", "tried": tried]) == "frozen")
+        #expect(try holder(["node": "next", "tried": []]) == "next")
+    }
+
+    @Test func aSlowRequestKeepsTheRoutersFieldNamesAndNulls() {
+        var entry: [String: JSONValue] = [
+            "at": 5, "took_ms": 900, "command": "HGET", "result": "ok", "table": "t", "key": "k",
+            "bytes": 3, "client": "cart", "user": "shop", "address": "10.0.0.1", "queue_ms": 1,
+            "upstream_ms": .null, "node": .null,
+            "tried": [["node": "n", "took_ms": 899, "reason": .null]],
+        ]
+        let page = DaemonPage(name: "router-1", page: ["requests": [.object(entry)]])
+        entry["router"] = "router-1"
+        #expect(JSONValue(encoding: page.slowRequests) == [.object(entry)])
     }
 }

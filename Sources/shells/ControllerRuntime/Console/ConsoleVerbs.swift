@@ -1,5 +1,6 @@
 // What kvctl puts together itself from answers of many daemons, for who has only a browser: by the same functions.
 
+import AdminAPI
 import ControllerCore
 import EventLoop
 import FleetCore
@@ -41,54 +42,54 @@ final class ConsoleJobs {
     }
 }
 
-private struct ForecastRequest: Decodable {
-    var arguments: ForecastOrder.Asked
-}
-
 extension ControllerServer {
     /// Of a daemon's answer, in seconds.
     private static let pageTimeout = 2.0
 
-    func showWho(_ call: AdminCall) throws(DatabaseError) {
+    func showWho(_ call: APICall<API.Who>) throws(DatabaseError) {
         let views = try views()
         let nodes = views.nodes().filter { $0.state != "down" }
             .map { (name: $0.name, admin: $0.admin) }
         let (routers, identity) = (routerPlaces, identityForPages)
         var names: [Int: String] = [:]
         for table in views.controller.tables.elements { names[Int(table.id.rawValue)] = table.name }
-        let limit = call.limit(unlessTold: 10, max: 50)
-        try desk.inquiries.run("who") { [names] () throws(DatabaseError) -> JSONValue in
+        let limit = max(1, min(call.request.limit ?? 10, 50))
+        try desk.inquiries.run("who") { [names] () throws(DatabaseError) -> WhoView in
             let routers = try Self.read("/debug/who", of: routers, identity)
             let nodes = try Self.read("/debug/who", of: nodes, identity)
-            return WhoReport(
+            var view = WhoReport(
                 routers: routers.pages, nodes: nodes.pages, tableNames: names, limit: limit
-            ).json.without(routers.silent + nodes.silent)
+            ).view
+            view.without = Self.skipped(routers.silent + nodes.silent)
+            return view
         } _: {
             call.finish($0)
         }
     }
 
-    /// `name`: of a client, or else its user, or else its address.
-    func showSlow(_ call: AdminCall) throws(DatabaseError) {
+    func showSlow(_ call: APICall<API.ListSlowRequests>) throws(DatabaseError) {
         let (routers, identity) = (routerPlaces, identityForPages)
-        let (since, table) = (call.arguments.since ?? 0, call.arguments.table)
-        let (until, client) = (call.arguments.until ?? .max, call.arguments.name)
-        let limit = call.limit(unlessTold: 20, max: 10_000)
-        try desk.inquiries.run("slow") { () throws(DatabaseError) -> JSONValue in
+        let request = call.request
+        let limit = max(1, min(request.limit ?? 20, 10_000))
+        try desk.inquiries.run("slow") { () throws(DatabaseError) -> SlowRequestsView in
             let (pages, silent) = try Self.read("/debug/slow", of: routers, identity)
-            let asked = SlowRequests.list(pages, since: since, table: table, limit: .max).filter {
-                request in
-                let names = ["client", "user", "address"].map { request[$0].text }
-                return UInt64(clamping: request["at"].int ?? 0) < until
-                    && (client == nil || names.first { !$0.isEmpty } == client)
-            }
-            return JSONValue.object(["requests": .array(asked.suffix(limit))]).without(silent)
+            let matching = SlowRequests.list(pages, since: 0, table: request.table, limit: .max)
+                .filter {
+                    request.includes(UInt64(clamping: $0.at))
+                        && (request.name == nil || SlowRequests.client(of: $0) == request.name)
+                }
+            return SlowRequestsView(requests: matching.suffix(limit), without: Self.skipped(silent))
         } _: {
             call.finish($0)
         }
     }
 
-    /// Of those that answer, and who does not. Off the loop.
+    private static func skipped(_ daemons: [(name: String, reason: String)]) -> [SkippedDaemonView]?
+    {
+        daemons.isEmpty ? nil : daemons.map { SkippedDaemonView(name: $0.name, reason: $0.reason) }
+    }
+
+    /// Fetches a page from each daemon, and lists those that did not respond. Blocks.
     static func read(
         _ path: String, of daemons: [(name: String, admin: String)], _ identity: ClientIdentity?
     ) throws(DatabaseError) -> (pages: [DaemonPage], silent: [(name: String, reason: String)]) {
@@ -101,12 +102,8 @@ extension ControllerServer {
         return (pages, silent)
     }
 
-    func forecast(_ call: AdminCall) throws(DatabaseError) {
-        let request: ForecastRequest
-        do { request = try AdminJSON.decode(call.body) } catch {
-            throw DatabaseError(.invalidRequest, "invalid forecast request: \(error)")
-        }
-        let asked = request.arguments
+    func forecast(_ call: APICall<API.RunForecast>) throws(DatabaseError) {
+        let asked = call.request
         try asked.question.check()
         guard
             !asked.question.isEmpty || asked.question.seconds != nil || !asked.lose.isEmpty
@@ -117,7 +114,7 @@ extension ControllerServer {
         }
         let (copy, census) = try clusterCopy()
         let (order, deadline) = (ForecastOrder(asked, census), loop.now + ForecastProcess.patience)
-        let (wish, page) = (ForecastWish(), call.arguments.page)
+        let (wish, page) = (ForecastWish(), call.request.page)
         // A new request from the same page cancels its previous one.
         page.flatMap { desk.wishes[$0] }?.isWithdrawn.store(true, ordering: .relaxed)
         try desk.forecasts.run("forecast") { () throws(DatabaseError) -> Bytes in
@@ -149,18 +146,8 @@ extension ControllerServer {
     }
 }
 
-extension JSONValue {
-    /// Names the daemons whose figures are lacking, as kvctl does beside its answer.
-    fileprivate func without(_ silent: [(name: String, reason: String)]) -> JSONValue {
-        guard case .object(var fields) = self, !silent.isEmpty else { return self }
-        fields["without"] = .array(
-            silent.map { ["name": .string($0.name), "reason": .string($0.reason)] })
-        return .object(fields)
-    }
-}
-
-extension AdminCall {
-    fileprivate func finish(_ result: Result<some Encodable, DatabaseError>) {
+extension APICall {
+    fileprivate func finish(_ result: Result<Request.Response, DatabaseError>) {
         switch result {
         case .success(let answer): succeed(answer)
         case .failure(let error): fail(error)

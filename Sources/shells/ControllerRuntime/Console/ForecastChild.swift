@@ -1,29 +1,40 @@
 // The process that makes one forecast of the console: this program, started by `ForecastProcess`.
 
+import AdminAPI
 import ControllerCore
 import Daemon
 import FleetCore
 import Glibc
 import KVBase
+import SecurityCore
 import Threads
+
+extension API {
+    /// Declared here because it uses the simulator's types, which AdminAPI does not link.
+    struct RunForecast: APIRequest {
+        typealias Response = Forecast
+        static let endpoint = Endpoint(
+            "forecast", .viewer, .reads, "Simulate a failure or a change for the web console",
+            isInternal: true)
+        var question: Question
+        /// Names of nodes, zones and controllers, as for `kvctl whatif`.
+        var lose: [String]
+        var fill: [String]
+        /// Identifies the browser page. A new request cancels the page's previous one.
+        var page: UInt32?
+    }
+}
 
 /// What a forecast is made of, beside the copy of the cluster.
 struct ForecastOrder: Codable, Sendable {
-    struct Asked: Codable, Sendable {
-        var question: Question
-        /// Words of a command line: nodes, zones and controllers.
-        var lose: [String]
-        var fill: [String]
-    }
-
-    var asked: Asked
+    var asked: API.RunForecast
     private var names: [String]
     private var acting: String
     private var live: [String]
     private var needed: Int
     private var leaderless: [LeaderlessGroup]
 
-    init(_ asked: Asked, _ census: ControllerCensus) {
+    init(_ asked: API.RunForecast, _ census: ControllerCensus) {
         self.asked = asked
         (names, acting, live) = (census.names, census.acting, census.live)
         (needed, leaderless) = (census.needed, census.leaderless)

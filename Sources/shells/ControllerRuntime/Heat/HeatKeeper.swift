@@ -2,21 +2,12 @@
 //
 // All work on it runs off the loop, one job after the other: a picture of a month is made of thousands of columns.
 
+import AdminAPI
 import ControllerCore
 import EventLoop
 import KVBase
 import Synchronization
 import SystemdSupport
-
-/// What one controller tells another of its copy: the answer of `heat.copy`.
-struct HeatCopy: Codable, Sendable {
-    /// To be said with the next question.
-    var mark: String
-    /// There is more behind it.
-    var more: Bool
-    /// Records of the history, in Base64.
-    var records: String
-}
 
 final class HeatKeeper {
     /// About the bytes of one answer to another controller.
@@ -195,7 +186,7 @@ final class HeatKeeper {
 
     /// For another controller, which has everything up to the mark of its question.
     func copy(
-        for question: AdminRequest.Arguments,
+        for question: API.CopyHeat,
         _ completion: @escaping (Result<HeatCopy, DatabaseError>) -> Void
     ) {
         let mark = question.mark
@@ -227,14 +218,11 @@ final class HeatKeeper {
     // MARK: Other controllers
 
     /// What this one is to be asked now, for `hear`; nil while it need not be.
-    func question(to name: String) -> AdminRequest.Arguments? {
+    func question(to name: String) -> API.CopyHeat? {
         let peer = peers[name]
         if let peer, peer.isAsked || loop.now - peer.askedAt < Self.askInterval { return nil }
         peers[name] = Peer(mark: peer?.mark, askedAt: loop.now, isAsked: true)
-        var arguments = AdminRequest.Arguments()
-        arguments.mark = peer?.mark
-        (arguments.by, arguments.kind) = (Self.byNode, Self.clientKind)
-        return arguments
+        return API.CopyHeat(mark: peer?.mark, by: Self.byNode, kind: Self.clientKind)
     }
 
     func hear(_ answer: Result<HeatCopy, DatabaseError>, of name: String) {
@@ -265,8 +253,8 @@ extension ControllerServer {
     func keepHeat() {
         heat.advance(cluster: home.cluster)
         for view in controllerViews() where view.name != settings.core.name && view.reachable {
-            guard let arguments = heat.question(to: view.name) else { continue }
-            ask(view.rpc, "heat.copy", arguments, timeout: Self.copyTimeout) {
+            guard let request = heat.question(to: view.name) else { continue }
+            ask(view.rpc, request, timeout: Self.copyTimeout) {
                 [weak self] (answer: Result<HeatCopy, DatabaseError>) in
                 self?.heat.hear(answer, of: view.name)
             }

@@ -1,6 +1,7 @@
 // Certificates: what somebody shows is looked at here, the core decides, and the certificate is signed when what is stored
 // of it is durable.
 
+import AdminAPI
 import ControllerCore
 import Cryptography
 import EventLoop
@@ -21,7 +22,7 @@ struct CertificateAsker {
     /// At which clients and browsers reach it.
     var hosts: [String]
     /// For the audit log; nil for what is no news.
-    var arguments: AdminRequest.Arguments?
+    var arguments: [String: JSONValue]?
 }
 
 /// Passwords that are looked at, which takes a while for each.
@@ -170,7 +171,7 @@ extension ControllerServer {
         }
     }
 
-    private func recordFailedLogin(of user: String, from address: SocketAddress, tool: String) {
+    func recordFailedLogin(of user: String, from address: SocketAddress, tool: String) {
         securityMetrics.failedLogins.increment()
         log.warning(
             "login failed: wrong password, or unknown or disabled user",
@@ -211,7 +212,7 @@ extension ControllerServer {
         case .certificate(let asker): answer(asker, result)
         case .operation(let id, let token):
             answer(result.map { _ in OperationID.none }, token, of: id)
-        case .router, .tool, nil: break
+        case .router, .tool, .callback, nil: break
         }
     }
 
@@ -263,17 +264,18 @@ extension ControllerServer {
     }
 
     /// What the audit log has of the request, without its secrets; nil for renewals.
-    private static func noted(_ request: AdmissionRequest) -> AdminRequest.Arguments? {
-        var arguments = AdminRequest.Arguments()
-        arguments.name = request.identity.name
-        arguments.kind = request.identity.kind.rawValue
+    private static func noted(_ request: AdmissionRequest) -> [String: JSONValue]? {
+        let method: String
         switch request.proof {
         case .renewal: return nil
-        case .token(let number, _): arguments.value = "join token \(hex(number))"
-        case .password: arguments.value = "password"
-        case .membership: arguments.value = "membership"
+        case .token(let number, _): method = "join token \(hex(number))"
+        case .password: method = "password"
+        case .membership: method = "membership"
         }
-        return arguments
+        return [
+            "name": .string(request.identity.name), "kind": .string(request.identity.kind.rawValue),
+            "value": .string(method),
+        ]
     }
 }
 

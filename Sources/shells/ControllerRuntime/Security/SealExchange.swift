@@ -1,6 +1,7 @@
 // How all controllers come to have the seal: who has it brings it to the others, at the addresses where the cluster knows
 // them. So nobody gets it by asking, not even who could sign for itself by a seal that was stolen.
 
+import AdminAPI
 import ControllerCore
 import Cryptography
 import EventLoop
@@ -10,15 +11,6 @@ import SecurityCore
 import SystemdSupport
 import Trust
 import WireProtocol
-
-/// The answer of `security.keep`: what one controller has.
-struct SealView: Codable {
-    var name: String
-    /// Of the state that it goes by.
-    var number: UInt64
-    /// The authorities that it can sign for.
-    var signs: [UInt32]
-}
 
 /// Dials controllers by TLS whatever the mode is, as this one, and speaks with controllers only.
 final class SealCourier: ConnectionSecurity {
@@ -71,10 +63,9 @@ extension ControllerServer {
             }
             guard look.mayDial(identity, now: loop.now) else { continue }
             look.dialling.insert(identity)
-            var arguments = AdminRequest.Arguments()
-            arguments.secret = HexText.encode(keyring.seal ?? [])
             PeerRequest.send(
-                "security.keep", arguments, to: view.rpc, transport: courier.transport,
+                API.ShareRootSecret(secret: HexText.encode(keyring.seal ?? [])), to: view.rpc,
+                transport: courier.transport,
                 hello: Hello(role: .operatorTool, cluster: home.cluster, name: settings.core.name),
                 timeout: Self.askTimeout
             ) { [weak self] (result: Result<SealView, DatabaseError>) in
@@ -102,14 +93,14 @@ extension ControllerServer {
     }
 
     /// Of controllers among themselves.
-    func keepSeal(_ call: AdminCall) throws(DatabaseError) {
-        guard case .member(let identity) = call.caller.speaker,
+    func keepSeal(_ call: APICall<API.ShareRootSecret>) throws(DatabaseError) {
+        guard case .peer(.member(let identity)) = call.caller.principal,
             identity.kind == .controller
         else {
             throw DatabaseError(
                 .refused, "only a controller, authenticated by mTLS, may call security.keep")
         }
-        let offered = try HexText.decode(try required(call.arguments.secret, "secret"))
+        let offered = try HexText.decode(call.request.secret)
         let own = keyring.seal ?? []
         let seal = Seal.joined(own, with: offered, for: keyring.state.authorities)
         if seal != own { try keyring.keep(seal: seal) }

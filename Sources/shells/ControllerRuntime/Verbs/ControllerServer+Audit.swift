@@ -1,5 +1,6 @@
 // The audit log: every request that may change something, before it is carried out, and its answer.
 
+import AdminAPI
 import ControllerCore
 import Cryptography
 import EventLoop
@@ -35,21 +36,6 @@ struct AuditBook {
     var failedLogins = FailedLogins()
 }
 
-/// A request's arguments, and the Redis client that sent it. Callers cannot supply the latter as arguments.
-private struct AuditedArguments: Encodable {
-    private enum Key: String, CodingKey { case clientUser, clientAddress }
-
-    let arguments: AdminRequest.Arguments
-    let origin: RequestOrigin?
-
-    func encode(to encoder: any Encoder) throws {
-        try arguments.encode(to: encoder)
-        var container = encoder.container(keyedBy: Key.self)
-        try container.encodeIfPresent(origin?.user, forKey: .clientUser)
-        try container.encodeIfPresent(origin?.address, forKey: .clientAddress)
-    }
-}
-
 extension ControllerServer {
     private static let textBytesMax = 4_096
 
@@ -60,7 +46,12 @@ extension ControllerServer {
             arguments = plan.arguments
             arguments.verb = plan.verb
         }
-        return audit(call.verb, arguments, call.token, of: call.caller)
+        return audit(call, arguments: JSONValue(encoding: arguments).fields)
+    }
+
+    /// Records an admin request, and returns the number of its entry.
+    func audit(_ call: AdminCall, arguments: [String: JSONValue]) -> UInt64? {
+        audit(call.verb, arguments, call.token, of: call.caller)
     }
 
     /// Notes a client's request that came through a router.
@@ -68,44 +59,41 @@ extension ControllerServer {
         _ request: TableRequest, for origin: RequestOrigin?, _ token: UInt32,
         of session: ControllerSession
     ) {
-        var arguments = AdminRequest.Arguments()
+        let arguments: [String: JSONValue]
         let verb: String
         switch request {
         case .create(
             let name, let partitioning, let engine, let replicas, let splits, let isLax, let acks,
             let quorum):
             verb = "table.create"
-            arguments.name = name
+            var create = API.CreateTable(name: name)
             if case .hash(let ranges) = partitioning {
-                arguments.partitioning = "HASH"
-                arguments.virtualRanges = Int(ranges)
+                create.partitioning = "HASH"
+                create.virtualRanges = Int(ranges)
             }
-            arguments.engine = engine == .btree ? "BTREE" : nil
-            arguments.replicas = replicas.map(Int.init)
-            arguments.splits = splits.isEmpty ? nil : Self.shown(splits)
-            arguments.ifMissing = isLax ? true : nil
-            arguments.acks = acks == .majority ? nil : acks.description
+            create.engine = engine == .btree ? "BTREE" : nil
+            create.replicas = replicas.map(Int.init)
+            create.splits = splits.isEmpty ? nil : Self.shown(splits)
+            create.ifMissing = isLax ? true : nil
+            create.acks = acks == .majority ? nil : acks.description
             if let quorum {
-                arguments.consistency = "quorum"
-                arguments.write = quorum.writes
-                arguments.read = quorum.reads
-                arguments.conflicts = "\(quorum.conflicts)"
-                arguments.sloppy = quorum.isSloppy
-                arguments.weak = quorum.isWeak
+                create.consistency = "quorum"
+                create.write = quorum.writes
+                create.read = quorum.reads
+                create.conflicts = "\(quorum.conflicts)"
+                create.sloppy = quorum.isSloppy
+                create.weak = quorum.isWeak
             }
-        case .drop(let name):
-            verb = "table.drop"
-            arguments.name = name
-        case .grow(let name):
-            verb = "table.grow"
-            arguments.name = name
+            arguments = create.auditedArguments
+        case .drop(let name): (verb, arguments) = ("table.drop", ["name": .string(name)])
+        case .grow(let name): (verb, arguments) = ("table.grow", ["name": .string(name)])
         case .confirmMap, .number: return
         }
         _ = audit(verb, arguments, token, of: session, for: origin)
     }
 
     private func audit(
-        _ verb: String, _ arguments: AdminRequest.Arguments, _ token: UInt32,
+        _ verb: String, _ arguments: [String: JSONValue], _ token: UInt32,
         of caller: any AdminCaller, for origin: RequestOrigin? = nil
     ) -> UInt64? {
         guard let request = note(verb, arguments, of: caller, for: origin) else { return nil }
@@ -114,19 +102,18 @@ extension ControllerServer {
     }
 
     private func note(
-        _ verb: String, _ arguments: AdminRequest.Arguments, of caller: any AdminCaller,
+        _ verb: String, _ arguments: [String: JSONValue], of caller: any AdminCaller,
         for origin: RequestOrigin? = nil
     ) -> AuditBook.Request? {
         guard isActing, let controller else { return nil }
-        var shown = arguments
-        shown.secret = nil
-        let text = String(
-            decoding: AdminJSON.encode(AuditedArguments(arguments: shown, origin: origin)),
-            as: UTF8.self)
-        var proven: String?
-        if case .member(let identity) = caller.speaker, controller.level >= .third {
-            proven = identity.description
+        // Only a router can name the Redis client; callers must not supply it as arguments.
+        var shown = arguments.filter {
+            !["secret", "clientUser", "clientAddress"].contains($0.key)
         }
+        if let user = origin?.user { shown["clientUser"] = .string(user) }
+        if let address = origin?.address { shown["clientAddress"] = .string(address) }
+        let text = JSONValue.object(shown).encoded(pretty: false)
+        let proven = controller.level >= .third ? caller.principal.auditName : nil
         let request = AuditBook.Request(
             number: controller.auditHead.next,
             caller: Self.cut(caller.name, 128), proven: proven,
@@ -135,18 +122,17 @@ extension ControllerServer {
         return request
     }
 
-    /// Notes that somebody was given a certificate.
+    /// Records an issued certificate.
     func auditAdmission(
-        of identity: Identity, _ arguments: AdminRequest.Arguments, on caller: any AdminCaller
+        of identity: Identity, _ arguments: [String: JSONValue], on caller: any AdminCaller
     ) {
         guard let request = note("certs.issue", arguments, of: caller) else { return }
         auditBook.answered.append((request, true, "\(identity) has a certificate"))
     }
 
-    /// Notes that somebody uses the console from now on.
+    /// Records a console login.
     func auditLogin(of identity: Identity, on caller: any AdminCaller) {
-        var arguments = AdminRequest.Arguments()
-        arguments.name = identity.name
+        let arguments = ["name": JSONValue.string(identity.name)]
         guard let request = note("console.login", arguments, of: caller) else { return }
         auditBook.answered.append((request, true, "\(identity) has logged in"))
     }
@@ -156,8 +142,7 @@ extension ControllerServer {
         guard isActing, let number = controller?.auditHead.next,
             let report = auditBook.failedLogins.takeReport(now: loop.now)
         else { return }
-        var arguments = AdminRequest.Arguments()
-        arguments.name = report.user
+        let arguments = ["name": report.user]
         let request = AuditBook.Request(
             number: number, caller: report.tool, proven: nil, address: report.address.description,
             verb: "login.failed")
@@ -248,19 +233,21 @@ extension ControllerServer {
 
     // MARK: Verbs
 
-    func showAudit(_ call: AdminCall) throws(DatabaseError) {
-        readAudit(call) { records, head in
-            let commands = AuditTrail(records, head: head).commands().filter { call.isAsked($0.at) }
-            call.succeed(AuditView(commands: commands.suffix(call.limit(max: 5_000))))
+    func showAudit(_ call: APICall<API.ListAudit>) throws(DatabaseError) {
+        readAudit(call.context) { records, head in
+            let commands = AuditTrail(records, head: head).commands().filter {
+                call.request.includes($0.at)
+            }
+            call.succeed(AuditView(commands: commands.suffix(call.request.entryLimit(max: 5_000))))
         }
     }
 
-    func verifyAudit(_ call: AdminCall) throws(DatabaseError) {
-        let anchor = try call.arguments.value.map { (text) throws(DatabaseError) in
+    func verifyAudit(_ call: APICall<API.VerifyAudit>) throws(DatabaseError) {
+        let anchor = try call.request.value.map { (text) throws(DatabaseError) in
             try AuditAnchor(text)
         }
         let known = controller?.auditHead ?? AuditHead()
-        readAudit(call) { [unowned self] _, _ in
+        readAudit(call.context) { [unowned self] _, _ in
             home.readStored([AuditEntry.storePrefix, AuditHead.storeKey]) {
                 do throws(DatabaseError) {
                     call.succeed(try Self.verdict(on: try $0.get(), anchor, known: known))

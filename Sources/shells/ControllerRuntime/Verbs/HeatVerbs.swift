@@ -1,5 +1,6 @@
 // The verbs about the history of load.
 
+import AdminAPI
 import ControllerCore
 import KVBase
 import OperatorClient
@@ -21,8 +22,7 @@ struct HeatQuestion: Sendable {
 }
 
 extension ControllerServer {
-    /// `name`: of a client, or else its user.
-    func showHeat(_ call: AdminCall) throws(DatabaseError) {
+    func showHeat(_ call: APICall<API.Heat>) throws(DatabaseError) {
         var question = try heatQuestion(call)
         if question.by == HeatQuestion.slow { return try showSlowHeat(question, call) }
         if let node = question.node {
@@ -41,7 +41,7 @@ extension ControllerServer {
 
     /// Refuses one that is not in the history: a name that was mistyped is no good news.
     private func ifKnown(
-        client: String, silence: String? = nil, _ call: AdminCall,
+        client: String, silence: String? = nil, _ call: APICall<API.Heat>,
         then next: @escaping () throws(DatabaseError) -> Void
     ) {
         heat.knows(client: client) { result in
@@ -61,10 +61,10 @@ extension ControllerServer {
         }
     }
 
-    private func heatQuestion(_ call: AdminCall) throws(DatabaseError) -> HeatQuestion {
-        let arguments = call.arguments
+    private func heatQuestion(_ call: APICall<API.Heat>) throws(DatabaseError) -> HeatQuestion {
+        let request = call.request
         let views = try views()
-        let word = arguments.by ?? HeatMeasure.requests.rawValue
+        let word = request.by ?? HeatMeasure.requests.rawValue
         guard let measure = word == HeatQuestion.slow ? .requests : HeatMeasure(rawValue: word)
         else {
             let known = (HeatMeasure.allCases.map(\.rawValue) + [HeatQuestion.slow]).joined(
@@ -72,29 +72,29 @@ extension ControllerServer {
             throw DatabaseError(.invalidRequest, "by is one of \(known), not '\(word)'")
         }
         let hour: UInt64 = 3_600_000
-        let until = min(arguments.until ?? views.wallClock, views.wallClock)
+        let until = min(request.until ?? views.wallClock, views.wallClock)
         var frame = HeatMap.Frame(
-            table: arguments.table,
-            from: UInt32(clamping: (arguments.since ?? until - min(until, hour)) / 60_000),
+            table: request.table,
+            from: UInt32(clamping: (request.since ?? until - min(until, hour)) / 60_000),
             until: UInt32(clamping: until / 60_000 + 1), measure: measure,
-            rows: call.limit(unlessTold: 30, max: 1_000),
-            columns: max(1, min(arguments.columns ?? 60, 3_000)))
+            rows: max(1, min(request.limit ?? 30, 1_000)),
+            columns: max(1, min(request.columns ?? 60, 3_000)))
         // For the length of its name.
-        _ = try views.subject(arguments)
-        if let name = arguments.node {
+        _ = try views.subject(.init(table: request.table, node: request.node))
+        if let name = request.node {
             let node =
                 views.controller.nodes.elements.first { $0.record.name == name }?.record.id
                 ?? views.forgottenNodes.filter { $0.value == name }.keys.max()
             guard let node else { throw DatabaseError(.refused, "there is no node named \(name)") }
             frame.part = .node(node)
         }
-        let client = arguments.name.map {
+        let client = request.name.map {
             String(decoding: $0.utf8.prefix(SlowRequests.clientBytesMax), as: UTF8.self)
         }
-        return HeatQuestion(by: word, frame: frame, node: arguments.node, client: client)
+        return HeatQuestion(by: word, frame: frame, node: request.node, client: client)
     }
 
-    private func showLoad(_ question: HeatQuestion, _ call: AdminCall) {
+    private func showLoad(_ question: HeatQuestion, _ call: APICall<API.Heat>) {
         heat.map(question.frame) { [weak self] result in
             guard let self else { return }
             do throws(DatabaseError) {
@@ -105,7 +105,9 @@ extension ControllerServer {
         }
     }
 
-    private func showSlowHeat(_ question: HeatQuestion, _ call: AdminCall) throws(DatabaseError) {
+    private func showSlowHeat(_ question: HeatQuestion, _ call: APICall<API.Heat>)
+        throws(DatabaseError)
+    {
         guard let controller else { throw notActing }
         let (tables, shards) = (controller.tables.elements, controller.shards.elements)
         let (routers, identity) = (routerPlaces, identityForPages)
@@ -150,13 +152,13 @@ extension ControllerServer {
         }
         var requests: [HeatMap.SlowRequest] = []
         for request in routers.flatMap(\.slowRequests) {
-            let key = KeyText.key(request["key"].text) ?? []
+            let key = KeyText.key(request.key) ?? []
             let name = SlowRequests.table(of: request)
             guard question.frame.table == nil || question.frame.table == name,
                 question.node == nil || question.node == SlowRequests.holder(of: request),
                 question.client == nil || question.client == SlowRequests.client(of: request)
             else { continue }
-            let minute = UInt32(clamping: (request["at"].int ?? 0) / 60_000)
+            let minute = UInt32(clamping: request.at / 60_000)
             requests.append(HeatMap.SlowRequest(minute: minute, table: tables[name], key: key))
         }
         if let node = question.node {
@@ -171,19 +173,19 @@ extension ControllerServer {
         return requests
     }
 
-    private func show(_ map: HeatMap, _ question: HeatQuestion, _ call: AdminCall)
+    private func show(_ map: HeatMap, _ question: HeatQuestion, _ call: APICall<API.Heat>)
         throws(DatabaseError)
     {
         let views = try views()
         guard !map.knowsTable, let name = question.frame.table else {
             return call.succeed(views.heat(map, question))
         }
-        ifKnown(.table(name), call) { call.succeed($0.heat(map, question)) }
+        ifKnown(.table(name), call.context) { call.succeed($0.heat(map, question)) }
     }
 
     /// Of controllers among themselves.
-    func copyHeat(_ call: AdminCall) throws(DatabaseError) {
-        heat.copy(for: call.arguments) { result in
+    func copyHeat(_ call: APICall<API.CopyHeat>) throws(DatabaseError) {
+        heat.copy(for: call.request) { result in
             switch result {
             case .success(let copy): call.succeed(copy)
             case .failure(let error): call.fail(error)

@@ -1,5 +1,6 @@
 // The verbs about connections, certificates and users.
 
+import AdminAPI
 import ControllerCore
 import Cryptography
 import EventLoop
@@ -8,13 +9,17 @@ import SecurityCore
 import Trust
 
 extension ControllerServer {
-    func showSecurity(_ call: AdminCall) throws(DatabaseError) {
+    func showSecurity(_ call: APICall<API.SecurityStatus>) throws(DatabaseError) {
+        call.succeed(try securityView())
+    }
+
+    private func securityView() throws(DatabaseError) -> SecurityView {
         var view = try views().security(strangers: strangers())
         view.authorities = operatorsAuthorities ?? view.authorities
         if signer != nil, view.authorities.count == 1 {
             view.nextAuthority = AuthorityView(try authority(.coming, acting().security))
         }
-        call.succeed(view)
+        return view
     }
 
     private var operatorsAuthorities: [AuthorityView]? {
@@ -27,7 +32,7 @@ extension ControllerServer {
         }.sorted { ($0.name, $0.host) < ($1.name, $1.host) }
     }
 
-    func acceptProof(_ call: AdminCall) throws(DatabaseError) {
+    func acceptProof(_ call: APICall<API.EnableAuthentication>) throws(DatabaseError) {
         let controller = try acting()
         // Checked before a CA root secret is generated.
         guard controller.level >= .third || controller.rise.isFounding else {
@@ -41,18 +46,20 @@ extension ControllerServer {
         submit(.accept(try authority(.signing, controller.security)), call)
     }
 
-    func requireProof(_ call: AdminCall) throws(DatabaseError) {
+    func requireProof(_ call: APICall<API.RequireAuthentication>) throws(DatabaseError) {
         guard call.isDry else {
-            return submit(.require(without: call.arguments.without ?? []), call)
+            return submit(.require(without: call.request.without ?? []), call)
         }
         guard try acting().security.state.mode != .open else {
             throw DatabaseError(
                 .refused, "certificates are not enabled; run kvctl security accept")
         }
-        try showSecurity(call)
+        call.succeed(plan: try securityView())
     }
 
-    func openConnections(_ call: AdminCall) throws(DatabaseError) { submit(.open, call) }
+    func openConnections(_ call: APICall<API.DisableAuthentication>) throws(DatabaseError) {
+        submit(.open, call)
+    }
 
     private func acting() throws(DatabaseError) -> Controller {
         guard let controller else { throw notActing }
@@ -78,28 +85,28 @@ extension ControllerServer {
 
     // MARK: Certificates
 
-    func listCertificates(_ call: AdminCall) throws(DatabaseError) {
+    func listCertificates(_ call: APICall<API.ListCertificates>) throws(DatabaseError) {
         var view = try views().certificates()
         view.authorities = operatorsAuthorities ?? view.authorities
         call.succeed(view)
     }
 
-    /// The token's secret stays with who made it.
-    func createToken(_ call: AdminCall) throws(DatabaseError) {
-        let arguments = call.arguments
-        let seconds = try required(arguments.seconds, "seconds")
+    /// The controller never sees the token's secret, only its hash.
+    func createToken(_ call: APICall<API.CreateJoinToken>) throws(DatabaseError) {
+        let request = call.request
+        let seconds = request.seconds
         guard seconds >= 1, seconds <= 30 * 86_400 else {
             throw DatabaseError(.invalidRequest, "a join token's lifetime must be from 1s to 30d")
         }
-        if let name = arguments.name, !Identity.isValidName(name) {
+        if let name = request.name, !Identity.isValidName(name) {
             throw DatabaseError(.invalidRequest, "'\(name)' is not a valid daemon name")
         }
-        let kind = try kind(arguments)
+        let kind = try kind(named: request.kind)
         guard kind != .user else {
             throw DatabaseError(
                 .invalidRequest, "join tokens are for daemons; users run kvctl login")
         }
-        let hash = try HexText.decode(try required(arguments.secret, "secret"))
+        let hash = try HexText.decode(request.secret)
         guard hash.count == SHA256.byteCount else {
             throw DatabaseError(.invalidRequest, "secret must be the SHA-256 of the token's secret")
         }
@@ -116,30 +123,29 @@ extension ControllerServer {
         submit(
             .issue(
                 JoinGrant(
-                    number: try required(arguments.number, "number"), secretHash: hash, kind: kind,
-                    name: arguments.name, end: now + UInt64(seconds * 1_000))), call)
+                    number: request.number, secretHash: hash, kind: kind,
+                    name: request.name, end: now + UInt64(seconds * 1_000))), call)
     }
 
-    func endToken(_ call: AdminCall) throws(DatabaseError) {
-        submit(.withdraw(try required(call.arguments.number, "number")), call)
+    func endToken(_ call: APICall<API.RevokeJoinToken>) throws(DatabaseError) {
+        submit(.withdraw(call.request.number), call)
     }
 
-    func revokeCertificates(_ call: AdminCall) throws(DatabaseError) {
-        let name = try required(call.arguments.name, "name")
+    func revokeCertificates(_ call: APICall<API.RevokeCertificates>) throws(DatabaseError) {
+        let name = call.request.name
         guard Identity.isValidName(name) else {
             throw DatabaseError(.invalidRequest, "'\(name)' is not a valid daemon or user name")
         }
-        submit(.revoke(Identity(try kind(call.arguments), name)), call)
+        submit(.revoke(Identity(try kind(named: call.request.kind), name)), call)
     }
 
-    /// Another authority takes over; with `to` = `new-seal` one that follows from a new secret.
-    func rotateAuthority(_ call: AdminCall) throws(DatabaseError) {
+    func rotateAuthority(_ call: APICall<API.RotateCA>) throws(DatabaseError) {
         let security = try acting().security
         // A controller that had their root secret would have shared it by now.
         let lost = Set(security.state.authorities.map(\.number).filter { signers[$0] == nil })
         // Checked before a new secret is generated.
         if let objection = security.objectionToExchange(lost: lost) { throw objection }
-        if call.arguments.to == "new-seal" {
+        if call.request.to == "new-seal" {
             try keyring.keep(seal: (keyring.seal ?? []) + Seal.draw())
         } else if signer == nil {
             throw hasNoSeal
@@ -147,10 +153,11 @@ extension ControllerServer {
         submit(.exchange(try authority(.coming, security), lost: lost), call)
     }
 
-    func endRotation(_ call: AdminCall) throws(DatabaseError) { submit(.endExchange, call) }
+    func endRotation(_ call: APICall<API.FinishCARotation>) throws(DatabaseError) {
+        submit(.endExchange, call)
+    }
 
-    private func kind(_ arguments: AdminRequest.Arguments) throws(DatabaseError) -> Identity.Kind {
-        let word = try required(arguments.kind, "kind")
+    private func kind(named word: String) throws(DatabaseError) -> Identity.Kind {
         guard let kind = Identity.Kind(rawValue: word) else {
             throw DatabaseError(
                 .invalidRequest,
@@ -162,16 +169,16 @@ extension ControllerServer {
 
     // MARK: Users
 
-    func listUsers(_ call: AdminCall) throws(DatabaseError) {
+    func listUsers(_ call: APICall<API.ListUsers>) throws(DatabaseError) {
         call.succeed(UsersView(users: try acting().security.state.users.map(UserView.init)))
     }
 
-    func changeUser(_ call: AdminCall) throws(DatabaseError) {
-        let arguments = call.arguments
+    func changeUser(_ call: APICall<API.ChangeUser>) throws(DatabaseError) {
+        let request = call.request
         var change = UserChange(
-            isNew: arguments.isNew ?? false, isEnabled: arguments.enabled,
-            role: try arguments.role.map { (word) throws(DatabaseError) in try Self.role(word) })
-        for pair in arguments.rules ?? [] {
+            isNew: request.isNew ?? false, isEnabled: request.enabled,
+            role: try request.role.map { (word) throws(DatabaseError) in try Self.role(word) })
+        for pair in request.rules ?? [] {
             guard pair.count == 2, let rights = pair[1].isEmpty ? [] : TableRights(pair[1]) else {
                 throw DatabaseError(
                     .invalidRequest,
@@ -183,12 +190,12 @@ extension ControllerServer {
             let pattern = rights.isEmpty ? GlobPattern(text) : try GlobPattern(validating: text)
             change.rules.append(AccessRule(pattern, rights))
         }
-        change.password = try password(arguments)
-        submit(.change(user: try required(arguments.name, "name"), change), call)
+        change.password = try password(request)
+        submit(.change(user: request.name, change), call)
     }
 
-    func removeUser(_ call: AdminCall) throws(DatabaseError) {
-        submit(.removeUser(try required(call.arguments.name, "name")), call)
+    func removeUser(_ call: APICall<API.RemoveUser>) throws(DatabaseError) {
+        submit(.removeUser(call.request.name), call)
     }
 
     private static func role(_ word: String) throws(DatabaseError) -> OperatorRole? {
@@ -200,18 +207,18 @@ extension ControllerServer {
         return role
     }
 
-    /// Passwords come as verifiers: none is ever said to a controller but to log in.
+    /// Passwords arrive as verifiers. A controller sees the plaintext only at login.
     private func password(
-        _ arguments: AdminRequest.Arguments
+        _ request: API.ChangeUser
     ) throws(DatabaseError) -> UserChange.Password {
-        let verifier = try arguments.secret.map { (text) throws(DatabaseError) in
+        let verifier = try request.secret.map { (text) throws(DatabaseError) in
             try HexText.decode(text)
         }
         if let verifier, !Password.isVerifier(verifier) {
             throw DatabaseError(
                 .invalidRequest, "secret is not a valid password verifier (salted hash)")
         }
-        switch (arguments.password, verifier) {
+        switch (request.password, verifier) {
         case (nil, nil): return .kept
         case ("only", let verifier?): return .only(verifier)
         case ("beside", let verifier?): return .beside(verifier)
@@ -225,7 +232,8 @@ extension ControllerServer {
         }
     }
 
-    private func submit(_ request: SecurityRequest, _ call: AdminCall) {
+    private func submit<Request>(_ request: SecurityRequest, _ call: APICall<Request>)
+    where Request.Response == NothingView {
         step(.securityRequest(operationRequest(from: call.caller, call.token), request))
     }
 }

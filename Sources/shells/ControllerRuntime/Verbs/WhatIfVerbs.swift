@@ -1,5 +1,6 @@
 // The verb that hands out the cluster as this controller knows it, so that `kvctl whatif` can try things out elsewhere.
 
+import AdminAPI
 import Compression
 import ControllerCore
 import EventLoop
@@ -10,25 +11,10 @@ import MetadataCore
 import QuorumCore
 import ShardCore
 
-struct ClusterCopyView: Encodable {
-    /// A `ClusterCopy`, compressed, and its bytes before that.
-    var copy: Data
-    var bytes: Int
-    /// Names.
-    var controllers: [String]
-    var acting: String
-    /// Those that answer.
-    var live: [String]
-    /// So many must be left for one to act.
-    var needed: Int
-    /// Not in the copy. Nil: there are none.
-    var leaderless: [LeaderlessGroup]?
-}
-
 /// Makes copies of the cluster off the loop, one at a time: who asks meanwhile gets the same.
 final class ClusterCopies {
     private let jobs: BackgroundJobs
-    private var waiting: [AdminCall] = []
+    private var waiting: [APICall<API.CopyCluster>] = []
 
     init(_ loop: EventLoop) { jobs = BackgroundJobs(loop) }
 
@@ -36,7 +22,8 @@ final class ClusterCopies {
 
     /// `make` gives the whole answer.
     func answer(
-        _ call: AdminCall, _ make: @escaping @Sendable () throws(DatabaseError) -> Bytes
+        _ call: APICall<API.CopyCluster>,
+        _ make: @escaping @Sendable () throws(DatabaseError) -> Bytes
     ) {
         waiting.append(call)
         guard waiting.count == 1 else { return }
@@ -54,7 +41,7 @@ final class ClusterCopies {
 }
 
 extension ControllerServer {
-    func copyCluster(_ call: AdminCall) throws(DatabaseError) {
+    func copyCluster(_ call: APICall<API.CopyCluster>) throws(DatabaseError) {
         let (copy, census) = try clusterCopy()
         copies.answer(call) { () throws(DatabaseError) -> Bytes in
             let plain = try copy().encode()
@@ -62,9 +49,11 @@ extension ControllerServer {
             return AdminJSON.encode(
                 AdminSuccess(
                     result: ClusterCopyView(
-                        copy: Data(packed), bytes: plain.count, controllers: census.names,
+                        copy: Data(packed).base64EncodedString(), bytes: plain.count,
+                        controllers: census.names,
                         acting: census.acting, live: census.live, needed: census.needed,
-                        leaderless: census.leaderless.isEmpty ? nil : census.leaderless)))
+                        leaderless: census.leaderless.isEmpty
+                            ? nil : JSONValue(encoding: census.leaderless))))
         }
     }
 

@@ -1,5 +1,6 @@
 // The audit log as operators see it.
 
+import AdminAPI
 import ControllerCore
 import KVBase
 
@@ -49,35 +50,4 @@ extension AuditTrail {
         commands.take(entries)
         return commands.all
     }
-}
-
-struct AuditedCommandView: Encodable {
-    var number: UInt64
-    /// Milliseconds since 1970.
-    var at: UInt64
-    var caller: String
-    /// Who it was by its certificate; null for who showed none.
-    var proven: Nullable<String>
-    var address: String
-    var verb: String
-    /// As JSON.
-    var arguments: String
-    /// `done`: accepted and stored; an operation goes on from there. `refused`, or `unknown`.
-    var outcome: String
-    var text: String
-}
-
-struct AuditView: Encodable {
-    var commands: [AuditedCommandView]
-}
-
-struct AuditVerdictView: Encodable {
-    /// The oldest and the newest entry that are kept; newest below oldest when there is none.
-    var first: UInt64
-    var last: UInt64
-    /// To be noted elsewhere, and given to a later check.
-    var head: Nullable<String>
-    var isWhole: Bool
-    /// Null when the log is whole.
-    var fault: Nullable<String>
 }

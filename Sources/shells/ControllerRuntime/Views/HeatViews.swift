@@ -1,59 +1,9 @@
 // The history of load as operators see it, with what was decided about its keys.
 
+import AdminAPI
 import ControllerCore
 import KVBase
 import ShardCore
-
-struct HeatView: Encodable {
-    struct Column: Encodable {
-        /// When it begins, in milliseconds since 1970.
-        var at: UInt64
-        /// For so many of its seconds load was counted; 0: nothing is known of it.
-        var seconds: UInt32
-    }
-
-    struct Row: Encodable {
-        /// Written as null for the smaller tables together.
-        var table: Nullable<String>
-        /// Only where it is true. Another table may have its name by now.
-        var dropped: Bool?
-        var start: String
-        /// Written as null when there is no end.
-        var end: Nullable<String>
-        /// For each column the sum: requests, bytes, microseconds, or slow requests.
-        var amounts: [UInt64]
-    }
-
-    struct Mark: Encodable {
-        /// In milliseconds since 1970.
-        var at: UInt64
-        var column: Int
-        /// Of the keys that it is about; written as null when it is about many, or about none of the rows.
-        var row: Nullable<Int>
-        /// As in the story.
-        var kind: String
-        var text: String
-        var operation: UInt32?
-        /// The commands that tell more of it, and that take it back; the latter written as null when none does.
-        var show: String
-        var undo: Nullable<String>
-    }
-
-    var by: String
-    /// That it is confined to.
-    var node: String?
-    var client: String?
-    /// What one has to know to read it right.
-    var notes: [String]
-    /// Of a column.
-    var stepSeconds: UInt64
-    var columns: [Column]
-    var rows: [Row]
-    /// In the order of time.
-    var marks: [Mark]
-    /// Earlier ones.
-    var omitted: Int
-}
 
 extension ClusterViews {
     private static let marksMax = 200

@@ -1,21 +1,10 @@
 // The page of a finding or an alert, taken apart.
 
+import AdminAPI
 import KVBase
 
 struct Runbook: Sendable {
-    struct Block: Encodable, Sendable {
-        /// `heading`, `text` (Markdown), `code` or `command`.
-        var kind: String
-        var text: String
-        /// Of a command: what it is for, and what it printed once.
-        var comment: String?
-        var example: String?
-        /// Of a command of kvctl that is to be typed here for the diagnosis, behind `kvctl`. Whether it only looks is for
-        /// who runs it to know.
-        var words: [String]?
-        /// Of a command of the mitigation of which the cluster shows whether it is done.
-        var step: StepView?
-    }
+    typealias Block = RunbookView.Block
 
     let code: String
     private(set) var title = ""

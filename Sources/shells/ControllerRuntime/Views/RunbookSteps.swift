@@ -1,5 +1,6 @@
 // The steps of a runbook: which of its commands are done and which is next, by how the cluster is.
 
+import AdminAPI
 import ControllerCore
 import KVBase
 import ShardCore
@@ -64,34 +65,23 @@ enum RunbookStep: Equatable {
     }
 
     /// What kvctl sends for it.
-    var request: (verb: String, arguments: AdminRequest.Arguments) {
+    var request: any APIRequest {
         switch self {
-        case .replace(let node): ("replace", .init(node: node))
-        case .replaceReplica(let id, let node): ("replace", .init(node: node, group: id.rawValue))
-        case .drain(let node): ("drain", .init(node: node))
-        case .forget(let node): ("node.remove", .init(node: node))
-        case .maintain(let node, let seconds):
-            ("node.maintenance", .init(node: node, seconds: seconds))
-        case .endMaintenance(let node): ("node.maintenance.end", .init(node: node))
-        case .lighten(let node, let weight): ("node.weight", .init(node: node, weight: Int(weight)))
-        case .set(let name, let value): ("config.set", .init(name: name, value: value))
-        case .resume(let id): ("ops.resume", .init(operation: id.rawValue))
-        case .apply(let id): ("ops.apply", .init(operation: id.rawValue))
+        case .replace(let node): API.Replace(node: node)
+        case .replaceReplica(let id, let node): API.Replace(node: node, group: id.rawValue)
+        case .drain(let node): API.Drain(node: node)
+        case .forget(let node): API.RemoveNode(node: node)
+        case .maintain(let node, let seconds): API.BeginMaintenance(node: node, seconds: seconds)
+        case .endMaintenance(let node): API.EndMaintenance(node: node)
+        case .lighten(let node, let weight): API.SetNodeWeight(node: node, weight: Int(weight))
+        case .set(let name, let value): API.SetSetting(name: name, value: value)
+        case .resume(let id): API.ResumeOperation(operation: id.rawValue)
+        case .apply(let id): API.ApplyProposal(operation: id.rawValue)
         }
     }
 }
 
-struct StepView: Encodable, Sendable {
-    /// `done`, `running`, `next`, `needless`, or `later`: one before it is not done.
-    var state: String
-    /// Why it is needless.
-    var reason: String?
-    /// That is at it.
-    var operation: UInt32?
-    /// Of the next one only.
-    var verb: String?
-    var arguments: AdminRequest.Arguments?
-
+extension StepView {
     /// Of one behind none but those that are done. `isCalledFor`: what is found or fires now is about its names.
     /// `isFound`: something is.
     init(_ step: RunbookStep, _ standing: RunbookStep.Standing, isCalledFor: Bool, isFound: Bool) {
@@ -105,19 +95,19 @@ struct StepView: Encodable, Sendable {
         default: break
         }
         switch standing {
-        case .done: state = "done"
-        case .running(let id): (state, operation) = ("running", id.rawValue)
-        case .needless(let why): (state, reason) = ("needless", why)
+        case .done: self.init(state: "done")
+        case .running(let id): self.init(state: "running", operation: id.rawValue)
+        case .needless(let why): self.init(state: "needless", reason: why)
         case .due where isCalledFor:
             let request = step.request
-            (state, verb, arguments) = ("next", request.verb, request.arguments)
-        case .due: (state, reason) = ("needless", "no active finding or alert calls for it")
+            self.init(
+                state: "next", verb: type(of: request).endpoint.verb,
+                arguments: .object(request.arguments))
+        case .due: self.init(state: "needless", reason: "no active finding or alert calls for it")
         }
     }
 
-    private init() { state = "later" }
-
-    static let later = StepView()
+    static let later = StepView(state: "later")
 }
 
 extension ClusterViews {

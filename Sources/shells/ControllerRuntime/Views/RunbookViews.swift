@@ -1,19 +1,14 @@
 // A runbook for the case at hand: whether something has to be done now, its diagnosis with the names filled in, and
 // how far its steps are.
 
+import AdminAPI
 import ControllerCore
 import KVBase
 import ShardCore
 
 /// How it stands with a kind of finding or alert.
 struct Matter: Sendable {
-    struct Case: Encodable, Sendable {
-        var code: String
-        /// Not of alerts.
-        var severity: String?
-        var text: String
-        var advice: String?
-    }
+    typealias Case = RunbookView.Case
 
     /// By `node`, `table`, `group`, `shard` and `operation`.
     var names: [String: String]
@@ -27,27 +22,17 @@ struct Matter: Sendable {
     var worst: Case?
 }
 
-struct RunbookView: Encodable {
+extension RunbookView {
     private static let casesMax = 8
 
-    var code: String
-    var title: String
-    /// Whether something has to be done: `now`, `perhaps`, `later` or `no`; and that in words.
-    var urgency: String
-    var verdict: String
-    /// The code of a finding that is more urgent.
-    var first: String?
-    var cases: [Matter.Case]
-    var omitted: Int
-    var names: [String: String]
-    var blocks: [Runbook.Block]
-
     init(_ runbook: Runbook, _ matter: Matter, standing: (RunbookStep) -> RunbookStep.Standing) {
-        (code, title, names) = (runbook.code, runbook.title, matter.names)
-        cases = Array(matter.cases.prefix(Self.casesMax))
-        omitted = matter.cases.count - cases.count
-        blocks = runbook.blocks.map { Self.filled($0, matter.names) }
-        (urgency, verdict) = Self.verdict(on: runbook, matter)
+        let assessment = Self.verdict(on: runbook, matter)
+        self.init(
+            code: runbook.code, title: runbook.title, urgency: assessment.urgency,
+            verdict: assessment.text,
+            cases: Array(matter.cases.prefix(Self.casesMax)),
+            omitted: max(0, matter.cases.count - Self.casesMax), names: matter.names,
+            blocks: runbook.blocks.map { Self.filled($0, matter.names) })
         if let worst = matter.worst, worst.severity == "critical",
             matter.cases.first?.severity != "critical"
         {
@@ -77,7 +62,9 @@ struct RunbookView: Encodable {
         }
     }
 
-    private static func verdict(on runbook: Runbook, _ matter: Matter) -> (String, String) {
+    private static func verdict(on runbook: Runbook, _ matter: Matter) -> (
+        urgency: String, text: String
+    ) {
         guard runbook.code.hasPrefix("KV") else {
             switch matter.cases.first?.severity ?? "" {
             case "": return ("no", "No: this finding is not active.")
@@ -111,7 +98,7 @@ struct RunbookView: Encodable {
 
     /// Only the diagnosis and the steps: elsewhere `NODE` may be the one that is to take over, and a wrong name would do
     /// harm.
-    private static func filled(_ block: Runbook.Block, _ names: [String: String]) -> Runbook.Block {
+    private static func filled(_ block: Block, _ names: [String: String]) -> Block {
         guard let template = block.words else { return block }
         var block = block
         block.words = filled(template, names)
@@ -171,8 +158,8 @@ extension ClusterViews {
         }
         let over = Set(decisions.filter { $0.kind == .relief }.map(\.cause))
         let alerts = decisions.filter {
-            $0.kind == .alert && ($0.text.hasPrefix("\(code) (") || $0.text.hasPrefix("\(code):"))
-                && isMeant($0.text)
+            guard $0.kind == .alert, case .alert(let name, _) = $0.event else { return false }
+            return name.prefix { $0 != " " } == code && isMeant($0.text)
         }
         let cases =
             all.filter { $0.code == code && isMeant($0.text) }
@@ -183,7 +170,8 @@ extension ClusterViews {
         let last =
             cases.first?.text ?? alerts.last?.text
             ?? decisions.last {
-                $0.kind == .finding && $0.text.hasPrefix("\(code):") && isMeant($0.text)
+                guard $0.kind == .finding, case .finding(code, _) = $0.event else { return false }
+                return isMeant($0.text)
             }?.text
         let names = wanted.merging(named.first(in: last ?? "")) { given, _ in given }
         let isAlert = code.hasPrefix("KV")

@@ -1,134 +1,38 @@
 // The cluster's security as operators see it.
 
+import AdminAPI
 import ControllerCore
 import Cryptography
 import KVBase
 import SecurityCore
 
-struct AuthorityView: Encodable {
-    /// 0 for one of the operator's own.
-    var number: UInt32
-    /// `coming`, `signing` or `leaving`.
-    var phase: String
-    /// SHA-256 of its public key, in hexadecimal.
-    var fingerprint: String
-    /// PEM.
-    var certificate: String
-
+extension AuthorityView {
     init(_ authority: Authority) {
         let known = Certificate(der: authority.certificate)
-        number = authority.number
-        phase = "\(authority.phase)"
-        fingerprint = known.map { HexText.encode(SHA256.digest($0.publicKey)) } ?? ""
-        certificate = known.map { String(decoding: $0.pem, as: UTF8.self) } ?? ""
+        self.init(
+            number: authority.number, phase: "\(authority.phase)",
+            fingerprint: known.map { HexText.encode(SHA256.digest($0.publicKey)) } ?? "",
+            certificate: known.map { String(decoding: $0.pem, as: UTF8.self) } ?? "")
     }
 }
 
-/// Somebody who is in the way, or would be cut off.
-struct ObstacleView: Encodable {
-    /// `node`, `router`, `controller` or `user`.
-    var kind: String
-    var name: String
-    var reason: String
-
+extension ObstacleView {
     init(_ obstacle: (identity: Identity, reason: String)) {
-        kind = obstacle.identity.kind.rawValue
-        name = obstacle.identity.name
-        reason = obstacle.reason
+        self.init(
+            kind: obstacle.identity.kind.rawValue, name: obstacle.identity.name,
+            reason: obstacle.reason)
     }
 }
 
-/// Somebody who came without proof.
-struct StrangerView: Encodable {
-    /// As it introduced itself.
-    var name: String
-    var host: String
-    /// In milliseconds since 1970.
-    var lastSeen: UInt64
-}
-
-/// The answer of `security.status`, and of a dry run of `security.require`.
-struct SecurityView: Encodable {
-    /// `open`, `accept` or `require`.
-    var mode: String
-    /// Daemons dial each other by TLS.
-    var dialsSecurely: Bool
-    /// In one sentence.
-    var summary: String
-    /// The command that comes next; null when there is none.
-    var next: Nullable<String>
-    var authorities: [AuthorityView]
-    /// That `kvctl certs rotate` would bring; left out during an exchange, and without the seal.
-    var nextAuthority: AuthorityView?
-    /// Who would be cut off if proof were required now.
-    var obstacles: [ObstacleView]
-    /// Who came to the acting controller without proof in the last 24 h, since it acts. No daemons that prove by now
-    /// who they are.
-    var strangers: [StrangerView]
-    /// Users with the role admin who can log in.
-    var admins: [String]
-}
-
-struct CertificateView: Encodable {
-    var kind: String
-    var name: String
-    /// In milliseconds since 1970; null for controllers, who sign for themselves.
-    var issuedAt: Nullable<UInt64>
-    var until: Nullable<UInt64>
-    var authority: Nullable<UInt32>
-    /// `good`, `ended`, `revoked`, `none` or `own`.
-    var state: String
-}
-
-struct JoinTokenView: Encodable {
-    /// 16 hexadecimal digits.
-    var number: String
-    var kind: String
-    /// Null: whoever has a name that is free.
-    var name: Nullable<String>
-    var until: UInt64
-    /// Null while it was not used.
-    var usedBy: Nullable<String>
-}
-
-/// The answer of `certs`.
-struct CertificatesView: Encodable {
-    var authorities: [AuthorityView]
-    var certificates: [CertificateView]
-    var tokens: [JoinTokenView]
-    /// Who keeps the exchange of the authority from going on.
-    var missing: [ObstacleView]
-}
-
-struct UserView: Encodable {
-    struct Rule: Encodable {
-        var pattern: String
-        /// Such as `read,write`, or `all`.
-        var rights: String
-    }
-
-    var name: String
-    var enabled: Bool
-    /// Null: nothing but tables.
-    var role: Nullable<String>
-    var rules: [Rule]
-    /// How many are good.
-    var passwords: Int
-
+extension UserView {
     init(_ user: User) {
-        name = user.name
-        enabled = user.isEnabled
-        role = Nullable(user.role?.name)
-        rules = user.rules.map {
-            Rule(
-                pattern: String(decoding: $0.pattern.bytes, as: UTF8.self), rights: $0.rights.text)
+        let rules = user.rules.map {
+            Rule(pattern: String(decoding: $0.pattern.bytes, as: UTF8.self), rights: $0.rights.text)
         }
-        passwords = user.passwords.count
+        self.init(
+            name: user.name, enabled: user.isEnabled, role: Nullable(user.role?.name), rules: rules,
+            passwords: user.passwords.count)
     }
-}
-
-struct UsersView: Encodable {
-    var users: [UserView]
 }
 
 extension ClusterViews {

@@ -1,0 +1,93 @@
+// Calls that read the audit log.
+
+import SecurityCore
+
+extension API {
+    public struct ListAudit: APIRequest, TimeRangeRequest {
+        public typealias Response = AuditView
+        public static let endpoint = Endpoint("audit", .viewer, .reads, "List audit log entries")
+        /// Milliseconds since 1970.
+        public var since: UInt64?
+        public var until: UInt64?
+        public var limit: Int?
+
+        public init(since: UInt64? = nil, until: UInt64? = nil, limit: Int? = nil) {
+            self.since = since
+            self.until = until
+            self.limit = limit
+        }
+    }
+
+    public struct VerifyAudit: APIRequest {
+        public typealias Response = AuditVerdictView
+        public static let endpoint = Endpoint(
+            "audit.verify", .viewer, .reads, "Verify the audit log's hash chain")
+        /// The `head` of an earlier verification.
+        public var value: String?
+
+        public init(value: String? = nil) {
+            self.value = value
+        }
+    }
+}
+
+public struct AuditView: Codable, Sendable {
+    public var commands: [AuditedCommandView]
+
+    public init(commands: [AuditedCommandView]) {
+        self.commands = commands
+    }
+}
+
+public struct AuditedCommandView: Codable, Sendable {
+    public var number: UInt64
+    /// Milliseconds since 1970.
+    public var at: UInt64
+    /// As reported by the client.
+    public var caller: String
+    /// The authenticated identity.
+    public var proven: Nullable<String>
+    public var address: String
+    public var verb: String
+    /// JSON text, possibly truncated.
+    public var arguments: String
+    /// `done` (accepted and stored; an operation may still be running), `refused` or `unknown`.
+    public var outcome: String
+    public var text: String
+
+    public init(
+        number: UInt64, at: UInt64, caller: String, proven: Nullable<String>, address: String,
+        verb: String, arguments: String, outcome: String, text: String
+    ) {
+        self.number = number
+        self.at = at
+        self.caller = caller
+        self.proven = proven
+        self.address = address
+        self.verb = verb
+        self.arguments = arguments
+        self.outcome = outcome
+        self.text = text
+    }
+}
+
+public struct AuditVerdictView: Codable, Sendable {
+    /// The oldest and newest retained entries; `last` is below `first` if the log is empty.
+    public var first: UInt64
+    public var last: UInt64
+    /// To store outside the cluster for a later verification.
+    public var head: Nullable<String>
+    /// Whether the log is intact.
+    public var isWhole: Bool
+    public var fault: Nullable<String>
+
+    public init(
+        first: UInt64, last: UInt64, head: Nullable<String>, isWhole: Bool, fault: Nullable<String>
+    ) {
+        self.first = first
+        self.last = last
+        self.head = head
+        self.isWhole = isWhole
+        self.fault = fault
+    }
+}

@@ -1,0 +1,168 @@
+// Calls that read the load history.
+
+import SecurityCore
+
+extension API {
+    public struct Heat: APIRequest {
+        public typealias Response = HeatView
+        public static let endpoint = Endpoint(
+            "heat", .viewer, .reads, "Show load by key range over time, to find hot shards")
+        public var table: String?
+        /// `requests` (default), `reads`, `writes`, `bytes`, `time` or `slow`.
+        public var by: String?
+        public var node: String?
+        /// A client's name, or the user of an unnamed client.
+        public var name: String?
+        /// Milliseconds since 1970.
+        public var since: UInt64?
+        public var until: UInt64?
+        /// The maximum number of rows.
+        public var limit: Int?
+        public var columns: Int?
+
+        public init(
+            table: String? = nil, by: String? = nil, node: String? = nil, name: String? = nil,
+            since: UInt64? = nil, until: UInt64? = nil, limit: Int? = nil, columns: Int? = nil
+        ) {
+            self.table = table
+            self.by = by
+            self.node = node
+            self.name = name
+            self.since = since
+            self.until = until
+            self.limit = limit
+            self.columns = columns
+        }
+    }
+
+    public struct CopyHeat: APIRequest {
+        public typealias Response = HeatCopy
+        public static let endpoint = Endpoint(
+            "heat.copy", .viewer, .reads, "Replicate the load history between controllers",
+            isServedByStandby: true, isInternal: true)
+        /// The cursor from the previous response.
+        public var mark: String?
+        /// `node` includes per-node load.
+        public var by: String?
+        /// `client` includes per-client load.
+        public var kind: String?
+
+        public init(mark: String? = nil, by: String? = nil, kind: String? = nil) {
+            self.mark = mark
+            self.by = by
+            self.kind = kind
+        }
+    }
+}
+
+public struct HeatView: Codable, Sendable {
+    public struct Column: Codable, Sendable {
+        /// The start, in milliseconds since 1970.
+        public var at: UInt64
+        /// The seconds for which load was recorded; 0 means no data.
+        public var seconds: UInt32
+
+        public init(at: UInt64, seconds: UInt32) {
+            self.at = at
+            self.seconds = seconds
+        }
+    }
+
+    public struct Row: Codable, Sendable {
+        /// Null for the sum of the smaller tables.
+        public var table: Nullable<String>
+        /// Present only if true. The name may have been reused since.
+        public var dropped: Bool?
+        public var start: String
+        /// Null if unbounded.
+        public var end: Nullable<String>
+        /// The total of each column: requests, bytes, microseconds or slow requests.
+        public var amounts: [UInt64]
+
+        public init(
+            table: Nullable<String>, dropped: Bool? = nil, start: String, end: Nullable<String>,
+            amounts: [UInt64]
+        ) {
+            self.table = table
+            self.dropped = dropped
+            self.start = start
+            self.end = end
+            self.amounts = amounts
+        }
+    }
+
+    /// An event shown on the map.
+    public struct Mark: Codable, Sendable {
+        /// Milliseconds since 1970.
+        public var at: UInt64
+        public var column: Int
+        /// Null unless the event concerns exactly one row.
+        public var row: Nullable<Int>
+        /// As in the event log.
+        public var kind: String
+        public var text: String
+        public var operation: UInt32?
+        /// Commands to inspect the event and to undo it.
+        public var show: String
+        public var undo: Nullable<String>
+
+        public init(
+            at: UInt64, column: Int, row: Nullable<Int>, kind: String, text: String,
+            operation: UInt32? = nil, show: String, undo: Nullable<String>
+        ) {
+            self.at = at
+            self.column = column
+            self.row = row
+            self.kind = kind
+            self.text = text
+            self.operation = operation
+            self.show = show
+            self.undo = undo
+        }
+    }
+
+    public var by: String
+    /// The filters that were applied.
+    public var node: String?
+    public var client: String?
+    /// Caveats about the data.
+    public var notes: [String]
+    /// The duration of a column.
+    public var stepSeconds: UInt64
+    public var columns: [Column]
+    public var rows: [Row]
+    /// Oldest first.
+    public var marks: [Mark]
+    /// The number of earlier events left out.
+    public var omitted: Int
+
+    public init(
+        by: String, node: String? = nil, client: String? = nil, notes: [String],
+        stepSeconds: UInt64, columns: [Column], rows: [Row], marks: [Mark], omitted: Int
+    ) {
+        self.by = by
+        self.node = node
+        self.client = client
+        self.notes = notes
+        self.stepSeconds = stepSeconds
+        self.columns = columns
+        self.rows = rows
+        self.marks = marks
+        self.omitted = omitted
+    }
+}
+
+/// One page of a controller's load history.
+public struct HeatCopy: Codable, Sendable {
+    /// The cursor for the next request.
+    public var mark: String
+    public var more: Bool
+    /// Base64.
+    public var records: String
+
+    public init(mark: String, more: Bool, records: String) {
+        self.mark = mark
+        self.more = more
+        self.records = records
+    }
+}

@@ -1,0 +1,127 @@
+// The call that applies a runbook to the cluster's current state.
+
+import SecurityCore
+
+extension API {
+    public struct ShowRunbook: APIRequest {
+        public typealias Response = RunbookView
+        public static let endpoint = Endpoint(
+            "runbook", .viewer, .reads, "Show the runbook for a finding or alert")
+        /// The code of a finding or the name of an alert.
+        public var name: String
+        /// The text of that finding or alert.
+        public var words: String?
+        public var table: String?
+        public var node: String?
+        public var group: UInt32?
+        public var shard: UInt32?
+        public var operation: UInt32?
+
+        public init(
+            name: String, words: String? = nil, table: String? = nil, node: String? = nil,
+            group: UInt32? = nil, shard: UInt32? = nil, operation: UInt32? = nil
+        ) {
+            self.name = name
+            self.words = words
+            self.table = table
+            self.node = node
+            self.group = group
+            self.shard = shard
+            self.operation = operation
+        }
+    }
+}
+
+public struct RunbookView: Codable, Sendable {
+    /// An active finding or alert.
+    public struct Case: Codable, Sendable {
+        public var code: String
+        /// Absent for alerts.
+        public var severity: String?
+        public var text: String
+        public var advice: String?
+
+        public init(code: String, severity: String? = nil, text: String, advice: String? = nil) {
+            self.code = code
+            self.severity = severity
+            self.text = text
+            self.advice = advice
+        }
+    }
+
+    public struct Block: Codable, Sendable {
+        /// `heading`, `text` (Markdown), `code` or `command`.
+        public var kind: String
+        public var text: String
+        /// A command's purpose and sample output.
+        public var comment: String?
+        public var example: String?
+        /// The arguments of a diagnostic kvctl command. Clients must check that it is read-only before running it.
+        public var words: [String]?
+        /// Present for mitigation commands whose progress the controller can tell.
+        public var step: StepView?
+
+        public init(
+            kind: String, text: String, comment: String? = nil, example: String? = nil,
+            words: [String]? = nil, step: StepView? = nil
+        ) {
+            self.kind = kind
+            self.text = text
+            self.comment = comment
+            self.example = example
+            self.words = words
+            self.step = step
+        }
+    }
+
+    public var code: String
+    public var title: String
+    /// When to act: `now`, `perhaps`, `later` or `no`.
+    public var urgency: String
+    public var verdict: String
+    /// The code of a more urgent finding.
+    public var first: String?
+    public var cases: [Case]
+    public var omitted: Int
+    /// The values substituted into commands, by `node`, `table`, `group`, `shard` and `operation`.
+    public var names: [String: String]
+    public var blocks: [Block]
+
+    public init(
+        code: String, title: String, urgency: String, verdict: String, first: String? = nil,
+        cases: [Case], omitted: Int, names: [String: String], blocks: [Block]
+    ) {
+        self.code = code
+        self.title = title
+        self.urgency = urgency
+        self.verdict = verdict
+        self.first = first
+        self.cases = cases
+        self.omitted = omitted
+        self.names = names
+        self.blocks = blocks
+    }
+}
+
+public struct StepView: Codable, Sendable {
+    /// `done`, `running`, `next`, `needless`, or `later` (an earlier step is not done).
+    public var state: String
+    /// Why the step is needless.
+    public var reason: String?
+    /// The operation that is running it.
+    public var operation: UInt32?
+    /// The request that performs the next step.
+    public var verb: String?
+    public var arguments: JSONValue?
+
+    public init(
+        state: String, reason: String? = nil, operation: UInt32? = nil, verb: String? = nil,
+        arguments: JSONValue? = nil
+    ) {
+        self.state = state
+        self.reason = reason
+        self.operation = operation
+        self.verb = verb
+        self.arguments = arguments
+    }
+}

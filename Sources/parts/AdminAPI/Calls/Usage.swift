@@ -1,0 +1,246 @@
+// Calls that aggregate statistics from routers and nodes. kvctl builds the same responses itself.
+
+import SecurityCore
+
+extension API {
+    public struct Who: APIRequest {
+        public typealias Response = WhoView
+        public static let endpoint = Endpoint(
+            "who", .viewer, .reads, "Show the busiest tables and clients, p99 latency and errors")
+        public var limit: Int?
+
+        public init(limit: Int? = nil) {
+            self.limit = limit
+        }
+    }
+
+    public struct ListSlowRequests: APIRequest, TimeRangeRequest {
+        public typealias Response = SlowRequestsView
+        public static let endpoint = Endpoint("slow", .viewer, .reads, "List slow requests")
+        public var table: String?
+        /// A client's name, or else its user, or else its address.
+        public var name: String?
+        /// Milliseconds since 1970.
+        public var since: UInt64?
+        public var until: UInt64?
+        public var limit: Int?
+
+        public init(
+            table: String? = nil, name: String? = nil, since: UInt64? = nil, until: UInt64? = nil,
+            limit: Int? = nil
+        ) {
+            self.table = table
+            self.name = name
+            self.since = since
+            self.until = until
+            self.limit = limit
+        }
+    }
+}
+
+public struct WhoView: Codable, Sendable {
+    public struct Table: Codable, Sendable {
+        public var name: String
+        /// Shares of all request processing time.
+        public var routersPercent: Double
+        public var nodesPercent: Double
+        /// Per second.
+        public var operations: Double
+        public var records: Double
+        public var receivedBytes: Double
+        public var sentBytes: Double
+
+        public init(
+            name: String, routersPercent: Double, nodesPercent: Double, operations: Double,
+            records: Double, receivedBytes: Double, sentBytes: Double
+        ) {
+            self.name = name
+            self.routersPercent = routersPercent
+            self.nodesPercent = nodesPercent
+            self.operations = operations
+            self.records = records
+            self.receivedBytes = receivedBytes
+            self.sentBytes = sentBytes
+        }
+    }
+
+    public struct Client: Codable, Sendable {
+        public var name: String
+        public var user: String
+        public var address: String
+        /// The tables that it uses most.
+        public var tables: [String]
+        public var routersPercent: Double
+        /// Per second.
+        public var operations: Double
+        public var records: Double
+        public var receivedBytes: Double
+        public var sentBytes: Double
+
+        public init(
+            name: String, user: String, address: String, tables: [String], routersPercent: Double,
+            operations: Double, records: Double, receivedBytes: Double, sentBytes: Double
+        ) {
+            self.name = name
+            self.user = user
+            self.address = address
+            self.tables = tables
+            self.routersPercent = routersPercent
+            self.operations = operations
+            self.records = records
+            self.receivedBytes = receivedBytes
+            self.sentBytes = sentBytes
+        }
+    }
+
+    /// The period covered.
+    public var seconds: Double
+    /// Per second, over all tables.
+    public var operations: Double
+    /// Null if no router reports latency and errors.
+    public var answers: Nullable<ResponseStatisticsView>
+    public var tables: [Table]
+    public var clients: [Client]
+    public var without: [SkippedDaemonView]?
+
+    public init(
+        seconds: Double, operations: Double, answers: Nullable<ResponseStatisticsView>,
+        tables: [Table], clients: [Client], without: [SkippedDaemonView]? = nil
+    ) {
+        self.seconds = seconds
+        self.operations = operations
+        self.answers = answers
+        self.tables = tables
+        self.clients = clients
+        self.without = without
+    }
+}
+
+public struct ResponseStatisticsView: Codable, Sendable {
+    /// Five minutes with slow or failed requests.
+    public struct Interval: Codable, Sendable {
+        /// The start, in milliseconds since 1970.
+        public var at: Int
+        public var slow: Double = 0
+        public var errors: Double = 0
+
+        public init(at: Int, slow: Double = 0, errors: Double = 0) {
+            self.at = at
+            self.slow = slow
+            self.errors = errors
+        }
+    }
+
+    public var commands: Double
+    public var errors: Double
+    /// The estimated p99 latency.
+    public var slowestPercentMs: Nullable<Double>
+    /// The period that `troubles` covers.
+    public var troubleSeconds: Double
+    public var troubles: [Interval]
+    /// Routers too old to report these statistics.
+    public var without: [String]
+
+    public init(
+        commands: Double, errors: Double, slowestPercentMs: Nullable<Double>,
+        troubleSeconds: Double, troubles: [Interval], without: [String]
+    ) {
+        self.commands = commands
+        self.errors = errors
+        self.slowestPercentMs = slowestPercentMs
+        self.troubleSeconds = troubleSeconds
+        self.troubles = troubles
+        self.without = without
+    }
+}
+
+/// A daemon whose statistics could not be read.
+public struct SkippedDaemonView: Codable, Sendable {
+    public var name: String
+    public var reason: String
+
+    public init(name: String, reason: String) {
+        self.name = name
+        self.reason = reason
+    }
+}
+
+public struct SlowRequestsView: Codable, Sendable {
+    /// Oldest first.
+    public var requests: [SlowRequestView]
+    public var without: [SkippedDaemonView]?
+
+    public init(requests: [SlowRequestView], without: [SkippedDaemonView]? = nil) {
+        self.requests = requests
+        self.without = without
+    }
+}
+
+/// An entry of a router's `/debug/slow` page, plus the router's name.
+public struct SlowRequestView: Codable, Sendable {
+    public struct Attempt: Codable, Sendable {
+        /// Null while no node was available.
+        public var node: Nullable<String>
+        public var tookMillis: Int
+        public var reason: Nullable<String>
+
+        public init(node: Nullable<String>, tookMillis: Int, reason: Nullable<String>) {
+            self.node = node
+            self.tookMillis = tookMillis
+            self.reason = reason
+        }
+
+        private enum CodingKeys: String, CodingKey {
+            case node, reason
+            case tookMillis = "took_ms"
+        }
+    }
+
+    /// When it ended, in milliseconds since 1970.
+    public var at: Int
+    public var tookMillis: Int
+    public var command: String
+    public var result: String
+    /// Empty for plain Redis keys.
+    public var table: String
+    public var key: String
+    public var bytes: Int
+    public var client: String
+    public var user: String
+    public var address: String
+    public var router: String
+    public var queueMillis: Nullable<Int>
+    public var upstreamMillis: Nullable<Int>
+    public var node: Nullable<String>
+    public var tried: [Attempt]
+
+    public init(
+        at: Int, tookMillis: Int, command: String, result: String, table: String, key: String,
+        bytes: Int, client: String, user: String, address: String, router: String,
+        queueMillis: Nullable<Int>, upstreamMillis: Nullable<Int>, node: Nullable<String>,
+        tried: [Attempt]
+    ) {
+        self.at = at
+        self.tookMillis = tookMillis
+        self.command = command
+        self.result = result
+        self.table = table
+        self.key = key
+        self.bytes = bytes
+        self.client = client
+        self.user = user
+        self.address = address
+        self.router = router
+        self.queueMillis = queueMillis
+        self.upstreamMillis = upstreamMillis
+        self.node = node
+        self.tried = tried
+    }
+
+    private enum CodingKeys: String, CodingKey {
+        case at, command, result, table, key, bytes, client, user, address, router, node, tried
+        case tookMillis = "took_ms"
+        case queueMillis = "queue_ms"
+        case upstreamMillis = "upstream_ms"
+    }
+}

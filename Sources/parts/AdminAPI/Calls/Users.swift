@@ -1,0 +1,92 @@
+// Calls about users and their permissions.
+
+import SecurityCore
+
+extension API {
+    public struct ListUsers: APIRequest {
+        public typealias Response = UsersView
+        public static let endpoint = Endpoint(
+            "user.list", .viewer, .reads, "List users with their roles and permissions")
+
+        public init() {}
+    }
+
+    public struct ChangeUser: APIRequest {
+        public typealias Response = NothingView
+        public static let endpoint = Endpoint(
+            "user.change", .admin, .changes, "Create or change a user")
+        public var name: String
+        /// Creates the user, who must not exist yet.
+        public var isNew: Bool?
+        public var enabled: Bool?
+        /// `viewer`, `operator`, `admin` or `none`.
+        public var role: String?
+        /// Pairs of a pattern and permissions. Empty permissions remove the rule.
+        public var rules: [[String]]?
+        /// Which passwords stay valid: `only` or `beside` (with `secret`), `newest` or `none`.
+        public var password: String?
+        /// The new password's verifier (salted hash), in hexadecimal.
+        public var secret: String?
+
+        public init(
+            name: String, isNew: Bool? = nil, enabled: Bool? = nil, role: String? = nil,
+            rules: [[String]]? = nil, password: String? = nil, secret: String? = nil
+        ) {
+            self.name = name
+            self.isNew = isNew
+            self.enabled = enabled
+            self.role = role
+            self.rules = rules
+            self.password = password
+            self.secret = secret
+        }
+    }
+
+    public struct RemoveUser: APIRequest {
+        public typealias Response = NothingView
+        public static let endpoint = Endpoint("user.remove", .admin, .changes, "Remove a user")
+        public var name: String
+
+        public init(name: String) {
+            self.name = name
+        }
+    }
+}
+
+public struct UsersView: Codable, Sendable {
+    public var users: [UserView]
+
+    public init(users: [UserView]) {
+        self.users = users
+    }
+}
+
+public struct UserView: Codable, Sendable {
+    public struct Rule: Codable, Sendable {
+        public var pattern: String
+        /// Permissions, such as `read,write` or `all`.
+        public var rights: String
+
+        public init(pattern: String, rights: String) {
+            self.pattern = pattern
+            self.rights = rights
+        }
+    }
+
+    public var name: String
+    public var enabled: Bool
+    /// Null for a user with data access only.
+    public var role: Nullable<String>
+    public var rules: [Rule]
+    /// The number of valid passwords.
+    public var passwords: Int
+
+    public init(name: String, enabled: Bool, role: Nullable<String>, rules: [Rule], passwords: Int)
+    {
+        self.name = name
+        self.enabled = enabled
+        self.role = role
+        self.rules = rules
+        self.passwords = passwords
+    }
+}

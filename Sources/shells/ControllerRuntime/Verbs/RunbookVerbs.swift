@@ -1,0 +1,36 @@
+// The call that shows a runbook.
+
+import AdminAPI
+import ControllerCore
+import KVBase
+
+extension ControllerServer {
+    func showRunbook(_ call: APICall<API.ShowRunbook>) throws(DatabaseError) {
+        let request = call.request
+        let subject = try views().subject(
+            .init(
+                table: request.table, node: request.node, group: request.group,
+                operation: request.operation, shard: request.shard))
+        try desk.runbooks.run("runbook") { () throws(DatabaseError) -> Runbook in
+            try RunbookPages.runbook(request.name)
+        } _: { [weak self] result in
+            switch result {
+            case .success(let runbook): self?.show(runbook, about: subject, call)
+            case .failure(let error): call.fail(error)
+            }
+        }
+    }
+
+    private func show(
+        _ runbook: Runbook, about subject: StorySubject?, _ call: APICall<API.ShowRunbook>
+    ) {
+        ifKnown(subject, call.context) { [unowned self] views in
+            let found = views.examine(
+                with: ownFindings(), looksAhead: ["RK030", "RK053"].contains(runbook.code))
+            let matter = views.matter(
+                of: runbook.code, about: subject, told: call.request.words ?? "",
+                findings: found.findings)
+            call.succeed(RunbookView(runbook, matter, standing: views.standing(of:)))
+        }
+    }
+}
