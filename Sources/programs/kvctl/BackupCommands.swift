@@ -17,7 +17,7 @@ extension Command {
             flags: [.toggle("no-wait", "return once the operation has started")],
             examples: ["backup now --dir /tmp/rk"],
             run: { invocation throws(Failure) in
-                try start("backup.now", [:], invocation, waitsUnlessTold: true)
+                try start(API.BackUpMetadata(), invocation, waitsUnlessTold: true)
             }),
         Command(
             path: ["backup", "list"], summary: "list metadata snapshots and restorable revisions",
@@ -108,12 +108,11 @@ extension Command {
         _ render: (Fetch.Response, Palette) -> [String], exitCode: (Fetch.Response) -> ExitCode
     ) throws(Failure) -> ExitCode where Start.Response == StartedView {
         let cluster = try Cluster(invocation)
-        let started = try cluster.call(request)
-        guard let id = started.body.operation?.id, !invocation.has("no-wait") else {
-            return finish(started.json["operation"], invocation, succeeds: true)
+        let started = try cluster.call(request).started
+        guard let id = started?.id, !invocation.has("no-wait") else {
+            return finish(started, invocation, succeeds: true)
         }
-        let last = try OperationWatch(cluster, Int(id)).run()
-        let end = try failing { () throws(ClientError) in try APIReply<OperationView>(last) }
+        let end = try OperationWatch(cluster, id).run()
         let result: APIReply<Fetch.Response>
         do throws(Failure) {
             result = try cluster.call(fetch(id))

@@ -54,9 +54,7 @@ extension Command {
         // The restores run concurrently, so waiting for them in turn takes no longer.
         var ended: [APIReply<OperationView>] = []
         for id in operations {
-            let last = try OperationWatch(cluster, Int(id)).run()
-            ended.append(
-                try failing { () throws(ClientError) in try APIReply<OperationView>(last) })
+            ended.append(try OperationWatch(cluster, id).run())
         }
         let failed = ended.map(\.body).filter { $0.step != "done" }
         let (users, settings) = (carried?.users.count ?? 0, carried?.settings.count ?? 0)
@@ -103,30 +101,20 @@ extension Command {
                     requests: limit(.requests), bytes: limit(.bytes)))
         }
         guard !carried.users.isEmpty else { return }
-        let present = try cluster.call("user.list")["users"].elements.map(\.["name"].text)
+        let present = try cluster.call(API.ListUsers()).users.map(\.name)
         for user in carried.users {
-            var change: [String: JSONValue] = [
-                "name": .string(user.name), "isNew": .bool(!present.contains(user.name)),
-                "enabled": .bool(user.isEnabled), "role": .string(user.role?.name ?? "none"),
-                "rules": .array(
-                    user.rules.map { rule in
-                        [
-                            .string(String(decoding: rule.pattern.bytes, as: UTF8.self)),
-                            .string(rule.rights.text),
-                        ]
-                    }), "password": user.passwords.isEmpty ? "none" : "only",
-            ]
-            if let first = user.passwords.first {
-                change["secret"] = .string(HexText.encode(first))
+            let rules = user.rules.map {
+                [String(decoding: $0.pattern.bytes, as: UTF8.self), $0.rights.text]
             }
-            _ = try cluster.call("user.change", .object(change))
-            for further in user.passwords.dropFirst() {
-                _ = try cluster.call(
-                    "user.change",
-                    [
-                        "name": .string(user.name), "password": "beside",
-                        "secret": .string(HexText.encode(further)),
-                    ])
+            let secrets = user.passwords.map { HexText.encode($0) }
+            try cluster.call(
+                API.ChangeUser(
+                    name: user.name, isNew: !present.contains(user.name), enabled: user.isEnabled,
+                    role: user.role?.name ?? "none", rules: rules,
+                    password: secrets.isEmpty ? "none" : "only", secret: secrets.first))
+            for secret in secrets.dropFirst() {
+                try cluster.call(
+                    API.ChangeUser(name: user.name, password: "beside", secret: secret))
             }
         }
     }

@@ -58,7 +58,7 @@ extension Command {
             Terminal.data(document.encoded(pretty: true))
         } else {
             let palette = Palette(invocation)
-            for line in StatusReport.controllers(controllers.map(\.json), palette) {
+            for line in StatusReport.controllers(controllers.map(\.body), palette) {
                 Terminal.data(line)
             }
             for response in responses {
@@ -141,7 +141,7 @@ extension Command {
             let document: JSONValue = ["controllers": .array(controllers.map(\.json))]
             Terminal.data(document.encoded(pretty: true))
         } else {
-            for line in StatusReport.controllers(controllers.map(\.json), Palette(invocation)) {
+            for line in StatusReport.controllers(controllers.map(\.body), Palette(invocation)) {
                 Terminal.data(line)
             }
         }

@@ -21,7 +21,7 @@ extension Command {
             flags: [.toggle("no-wait", "return once the operation has started")],
             examples: ["data-backup now --dir /tmp/rk"],
             run: { invocation throws(Failure) in
-                try start("data-backup.now", [:], invocation, waitsUnlessTold: true)
+                try start(API.BackUpData(), invocation, waitsUnlessTold: true)
             }),
         Command(
             path: ["data-backup", "list"],
@@ -47,9 +47,7 @@ extension Command {
                 "data-backup drill --dir /tmp/rk", "data-backup drill stocks --dir /tmp/rk",
             ],
             run: { invocation throws(Failure) in
-                try start(
-                    "data-backup.drill",
-                    API.StartDrill(table: invocation.positionals.first).arguments, invocation)
+                try start(API.StartDrill(table: invocation.positionals.first), invocation)
             }),
         Command(
             path: ["data-backup", "keep"],
@@ -170,7 +168,7 @@ extension Command {
         if let lack = plan.mayLack.value {
             Terminal.say("kvctl: '\(name)' may lack \(lack)")
         }
-        return try start("table.restore", API.RestoreTable(job: job).arguments, invocation)
+        return try start(API.RestoreTable(job: job), invocation)
     }
 
 }

@@ -1,5 +1,6 @@
 // Asking the control plane, whichever controller answers.
 
+import AdminAPI
 import Glibc
 import KVBase
 
@@ -83,14 +84,14 @@ public final class ControllerClient {
     /// The one that acts in the highest term: where metadata was restored, one of before may act too, and no
     /// node obeys it.
     private func newest(_ deadline: Deadline) -> ControllerConnection? {
-        var newest: (term: Int, connection: ControllerConnection)?
+        var newest: (term: UInt64, connection: ControllerConnection)?
         for address in addresses {
             let limited = deadline.limited(toSeconds: Self.lookSeconds)
             guard
                 let connection = try? ControllerConnection(
                     address: address, identity: identity, deadline: limited),
-                let answer = try? connection.call("controller.list", deadline: limited),
-                let term = answer.actingTerm, term > newest?.term ?? -1
+                let answer = try? connection.call(API.ListControllers(), deadline: limited),
+                let term = answer.activeTerm, newest.map({ term > $0.term }) ?? true
             else { continue }
             newest = (term, connection)
         }
@@ -101,13 +102,6 @@ public final class ControllerClient {
     private static let retrySeconds = 0.1
     /// For one controller to say whether it acts.
     private static let lookSeconds = 0.5
-}
-
-extension JSONValue {
-    /// Of an answer to `controller.list`: the term in which who answered acts; nil when it does not.
-    public var actingTerm: Int? {
-        self["controllers"].elements.first { $0["acting"].bool == true }?["term"].int
-    }
 }
 
 extension ClientError {

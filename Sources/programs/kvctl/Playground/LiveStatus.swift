@@ -1,5 +1,6 @@
 // The foreground of a playground: the cluster on one screen, redrawn until it is told to stop.
 
+import AdminAPI
 import Glibc
 import OperatorClient
 
@@ -65,7 +66,7 @@ struct LiveStatus {
             report.verdictLine(palette), operationsLine(playground), "",
         ]
         if let status = report.status {
-            let parts = StatusReport(status)
+            let parts = StatusReport(status.body)
             lines += parts.nodes(palette) + [""] + parts.groups(palette) + [""]
             lines += tables(playground) + [""]
         } else {
@@ -79,8 +80,8 @@ struct LiveStatus {
     private func tables(_ playground: Playground) -> [String] {
         let controllers = playground.daemons.filter { $0.kind == .controller }.map(\.address)
         let answer = try? ControllerClient(addresses: controllers, identity: playground.identity)
-            .call("tables", deadline: Deadline(seconds: 0.8))
-        guard let tables = answer?["tables"].elements, !tables.isEmpty else {
+            .call(API.ListTables(), deadline: Deadline(seconds: 0.8))
+        guard let tables = answer?.tables, !tables.isEmpty else {
             return ["no table yet"]
         }
         let shown = StatusReport.tables(Array(tables.prefix(8)), palette)

@@ -1,5 +1,6 @@
 // The daemons of a playground and the state of its cluster, at one moment.
 
+import AdminAPI
 import OperatorClient
 
 struct PlaygroundReport {
@@ -12,7 +13,7 @@ struct PlaygroundReport {
 
     let daemons: [Daemon]
     /// The controller's `status`; nil when it does not answer.
-    let status: JSONValue?
+    let status: APIReply<StatusView>?
 
     init(_ playground: Playground, timeout: Double) {
         daemons = playground.daemons.map { plan in
@@ -23,11 +24,11 @@ struct PlaygroundReport {
         }
         let controllers = playground.daemons.filter { $0.kind == .controller }.map(\.address)
         status = try? ControllerClient(addresses: controllers, identity: playground.identity)
-            .call("status", deadline: Deadline(seconds: timeout))
+            .call(API.Status(), deadline: Deadline(seconds: timeout))
     }
 
     var isHealthy: Bool {
-        daemons.allSatisfy { $0.state == "running" } && status?["verdict"].string == "healthy"
+        daemons.allSatisfy { $0.state == "running" } && status?.verdict == "healthy"
     }
 
     var isStopped: Bool { daemons.allSatisfy { $0.state == "stopped" } }
@@ -40,7 +41,7 @@ struct PlaygroundReport {
             let reasons = missing + ["no controller answers"]
             return palette.state("unavailable") + ": " + reasons.joined(separator: "; ")
         }
-        let verdict = StatusReport(status).verdictLine(palette)
+        let verdict = StatusReport(status.body).verdictLine(palette)
         return missing.isEmpty ? verdict : verdict + "; " + missing.joined(separator: "; ")
     }
 
@@ -69,6 +70,8 @@ struct PlaygroundReport {
                 "admin": .string(daemon.plan.admin), "log": .string(daemon.plan.log),
             ]
         }
-        return ["daemons": .array(list), "healthy": .bool(isHealthy), "cluster": status ?? .null]
+        return [
+            "daemons": .array(list), "healthy": .bool(isHealthy), "cluster": status?.json ?? .null,
+        ]
     }
 }

@@ -143,16 +143,6 @@ extension ControllerServer {
         }
     }
 
-    func ask<Value: Decodable>(
-        _ address: String, _ verb: String, _ arguments: some Encodable,
-        timeout: Nanoseconds, _ completion: @escaping (Result<Value, DatabaseError>) -> Void
-    ) {
-        PeerRequest.send(
-            verb, arguments, to: address, transport: transport,
-            hello: Hello(role: .operatorTool, cluster: home.cluster, name: settings.core.name),
-            timeout: timeout, completion)
-    }
-
     /// Sends `request` to the controller at `address`.
     func ask<Request: APIRequest>(
         _ address: String, _ request: Request, timeout: Nanoseconds,

@@ -29,22 +29,22 @@ final class PeerRequest: RPCConnectionDelegate {
 
     /// A failure `.unavailable` means that the controller could not be reached; any other is its answer, or that
     /// none came in time.
-    static func send<Value: Decodable>(
-        _ verb: String, _ arguments: some Encodable, to address: String,
+    static func send<Call: APIRequest>(
+        _ call: Call, to address: String,
         transport: RPCTransport, hello: Hello, timeout: Nanoseconds,
-        _ completion: @escaping (Result<Value, DatabaseError>) -> Void
+        _ completion: @escaping (Result<Call.Response, DatabaseError>) -> Void
     ) {
         let place: SocketAddress
         do throws(DatabaseError) { place = try SocketAddress.parse(address) } catch {
             return completion(.failure(error))
         }
         let request = PeerRequest(
-            AdminJSON.encode(Request(verb: verb, arguments: arguments))
+            AdminJSON.encode(Request(verb: Call.endpoint.verb, arguments: call))
         ) { result in
             switch result {
             case .failure(let error): completion(.failure(error))
             case .success(let bytes):
-                guard let answer: Answer<Value> = try? AdminJSON.decode(bytes) else {
+                guard let answer: Answer<Call.Response> = try? AdminJSON.decode(bytes) else {
                     return completion(
                         .failure(DatabaseError(.malformed, "an answer that cannot be read")))
                 }
@@ -57,16 +57,6 @@ final class PeerRequest: RPCConnectionDelegate {
             }
         }
         request.begin(place, transport, hello, timeout)
-    }
-
-    static func send<Call: APIRequest>(
-        _ call: Call, to address: String, transport: RPCTransport, hello: Hello,
-        timeout: Nanoseconds,
-        _ completion: @escaping (Result<Call.Response, DatabaseError>) -> Void
-    ) {
-        send(
-            Call.endpoint.verb, call, to: address, transport: transport, hello: hello,
-            timeout: timeout, completion)
     }
 
     private init(_ body: Bytes, _ completion: @escaping (Result<Bytes, DatabaseError>) -> Void) {
