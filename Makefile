@@ -78,7 +78,7 @@ check: deps-build ## build and run one module's tests, incrementally and unoptim
 	    $(SWIFT) test --skip-build --disable-xctest $(CHECK_FLAGS) $(ARGS)
 
 .PHONY: golden
-golden: ## rewrite Tests/golden after a change of wording; review the diff
+golden: ## regenerate Tests/golden and docs/settings.md; review the diff
 	RANGEKEEPER_UPDATE_GOLDEN=1 $(MAKE) test-swift ARGS="--filter GoldenTests"
 
 .PHONY: check-docs

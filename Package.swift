@@ -332,7 +332,10 @@ package.targets += tests([
         "KVBase", "Checksum", "SecurityCore", "Cryptography", "ReplicatedLog", "SecurityFiles",
         "WireProtocol", "EventLoop", "RPC", "SystemdSupport", "Trust", "TestKit",
     ],
-    "CommandLineTests": ["KVBase", "RESP"],
+    "CommandLineTests": [
+        "KVBase", "RESP", "TestKit", "Configuration", "Daemon", "ControllerCore",
+        "ControllerRuntime", "NodeRuntime", "RouterRuntime",
+    ],
     "SimulationTests": ["KVBase", "SimulationKit"],
 ])
 

@@ -69,7 +69,7 @@ def daemon(program, name):
 
 
 def tool(program, name):
-    text = ask(program, "--help")
+    text = ask(program, "help", "--all")
     first, _, rest = text.partition("\n")
     page = head(name, 1, ask(program, "version").split()[1], first.partition(" - ")[2])
     page += [".SH SYNOPSIS", f".B {name}", "\\fICOMMAND\\fR [\\fIARGUMENTS\\fR] [\\fIFLAGS\\fR]",
@@ -80,7 +80,7 @@ def tool(program, name):
         page += entry(*re.match(r"  (.*?)  +(.*)", line).groups())
     for part in sections[sections.index(commands) + 1:]:
         title, *lines = part.strip().splitlines()
-        if title == "Flags that every command takes:":
+        if title == "Global flags:":
             page += [".SH FLAGS"]
             for line in lines:
                 page += entry(*re.match(r"  (.*?)  +(.*)", line).groups())
@@ -91,12 +91,12 @@ def tool(program, name):
     for line in commands.splitlines():
         words = []
         for word in re.match(r"  (.*?)  +", line)[1].split():
-            if not re.fullmatch(r"[a-z]+", word):
+            if not re.fullmatch(r"[a-z-]+", word):
                 break
             words.append(word)
         page += [f".SS {name} {' '.join(words)}",
                  *literal(ask(program, *words, "--help").partition("usage: ")[2].partition(
-                     "\n\nFlags that every command takes:")[0].splitlines())]
+                     "\n\nGlobal flags:")[0].splitlines())]
     return page + [".SH SEE ALSO", ".BR kvnode (8),", ".BR kvrouter (8),", ".BR kvcontrollerd (8)"]
 
 

@@ -35,7 +35,7 @@ def operation(step="copying", **changes):
 def test_every_command_has_its_row_in_the_manual():
     page = (REPOSITORY / "docs/kvctl.md").read_text()
     rows = " ".join(re.findall(r"^\| (`.*?) \| ", page, re.M))
-    commands = re.findall(r"^  ([a-z]+(?: [a-z]+)*)", run("kvctl", "--help").stdout.partition("Flags")[0], re.M)
+    commands = [one["name"] for one in json.loads(run("kvctl", "help", "-o", "json").stdout)["commands"]]
     missing = [one for one in commands if f"`{one}" not in rows and not one.startswith("playground")]
     assert len(commands) > 50 and not missing, missing
 

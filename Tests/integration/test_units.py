@@ -129,13 +129,13 @@ def test_manual_page(program, tmp_path):
                                                                "PATH": "/usr/bin:/bin"})
     assert shown.returncode == 0 and shown.stderr == "", shown.stderr
     text = " ".join(shown.stdout.split())
-    for flag in re.findall(r"^ +(--[a-z-]+)", run(program, "--help").stdout, re.M):
+    full_help = run(program, *(["help", "--all"] if program == "kvctl" else ["--help"])).stdout
+    for flag in re.findall(r"^ +(--[a-z-]+)", full_help, re.M):
         assert flag in text, flag
     for heading in ("NAME", "SYNOPSIS", "DESCRIPTION", "SEE ALSO"):
         assert heading in text
     if program == "kvctl":
-        commands = re.findall(r"^  ((?:[a-z]+ )+)", run("kvctl", "--help").stdout.split("\n\n")[2],
-                              re.M)
+        commands = re.findall(r"^  ((?:[a-z-]+ )+)", full_help.split("\n\n")[2], re.M)
         assert len(commands) > 30
         for command in commands:
             assert f"kvctl {command.strip()}" in text, command

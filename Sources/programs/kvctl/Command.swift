@@ -1,4 +1,4 @@
-// What a command is: words, arguments, flags, examples, and what it does.
+// The declaration of a command: name, arguments, flags, examples and handler.
 
 /// A flag of a command. Without `value` it is a switch.
 struct Flag {
@@ -11,6 +11,8 @@ struct Flag {
     var help: String
     /// The values it takes, when they are few; for errors and completion.
     var choices: [String] = []
+    /// Set for an alias: the name under which the handler reads the flag.
+    var declaredName: String?
 
     static func option(
         _ name: String, _ value: String, short: Character? = nil, choices: [String] = [],
@@ -29,13 +31,13 @@ struct Flag {
     }
 }
 
-/// A word that a command takes beside its flags.
+/// A positional argument.
 struct Positional {
     /// What live values completion offers for it.
     enum Kind: String {
         case text
         case table
-        /// One of a playground on this machine.
+        /// A daemon of a local playground.
         case daemon
         case controller
         case node
@@ -51,6 +53,8 @@ struct Positional {
     var name: String
     var isRequired = true
     var kind = Kind.text
+    /// Accepts several values. Only for the last argument.
+    var isRepeated = false
 }
 
 struct Command: Sendable {
@@ -63,17 +67,26 @@ struct Command: Sendable {
     var flags: [Flag] = []
     /// Complete command lines, without the leading `kvctl `.
     var examples: [String]
+    /// Its other names; set by `Aliases`.
+    var aliases: [String] = []
     var run: @Sendable (Invocation) throws(Failure) -> ExitCode
 
     var name: String { path.joined(separator: " ") }
 
     /// `table create NAME`: the words of the synopsis.
     var synopsis: String {
-        let words = positionals.map { $0.isRequired ? $0.name : "[\($0.name)]" }
+        let words = positionals.map {
+            ($0.isRequired ? $0.name : "[\($0.name)]") + ($0.isRepeated ? "..." : "")
+        }
         return (path + words).joined(separator: " ")
     }
 
-    /// The command that `words` begin with: of `config` and `config get` the longer one.
+    /// The argument that takes the value at `index`; nil if the command takes fewer values.
+    func positional(at index: Int) -> Positional? {
+        index < positionals.count ? positionals[index] : positionals.last { $0.isRepeated }
+    }
+
+    /// The command with the longest name that `words` begin with.
     static func named(_ words: [String], in commands: [Command]) -> Command? {
         commands.filter { words.starts(with: $0.path) }.max { $0.path.count < $1.path.count }
     }
@@ -82,13 +95,14 @@ struct Command: Sendable {
     static let globalFlags: [Flag] = [
         .option(
             "output", "FORMAT", short: "o", choices: ["table", "json"], "table (default) or json"),
-        .option("dir", "DIR", "the cluster of the playground in DIR"),
-        .option("controllers", "HOST:PORT,...", "the cluster of these controllers"),
-        .option("context", "NAME", "a cluster that kvctl login has noted"),
-        .option("identity", "DIR", "prove who you are by the certificate in DIR"),
-        .option("request-timeout", "TIME", "bound of a request, as 500ms or 1m; default: 5s"),
-        .toggle("no-color", "no color, like NO_COLOR in the environment"),
-        .toggle("help", short: "h", "this text"),
+        .option("dir", "DIR", "connect to the playground in DIR"),
+        .option("controllers", "HOST:PORT,...", "connect to these controllers"),
+        .option("context", "NAME", "connect to a cluster saved by kvctl login"),
+        .option("identity", "DIR", "authenticate with the client certificate in DIR"),
+        .option(
+            "request-timeout", "TIME", "timeout of each request, such as 500ms or 1m; default: 5s"),
+        .toggle("no-color", "disable color, as NO_COLOR does"),
+        .toggle("help", short: "h", "show this help"),
     ]
 
     /// The flag called `word`, as `--name` or `-n`; nil when there is none.
@@ -96,6 +110,5 @@ struct Command: Sendable {
         flags.first { $0.isCalled(word) } ?? Self.globalFlag(word)
     }
 
-    /// Of those that every command takes.
     static func globalFlag(_ word: String) -> Flag? { globalFlags.first { $0.isCalled(word) } }
 }

@@ -35,13 +35,13 @@ enum Completion {
         }
         let rest = Array(before.dropFirst(command.path.count))
         let given = positionals(in: rest, of: command)
-        guard given < command.positionals.count else { return [] }
+        guard let argument = command.positional(at: given) else { return [] }
         func live<Request: APIRequest>(_ request: Request, _ names: (Request.Response) -> [String])
             -> [String]
         {
             (try? cluster(namedBy: rest, command)?.call(request)).map { names($0.body) } ?? []
         }
-        switch command.positionals[given].kind {
+        switch argument.kind {
         case .text: return []
         case .shell: return ["bash", "zsh", "fish"]
         case .table: return live(API.ListTables()) { $0.tables.map(\.name) }

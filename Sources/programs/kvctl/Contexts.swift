@@ -1,4 +1,4 @@
-// `contexts.json`: clusters that somebody works with, and who that is there. `kvctl login` writes it.
+// `contexts.json`: saved clusters and the identity for each. `kvctl login` writes it.
 
 import FoundationEssentials
 import Glibc
@@ -11,11 +11,11 @@ struct Contexts: Codable {
         var identity: String?
     }
 
-    /// The one that is meant where none is named.
+    /// The default context.
     var current: String?
     var contexts: [String: Context] = [:]
 
-    /// Where it lies, with the certificates beside it.
+    /// Holds the file and the certificates.
     static var directory: String {
         if let path = getenv("XDG_CONFIG_HOME"), path.pointee != 0 {
             return String(cString: path) + "/rangekeeper"
@@ -32,11 +32,11 @@ struct Contexts: Codable {
     static func read() throws(Failure) -> Contexts {
         guard let data = FileManager.default.contents(atPath: path) else { return Contexts() }
         do { return try JSONDecoder().decode(Contexts.self, from: data) } catch {
-            throw Failure(.refused, "\(path) is damaged: mend it, or remove it and log in again")
+            throw Failure(.refused, "\(path) is damaged: fix it, or delete it and run kvctl login")
         }
     }
 
-    /// Replaces the file whole.
+    /// Replaces the file atomically.
     func write() throws(Failure) {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
@@ -56,11 +56,11 @@ struct Contexts: Codable {
                 atPath: directory, withIntermediateDirectories: true,
                 attributes: [.posixPermissions: 0o700])
         } catch {
-            throw Failure(.failure, "cannot make \(directory): \(error)")
+            throw Failure(.failure, "cannot create \(directory): \(error)")
         }
     }
 
-    /// The one of a cluster; of several the current one first.
+    /// The context for these controllers, preferring the current one.
     func name(of controllers: [String]) -> String? {
         let known = contexts.keys.filter { contexts[$0]?.controllers == controllers }.sorted()
         return known.first { $0 == current } ?? known.first
@@ -77,7 +77,7 @@ struct Contexts: Codable {
             throw Failure(
                 .refused,
                 "there is no context \(name)"
-                    + (known.isEmpty ? "; kvctl login makes one" : "; there are \(known)"))
+                    + (known.isEmpty ? "; kvctl login creates one" : "; available: \(known)"))
         }
         return (name, context)
     }

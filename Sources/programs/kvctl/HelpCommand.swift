@@ -1,23 +1,22 @@
 // `help`: the commands with their arguments and flags, for people and for programs.
 
+import AdminAPI
 import OperatorClient
 
 extension Command {
     static let help = Command(
-        path: ["help"], summary: "what there is to call, or one command",
-        details: "-o json has all that there is to choose from, for programs.",
+        path: ["help"], summary: "list commands, or show the help of one",
+        details: "With -o json, prints every command with its arguments, flags and examples.",
         positionals: [
             Positional(name: "COMMAND", isRequired: false),
             Positional(name: "VERB", isRequired: false),
         ],
-        examples: ["help", "help table create", "help -o json"],
+        flags: [.toggle("all", "list every command, the global flags and the exit codes")],
+        examples: ["help", "help --all", "help table create", "help -o json"],
         run: { (invocation) throws(Failure) in
             let words = invocation.positionals
             let found = all.filter { $0.path.starts(with: words) }
-            guard !found.isEmpty else {
-                throw Failure(
-                    .usage, "no command '\(words.joined(separator: " "))'\nsee: kvctl --help")
-            }
+            guard !found.isEmpty else { throw CommandHints.unknown(words, among: all) }
             if invocation.wantsJSON {
                 let json: JSONValue = [
                     "commands": .array(found.map(\.json)),
@@ -26,9 +25,10 @@ extension Command {
                 Terminal.data(json.encoded(pretty: true))
             } else if let command = found.first(where: { $0.path == words }) {
                 Terminal.data(HelpText.of(command))
+            } else if let family = words.first {
+                Terminal.data(HelpText.family(family, found))
             } else {
-                Terminal.data(
-                    words.isEmpty ? HelpText.overview(all) : HelpText.noun(words[0], found))
+                Terminal.data(invocation.has("all") ? HelpText.fullList(all) : HelpText.overview)
             }
             return .ok
         })
@@ -36,11 +36,13 @@ extension Command {
     fileprivate var json: JSONValue {
         [
             "name": .string(name), "summary": .string(summary),
+            "aliases": .array(aliases.map { .string($0) }),
             "arguments": .array(
                 positionals.map { argument in
                     [
                         "name": .string(argument.name), "isRequired": .bool(argument.isRequired),
                         "kind": .string(argument.kind.rawValue),
+                        "isRepeated": .bool(argument.isRepeated),
                     ]
                 }),
             "flags": .array(flags.map(\.json)), "examples": .array(examples.map { .string($0) }),

@@ -1,22 +1,27 @@
 // The text behind `--help`.
 
 enum HelpText {
-    static func overview(_ commands: [Command]) -> String {
-        """
+    static let heading = """
         kvctl - operate a Rangekeeper cluster
 
         usage: kvctl COMMAND [ARGUMENTS] [FLAGS]
+        """
+
+    /// Every command. scripts/manpage.py parses this layout.
+    static func fullList(_ commands: [Command]) -> String {
+        """
+        \(heading)
 
         \(list(commands))
 
-        Flags that every command takes:
+        Global flags:
         \(list(Command.globalFlags))
 
-        The cluster is found by --dir, by --controllers, by KVCTL_CONTROLLERS in the environment, or by the context
-        that kvctl login has made. Your identity comes from --identity, KVCTL_IDENTITY or the context.
+        The cluster is selected by --dir, --controllers, KVCTL_CONTROLLERS or the context saved by kvctl login.
+        The client certificate comes from --identity, KVCTL_IDENTITY or the context.
         Data goes to standard output, messages to standard error.
         Exit codes: 0 ok, 1 failure, 2 usage, 3 unreachable, 4 unauthenticated, 5 unhealthy,
-        6 timeout, 7 refused by a precondition, 78 a directory of a later version.
+        6 timeout, 7 refused by a precondition, 78 data written by a newer version, 130 interrupted.
 
         Examples:
           kvctl playground up --dir /tmp/rk --detach
@@ -25,13 +30,13 @@ enum HelpText {
         """
     }
 
-    static func noun(_ noun: String, _ commands: [Command]) -> String {
+    static func family(_ name: String, _ commands: [Command]) -> String {
         """
-        usage: kvctl \(noun) VERB [ARGUMENTS] [FLAGS]
+        usage: kvctl \(name) VERB [ARGUMENTS] [FLAGS]
 
         \(list(commands))
 
-        see: kvctl \(noun) VERB --help
+        see: kvctl \(name) VERB --help
         """
     }
 
@@ -39,15 +44,26 @@ enum HelpText {
         var sections = ["kvctl \(command.name) - \(command.summary)"]
         sections.append("usage: kvctl \(command.synopsis) [FLAGS]")
         if !command.details.isEmpty { sections.append(command.details) }
+        if !command.aliases.isEmpty {
+            sections.append("Also available as: " + command.aliases.joined(separator: ", "))
+        }
+        let verbs = Command.all.filter { Array($0.path.dropLast()) == command.path }
+        if !verbs.isEmpty { sections.append("Subcommands:\n" + list(verbs)) }
         if !command.flags.isEmpty { sections.append("Flags:\n" + list(command.flags)) }
-        sections.append("Flags that every command takes:\n" + list(Command.globalFlags))
+        sections.append("Global flags:\n" + list(Command.globalFlags))
         let examples = command.examples.map { "  kvctl " + $0 }
         sections.append("Examples:\n" + examples.joined(separator: "\n"))
         return sections.joined(separator: "\n\n")
     }
 
     private static func list(_ commands: [Command]) -> String {
-        pairs(commands.map { ($0.synopsis, $0.summary) })
+        pairs(
+            commands.map { command in
+                (
+                    command.synopsis,
+                    command.summary + command.aliases.map { " (also: \($0))" }.joined()
+                )
+            })
     }
 
     private static func list(_ flags: [Flag]) -> String {

@@ -1,4 +1,4 @@
-// One command line, taken apart and checked against its command.
+// Parses and validates the arguments and flags of a command.
 
 import Glibc
 
@@ -8,7 +8,7 @@ struct Invocation {
     private(set) var positionals: [String] = []
     private var flags: [String: [String]] = [:]
 
-    /// Checks `words` (those behind the command's own) against the command.
+    /// Checks `words` (those after the command's name) against the command.
     init(_ command: Command, _ words: [String]) throws(Failure) {
         self.command = command
         var rest = words[...]
@@ -28,8 +28,8 @@ struct Invocation {
             let missing = command.positionals[positionals.count].name
             throw usage("\(missing) is missing")
         }
-        if positionals.count > command.positionals.count {
-            throw usage("'\(positionals[command.positionals.count])' is one argument too many")
+        if let last = positionals.indices.last, command.positional(at: last) == nil {
+            throw usage("unexpected argument '\(positionals[command.positionals.count])'")
         }
     }
 
@@ -71,7 +71,7 @@ struct Invocation {
 
     var wantsJSON: Bool { string("output") == "json" }
 
-    /// Bound of one request to a daemon, in seconds.
+    /// Timeout of one request to a daemon, in seconds.
     func requestTimeout() throws(Failure) -> Double { try seconds("request-timeout") ?? 5 }
 
     func usage(_ message: String) -> Failure {
@@ -87,7 +87,7 @@ struct Invocation {
         }
         guard flag.value != nil else {
             guard parts.count == 1 else { throw usage("--\(flag.name) takes no value") }
-            flags[flag.name, default: []].append("")
+            flags[flag.declaredName ?? flag.name, default: []].append("")
             return
         }
         guard let value = parts.count == 2 ? String(parts[1]) : rest.popFirst() else {
@@ -95,8 +95,9 @@ struct Invocation {
         }
         guard flag.choices.isEmpty || flag.choices.contains(value) else {
             throw usage(
-                "--\(flag.name) is one of \(flag.choices.joined(separator: ", ")), not '\(value)'")
+                "--\(flag.name) must be one of \(flag.choices.joined(separator: ", ")), not '\(value)'"
+            )
         }
-        flags[flag.name, default: []].append(value)
+        flags[flag.declaredName ?? flag.name, default: []].append(value)
     }
 }

@@ -8,12 +8,6 @@ extension Command {
 
     static let nodeCommands: [Command] = [
         Command(
-            path: ["node", "list"], summary: "same as: nodes",
-            examples: ["node list --dir /tmp/rk"],
-            run: { (invocation) throws(Failure) in
-                try show(API.ListNodes(), invocation) { StatusReport.nodes($0.nodes, $1) }
-            }),
-        Command(
             path: ["node", "weight"],
             summary: "set a node's share of load and replicas",
             details:

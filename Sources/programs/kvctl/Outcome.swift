@@ -13,9 +13,9 @@ enum ExitCode: Int32 {
     case unhealthy = 5
     case timeout = 6
     case refused = 7
-    /// A later version wrote what is in a directory: `EX_CONFIG`, as daemons end.
+    /// A newer version wrote the data. `EX_CONFIG`, as in the daemons.
     case newer = 78
-    /// By Ctrl-C, as the shell counts it.
+    /// Ctrl-C: 128 + SIGINT.
     case interrupted = 130
 }
 
@@ -29,7 +29,7 @@ struct Failure: Error {
         self.message = message
     }
 
-    /// Of a question to the controllers: none that acts has answered.
+    /// For an admin request: no active controller responded.
     var isOfNoController: Bool { [.unreachable, .unhealthy, .timeout].contains(code) }
 
     init(_ error: ClientError) {

@@ -1,4 +1,4 @@
-// From the words of the command line to a command that runs, and to help when they make none.
+// Dispatches the command line to a command, or prints help.
 
 import Glibc
 
@@ -10,7 +10,7 @@ struct Program {
 
     func run() -> ExitCode {
         signal(SIGPIPE, SIG_IGN)
-        // As in the daemons: a name server that does not answer costs less than a controller gets to answer in.
+        // As in the daemons: an unresponsive name server must not use up the request timeout.
         setenv("RES_OPTIONS", "timeout:1", 0)
         Terminal.keepNumbers()
         let code: ExitCode
@@ -19,7 +19,7 @@ struct Program {
         } catch {
             code = end(error)
         }
-        // Whatever was done: whoever reads the output does not know.
+        // Lost output is a failure even if the command succeeded.
         guard let loss = Terminal.lostOutput() else { return code }
         let failed = end(loss)
         return code == .ok ? failed : code
@@ -32,12 +32,12 @@ struct Program {
 
     private func dispatch() throws(Failure) -> ExitCode {
         guard let first = arguments.first else {
-            Terminal.say(HelpText.overview(commands))
+            Terminal.say(HelpText.overview)
             return .usage
         }
         switch first {
         case "--help", "-h":
-            Terminal.data(HelpText.overview(commands))
+            Terminal.data(HelpText.overview)
             return .ok
         case "--version": return try run(["version"] + arguments.dropFirst())
         case "__complete":
@@ -49,8 +49,7 @@ struct Program {
         }
     }
 
-    /// The words with the flags of every command that stand before or between the command's own
-    /// words behind those, where its other flags are.
+    /// Moves global flags that precede or interrupt the command's name to after it.
     private func commandFirst(_ words: [String]) -> [String] {
         var path: [String] = []
         var flags: [String] = []
@@ -83,16 +82,12 @@ struct Program {
         let verbs = commands.filter { $0.path.first == words[0] }
         guard !verbs.isEmpty else {
             guard Command.globalFlag(words[0]) == nil else {
-                throw Failure(.usage, "which command? see: kvctl --help")
+                throw Failure(.usage, "no command given; see: kvctl --help")
             }
-            let names = commands.map(\.path[0])
-            throw Failure(
-                .usage,
-                "unknown command '\(words[0])'" + Suggestion.text(for: words[0], in: names)
-                    + "\nsee: kvctl --help")
+            throw CommandHints.unknown(words, among: commands)
         }
         if words.count == 1 || Command.globalFlag(words[1]) != nil {
-            let text = HelpText.noun(words[0], verbs)
+            let text = HelpText.family(words[0], verbs)
             guard words.contains("--help") || words.contains("-h") else {
                 Terminal.say(text)
                 return .usage
@@ -100,16 +95,12 @@ struct Program {
             Terminal.data(text)
             return .ok
         }
-        throw Failure(
-            .usage,
-            "unknown command '\(words[0]) \(words[1])'"
-                + Suggestion.text(for: words[1], in: verbs.compactMap { $0.path.dropFirst().first })
-                + "\nsee: kvctl \(words[0]) --help")
+        throw CommandHints.unknown(words, among: commands)
     }
 
     private func command(_ words: [String]) -> Command? { Command.named(words, in: commands) }
 
-    /// Whether `command` is a noun that has verbs too, and a word other than those follows.
+    /// Whether `command` also names a family, and the next word is none of its verbs.
     private func isUnknownVerb(_ words: [String], of command: Command) -> Bool {
         guard command.positionals.isEmpty, words.count > command.path.count,
             !words[command.path.count].hasPrefix("-")

@@ -20,9 +20,6 @@ extension Command {
                 Positional(name: "NAME", kind: .setting), Positional(name: "VALUE"),
             ],
             examples: ["config set repair propose --dir /tmp/rk"], run: setSetting),
-        Command(
-            path: ["config"], summary: "same as: config list",
-            examples: ["config --dir /tmp/rk"], run: listSettings),
     ]
 
     private static func listSettings(_ invocation: Invocation) throws(Failure) -> ExitCode {

@@ -88,7 +88,7 @@ struct StatusReport {
         for node in nodes {
             let disks = node.disks
             let bad = disks.map(\.state).filter { $0 != "healthy" }
-            let state = palette.state(node.state)
+            let state = palette.state(node.displayedState)
             let until = node.maintenanceUntil.map { " until " + OperationReport.time($0) }
             let probation =
                 node.probationUntil.map { " (probation until \(OperationReport.time($0)))" }

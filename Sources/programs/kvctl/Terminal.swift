@@ -1,4 +1,4 @@
-// Where output goes: data to standard output, everything said to a person to standard error.
+// Where output goes: data to standard output, messages to standard error.
 
 import Glibc
 import Synchronization
@@ -18,14 +18,14 @@ enum Terminal {
         write(outputIsTTY ? TerminalFilter.output(raw: bytes) : bytes, to: 1)
     }
 
-    /// Writes a line for the person who watches.
+    /// Writes a message to standard error.
     static func say(_ line: String, end: String = "\n") {
         write(Array(TerminalFilter.output(line + end).utf8), to: 2)
     }
 
     /// Asks for `word` on the terminal; true when exactly that was typed.
     static func confirms(_ question: String, word: String) -> Bool {
-        say("\(question)\ntype '\(word)' to go on: ", end: "")
+        say("\(question)\ntype '\(word)' to continue: ", end: "")
         return readLine() == word
     }
 
@@ -82,8 +82,8 @@ enum Terminal {
 
     // MARK: Failures
 
-    /// Where one of the three is closed no other file or connection may take its number. Reading
-    /// and writing there fails, as it should.
+    /// Occupies closed standard descriptors, so that no file or socket gets their numbers. I/O on
+    /// them still fails.
     static func keepNumbers() {
         for descriptor in 0...2 as ClosedRange<Int32> where fcntl(descriptor, F_GETFD) < 0 {
             _ = open("/dev/null", descriptor == 0 ? O_WRONLY : O_RDONLY)
@@ -94,13 +94,13 @@ enum Terminal {
     private static let outputError = Mutex<Int32>(0)
 
     private static func note(_ error: Int32) {
-        // A reader that has seen enough and went away misses nothing.
+        // A reader that exits early, such as `head`, is not an error.
         guard error != EPIPE else { return }
         outputError.withLock { if $0 == 0 { $0 = error } }
     }
 
-    /// Why not everything that was to go to standard output is there; nil when it is. Closes it,
-    /// for some file systems tell only then: to be asked at the end.
+    /// The first error of standard output, if any. Call it last: it closes the descriptor, because
+    /// some file systems report errors only then.
     static func lostOutput() -> Failure? {
         if close(1) != 0, errno != EBADF { note(errno) }
         let error = outputError.withLock { $0 }
@@ -151,7 +151,7 @@ struct Palette {
     func state(_ word: String) -> String {
         switch word {
         case "up", "healthy", "active", "leader", "running", "spare", "follower": good(word)
-        case "ill", "suspect", "degraded", "draining", "restoring", "lagging", "learner",
+        case "ill", "suspect", "degraded", "draining", "drained", "restoring", "lagging", "learner",
             "candidate", "starting":
             warning(word)
         case "down", "unavailable", "uncontrolled", "failed", "unreachable", "died": bad(word)

@@ -6,15 +6,17 @@ import Threads
 
 extension Command {
     /// Every command, in the order of the help text.
-    static let all: [Command] =
-        statusCommands + waitCommands + controllerCommands + backupCommands + dataBackupCommands
-        + restoreCommands + metadataCommands + upgradeCommands + loadCommands + whoCommands
-        + heatCommands + shardCommands + operationCommands + storyCommands + whatIfCommands
-        + nodeCommands + settingCommands + quotaCommands + apiTokenCommands
-        + auditCommands
-        + securityCommands + certificateCommands + userCommands + loginCommands
-        + tableCommands + recordCommands + fileCommands + playgroundCommands + debugCommands
-        + toolCommands + [help]
+    static let all = declared.flatMap(Aliases.expand)
+
+    private static let declared: [Command] = [
+        statusCommands, inspectionCommands, waitCommands, controllerCommands, backupCommands,
+        dataBackupCommands, restoreCommands, metadataCommands, upgradeCommands, loadCommands,
+        whoCommands, heatCommands, shardCommands, operationCommands, storyCommands, whatIfCommands,
+        [nodeDecommission], nodeCommands, settingCommands, quotaCommands, apiTokenCommands,
+        auditCommands, securityCommands, certificateCommands, userCommands, loginCommands,
+        tableCommands, recordCommands, fileCommands, playgroundCommands, debugCommands,
+        toolCommands, [help],
+    ].flatMap { (family: [Command]) in family }
 
     private static let toolCommands: [Command] = [
         Command(
@@ -68,7 +70,7 @@ extension Command {
         _ invocation: Invocation
     ) throws(Failure) -> [(name: String, version: String?)] {
         let cluster = try Cluster(invocation)
-        let status = try cluster.call("status")
+        let status = try cluster.call(API.Status()).body
         let (timeout, identity) = (cluster.timeout, cluster.controllers.identity)
         return inParallel(Cluster.daemons(in: status), atOnce: 16) { place in
             let page = try? AdminPage.get(

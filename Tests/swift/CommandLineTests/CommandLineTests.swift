@@ -29,9 +29,9 @@ import Testing
         (["tabel"], 2, "did you mean table?"),
         (["table", "crate"], 2, "did you mean create?"),
         (["table"], 2, "kvctl table VERB"),
-        (["help", "tabel"], 2, "no command 'tabel'"),
+        (["help", "tabel"], 2, "did you mean table?"),
         (["table", "--dir", "/nonexistent"], 2, "kvctl table VERB"),
-        (["--dir", "/nonexistent"], 2, "which command?"),
+        (["--dir", "/nonexistent"], 2, "no command given"),
         (["--dir", "/nonexistent", "status"], 7, "there is no playground in /nonexistent"),
         (["ops", "--dir=/nonexistent", "list"], 7, "there is no playground in /nonexistent"),
         (["-o", "json", "ops", "--no-color", "show"], 2, "ID is missing"),
@@ -40,7 +40,7 @@ import Testing
         (["status", "--controllers", "nowhere"], 2, "'nowhere' is not HOST:PORT"),
         (["status", "--dir", "/nonexistent"], 7, "there is no playground in /nonexistent"),
         (["status", "--otput", "json"], 2, "did you mean --output?"),
-        (["status", "-o", "yaml"], 2, "--output is one of table, json"),
+        (["status", "-o", "yaml"], 2, "--output must be one of table, json"),
         (["status", "--request-timeout", "soon"], 2, "--request-timeout takes a time"),
         (
             ["status", "--request-timeout", "9999999d", "--controllers", "127.0.0.1:1"], 3,
@@ -48,12 +48,12 @@ import Testing
         ),
         (
             ["status", "extra", "--controllers", "127.0.0.1:1"], 2,
-            "'extra' is one argument too many"
+            "unexpected argument 'extra'"
         ),
         (["get", "stocks"], 2, "KEY is missing"),
         (["put", "t", "k", "v", "--if", "x", "--controllers", "127.0.0.1:1"], 2, "--if takes"),
         (["export"], 2, "TABLE is missing"),
-        (["export", "t", "--format", "xml"], 2, "--format is one of csv, tsv, jsonl"),
+        (["export", "t", "--format", "xml"], 2, "--format must be one of csv, tsv, jsonl"),
         (["export", "t", "--continue"], 2, "--continue requires an output file"),
         (["export", "t", "/proc/self/exe"], 7, "exists: --replace"),
         (["import", "t"], 2, "FILE|- is missing"),
@@ -79,7 +79,7 @@ import Testing
         (["move", "stocks"], 2, "SHARD must be a number, not 'stocks'"),
         (["move", "3", "--to", "none"], 2, "a group ID or new, not 'none'"),
         (["merge", "-1"], 2, "SHARD must be a number, not '-1'"),
-        (["merge", "3", "4"], 2, "'4' is one argument too many"),
+        (["merge", "3", "4"], 2, "unexpected argument '4'"),
         (["apply"], 2, "PLAN|-|ID is missing"),
         (["apply", "/nonexistent/plan.json"], 1, "cannot read /nonexistent/plan.json"),
         (["apply", "-"], 2, "standard input holds no plan"),
@@ -126,7 +126,7 @@ import Testing
         ),
         (
             ["heat", "--by", "colour"], 2,
-            "--by is one of requests, reads, writes, bytes, time, slow"
+            "--by must be one of requests, reads, writes, bytes, time, slow"
         ),
         (["heat", "orders", "--since", "tomorrow"], 2, "a time that has been"),
         (["config", "lst"], 2, "did you mean list?"),
@@ -188,27 +188,6 @@ import Testing
         #expect(run.exitCode == 0 && run.errors.isEmpty)
     }
 
-    @Test func everyCommandHasHelpWithExamples() throws {
-        struct Table: Decodable {
-            struct Command: Decodable {
-                var name: String
-                var examples: [String]
-            }
-            var commands: [Command]
-        }
-        let all = try CommandRun("kvctl", ["help", "-o", "json"])
-        let table = try JSONDecoder().decode(Table.self, from: Data(all.output.utf8))
-        #expect(table.commands.count > 80)
-        for command in table.commands {
-            let run = try CommandRun(
-                "kvctl", command.name.split(separator: " ").map(String.init) + ["--help"])
-            #expect(run.exitCode == 0)
-            #expect(run.output.hasPrefix("kvctl \(command.name) - "))
-            #expect(run.output.contains("Examples:\n  kvctl \(command.name)"))
-            #expect(command.examples.allSatisfy { $0.contains(command.name) })
-        }
-    }
-
     @Test(arguments: [
         (["help"], "usage: kvctl COMMAND"), (["help", "table"], "usage: kvctl table VERB"),
         (["help", "table", "create"], "usage: kvctl table create NAME"),
@@ -240,6 +219,8 @@ import Testing
         (["table", "create", "--par"], ["--partition"]),
         (["config", ""], ["list", "get", "set"]),
         (["ops", "p"], ["pause"]),
+        (["node", "d"], ["describe", "drain", "decommission"]),
+        (["export", "t", "--tt"], ["--ttl"]),
         (["split", "t", "--sh"], ["--shard"]),
         (["table", "create", "t", "--engine", "l"], ["lsm"]),
         (["completion", ""], ["bash", "zsh", "fish"]),

@@ -169,6 +169,11 @@ struct ReplicaPlaces: Sendable {
         return site.disks[Int(place.disk)].freeBytes
     }
 
+    /// Rules out `node` as a target, even as a last resort.
+    mutating func exclude(_ node: NodeID, because reason: String) {
+        sites.update(node) { ($0.objection, $0.isLastResort) = (reason, false) }
+    }
+
     // MARK: Choices
 
     func best(for wish: Wish) -> Choice {

@@ -8,6 +8,7 @@ extension AdminVerb {
         [
             AdminVerb(API.Status.self, ControllerServer.showStatus),
             AdminVerb(API.ListNodes.self, ControllerServer.listNodes),
+            AdminVerb(API.CheckDecommission.self, ControllerServer.checkDecommission),
             AdminVerb(API.ListGroups.self, ControllerServer.listGroups),
             AdminVerb(API.ListShards.self, ControllerServer.listShards),
             AdminVerb(API.ListTables.self, ControllerServer.listTables),

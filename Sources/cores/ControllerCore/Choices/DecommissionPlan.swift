@@ -1,0 +1,80 @@
+// Whether the cluster can do without a set of nodes, and where their replicas would go.
+
+import KVBase
+import ShardCore
+
+/// A forecast: each drain chooses its targets again, by the same rules, when it runs.
+public struct DecommissionPlan: Sendable {
+    /// In the order in which to drain them. Dead nodes come first, because their groups lack redundancy.
+    public let nodes: [NodeID]
+    public private(set) var moves: [Replacement] = []
+    /// Set if one zone or host would hold a majority of a group.
+    public private(set) var warning: String?
+    private var places: ReplicaPlaces
+
+    /// Throws `.refused` if a node is unknown, a group has no quorum, or a replica has no target.
+    public init(_ names: [String], in controller: Controller, now: Instant) throws(DatabaseError) {
+        guard !names.isEmpty else {
+            throw DatabaseError(.invalidRequest, "specify at least one node to decommission")
+        }
+        var leaving: [NodeStatus] = []
+        for name in names where !leaving.contains(where: { $0.record.name == name }) {
+            leaving.append(try controller.find(node: name))
+        }
+        nodes = (leaving.filter { !$0.isLive } + leaving.filter(\.isLive)).map(\.record.id)
+        places = controller.places(now: now)
+        for node in nodes { places.exclude(node, because: "is being decommissioned") }
+        for group in controller.groups.elements { try relocate(group, in: controller) }
+        warning =
+            FailureDomains(controller.nodes).risks(after: moves, in: controller.groups).warning
+    }
+
+    private mutating func relocate(_ group: GroupStatus, in controller: Controller)
+        throws(DatabaseError)
+    {
+        let id = group.record.id
+        var members = group.record.placements
+        // A running copy has a target already, and `places` has reserved its space.
+        if let copy = controller.operations.working(on: id)?.record, copy.kind.bringsReplica,
+            !copy.isCancelled, !members.contains(where: { $0.node == copy.new.node })
+        {
+            members = members.filter { $0.node != copy.old.node } + [copy.new]
+            if nodes.contains(copy.old.node) {
+                addMove(of: id, from: copy.old, to: copy.new, controller)
+            }
+        }
+        for index in members.indices where nodes.contains(members[index].node) {
+            try controller.checkMajority(of: group)
+            let (old, bytes) = (members[index], controller.bytesToCopy(of: id))
+            let others = members.map(\.node).filter { !nodes.contains($0) }
+            let choice = places.best(
+                for: .init(
+                    group: id, bytes: bytes, preference: .share, beside: others, from: old.node))
+            guard let target = choice.place else {
+                let reasons = choice.skipped.prefix(10).map {
+                    "\(controller.name($0.node)): \($0.reason)"
+                }
+                throw DatabaseError(
+                    .refused,
+                    "cannot decommission \(controller.name(old.node)): group \(id) needs "
+                        + "\(plural(members.count, "node")), and no remaining node can take this replica"
+                        + (reasons.isEmpty ? "" : " (\(reasons.joined(separator: "; ")))")
+                        + "; add a node first")
+            }
+            places.take(target, bytes: bytes)
+            members[index] = target
+            addMove(of: id, from: old, to: target, controller)
+        }
+    }
+
+    private mutating func addMove(
+        of group: GroupID, from old: Placement, to target: Placement, _ controller: Controller
+    ) {
+        moves.append(
+            Replacement(
+                group: group, old: old, node: target.node, disk: target.disk,
+                isSpare: controller.nodes[target.node]?.record.isSpare == true,
+                bytes: controller.bytesToCopy(of: group), freeBytes: places.freeBytes(at: target),
+                skipped: []))
+    }
+}

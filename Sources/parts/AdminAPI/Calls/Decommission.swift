@@ -1,0 +1,45 @@
+// The check that precedes the decommissioning of nodes.
+
+import SecurityCore
+
+extension API {
+    public struct CheckDecommission: APIRequest {
+        public typealias Response = DecommissionView
+        public static let endpoint = Endpoint(
+            "node.decommission.check", .viewer, .reads,
+            "Check that the remaining nodes can hold the replicas of the given nodes")
+        public var nodes: [String]
+
+        public init(nodes: [String]) {
+            self.nodes = nodes
+        }
+    }
+}
+
+public struct DecommissionView: Codable, Sendable {
+    public struct Move: Codable, Sendable {
+        public var group: UInt32
+        public var from: String
+        public var to: String
+        public var bytes: UInt64
+
+        public init(group: UInt32, from: String, to: String, bytes: UInt64) {
+            self.group = group
+            self.from = from
+            self.to = to
+            self.bytes = bytes
+        }
+    }
+
+    /// In the order in which to drain them, without duplicates.
+    public var nodes: [String]
+    public var moves: [Move]
+    /// Set if one zone or host would hold a majority of a group.
+    public var warning: String?
+
+    public init(nodes: [String], moves: [Move], warning: String? = nil) {
+        self.nodes = nodes
+        self.moves = moves
+        self.warning = warning
+    }
+}

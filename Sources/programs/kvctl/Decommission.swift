@@ -1,0 +1,145 @@
+// `node decommission`: empties nodes that are to leave the cluster.
+
+import AdminAPI
+import Glibc
+import KVBase
+import OperatorClient
+
+extension Command {
+    static let nodeDecommission = Command(
+        path: ["node", "decommission"],
+        summary: "move all replicas off one or more nodes, so that they can be removed",
+        details: """
+            Checks that the remaining nodes can hold all replicas, sets the weight of the given nodes
+            to 0 so that none of them receives a replica, and drains them one at a time, dead nodes
+            first. If it is interrupted, run it again. Then stop each node and run: kvctl node remove NODE
+            To use a node again instead: kvctl node weight NODE 10, and kvctl node drain NODE --end
+            Writes to sloppy tables that only a dead node has are lost.
+            Asks for confirmation. Without a terminal, --yes is required.
+            """,
+        positionals: [Positional(name: "NODE", kind: .node, isRepeated: true)],
+        flags: [
+            .toggle("dry-run", "only run the check and show the expected moves"),
+            .toggle("yes", "skip the confirmation prompt"),
+        ],
+        examples: [
+            "node decommission node-2 node-3 --dry-run --dir /tmp/rk",
+            "node decommission node-2 --yes --dir /tmp/rk",
+        ],
+        run: { (invocation) throws(Failure) in try Decommission(invocation).run() })
+}
+
+/// Derives each step from the cluster's state, so a second run continues where the first one stopped.
+private struct Decommission {
+    /// An operation that blocks a drain may start and end between two polls, so one refusal is not final.
+    private static let refusalsMax = 3
+    private static let retryMicroseconds: UInt32 = 300_000
+
+    private let invocation: Invocation
+    private let cluster: Cluster
+
+    init(_ invocation: Invocation) throws(Failure) {
+        self.invocation = invocation
+        cluster = try Cluster(invocation)
+    }
+
+    func run() throws(Failure) -> ExitCode {
+        let plan = try cluster.callOutlastingElection(
+            API.CheckDecommission(nodes: invocation.positionals))
+        guard !invocation.has("dry-run") else {
+            Command.print(plan, invocation, Self.lines)
+            return .ok
+        }
+        for line in Self.lines(plan.body, Palette(invocation)) { Terminal.say(line) }
+        let names = plan.nodes
+        if !invocation.has("yes") {
+            try Command.confirm(
+                "all replicas will be moved off \(names.joined(separator: ", "))",
+                word: "decommission")
+        }
+        do throws(Failure) {
+            try excludeFromPlacement(names)
+            for (index, name) in names.enumerated() {
+                Terminal.say("draining \(name) (\(index + 1) of \(names.count))")
+                try drain(name)
+            }
+        } catch {
+            throw Failure(
+                error.code,
+                error.message + "\ndecommissioning is incomplete; run the same command to continue")
+        }
+        try report(names)
+        return .ok
+    }
+
+    private static func lines(_ plan: DecommissionView, _ palette: Palette) -> [String] {
+        guard !plan.moves.isEmpty else { return ["no replicas to move"] }
+        var table = TextTable([.number("GROUP"), .text("FROM"), .text("TO"), .number("SIZE")])
+        for move in plan.moves {
+            table.add(["\(move.group)", move.from, move.to, Quantity.bytes(move.bytes)])
+        }
+        return table.lines(palette)
+            + (plan.warning.map { [palette.warning("warning: ") + $0] } ?? [])
+    }
+
+    private func excludeFromPlacement(_ names: [String]) throws(Failure) {
+        for node in try cluster.call(API.ListNodes()).nodes where names.contains(node.name) {
+            if node.weight > 0 {
+                try cluster.call(API.SetNodeWeight(node: node.name, weight: 0))
+                Terminal.say("changed the weight of \(node.name) from \(node.weight) to 0")
+            }
+            if node.state == "spare" { try cluster.call(API.EndSpare(node: node.name)) }
+        }
+    }
+
+    private func drain(_ name: String) throws(Failure) {
+        var refusals = 0
+        while true {
+            let details = try NodeDetails(name, in: cluster)
+            let running = details.operations.map(\.body)
+            if let drain = running.first(where: {
+                ["drain", "replaceNode"].contains($0.kind) && $0.from == name
+            }) {
+                return try finish(drain)
+            }
+            if details.groups.isEmpty, !running.contains(where: { $0.to == name }) { return }
+            var started: OperationView?
+            do throws(Failure) {
+                started = try cluster.callOutlastingElection(API.Drain(node: name)).operation
+            } catch {
+                guard error.code == .refused else { throw error }
+                if let other = running.first {
+                    Terminal.say("waiting for operation \(other.id), which involves \(name)")
+                    _ = try OperationWatch(cluster, other.id).run()
+                    refusals = 0
+                } else {
+                    refusals += 1
+                    guard refusals < Self.refusalsMax else { throw error }
+                    usleep(Self.retryMicroseconds)
+                }
+            }
+            if let started { return try finish(started) }
+        }
+    }
+
+    private func finish(_ drain: OperationView) throws(Failure) {
+        let end = try OperationWatch(cluster, drain.id).run()
+        guard end.step == "done" else {
+            throw Failure(.failure, "operation \(drain.id) \(end.step): \(end.outcome)")
+        }
+    }
+
+    private func report(_ names: [String]) throws(Failure) {
+        let nodes = try cluster.call(API.ListNodes()).elements(\.nodes, "nodes")
+            .filter { names.contains($0.name) }
+        let json: JSONValue = ["nodes": .array(nodes.map(\.json))]
+        Command.print(json, invocation) { _, palette in
+            StatusReport.nodes(nodes.map(\.body), palette)
+        }
+        for node in nodes {
+            let step = node.state == "down" ? "to remove it" : "stop it, then run"
+            Terminal.say(
+                "\(node.name) is drained; \(step): " + Shell.kvctl("node remove", node.name))
+        }
+    }
+}

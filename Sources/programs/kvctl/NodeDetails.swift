@@ -1,0 +1,74 @@
+// One node with the groups and operations that involve it.
+
+import AdminAPI
+import OperatorClient
+
+struct NodeDetails {
+    let node: APIReply<NodeView>
+    /// Includes groups for which the node holds only hints or an incomplete replica.
+    let groups: [APIReply<GroupView>]
+    /// Running operations on the node or on one of its groups.
+    let operations: [APIReply<OperationView>]
+
+    init(_ name: String, in cluster: Cluster) throws(Failure) {
+        // Operations first: if one ends between the two calls, the status shows its result.
+        let all = try cluster.call(API.ListOperations()).elements(\.operations, "operations")
+        let status = try cluster.call(API.Status())
+        guard let node = status.elements(\.nodes, "nodes").first(where: { $0.name == name }) else {
+            let suggestion = Suggestion.text(for: name, in: status.nodes.map(\.name))
+            throw Failure(.refused, "there is no node named \(name)\(suggestion)\nsee: kvctl nodes")
+        }
+        self.node = node
+        groups = status.elements(\.groups, "groups").filter {
+            $0.replicas.contains { $0.node == name }
+        }
+        let ids = Set(groups.map(\.body.id))
+        operations = all.filter { reply in
+            let operation = reply.body
+            guard !operation.finished, operation.step != "proposed" else { return false }
+            return operation.from == name || operation.to == name
+                || operation.group.map(ids.contains) == true
+        }
+    }
+
+    var json: JSONValue {
+        [
+            "node": node.json, "groups": .array(groups.map(\.json)),
+            "operations": .array(operations.map(\.json)),
+        ]
+    }
+
+    func lines(_ palette: Palette) -> [String] {
+        var lines = StatusReport.nodes([node.body], palette) + ["weight: \(node.weight)"]
+        if !node.disks.isEmpty { lines += [""] + disks(palette) }
+        if !groups.isEmpty { lines += [""] + StatusReport.groups(groups.map(\.body), palette) }
+        if !operations.isEmpty {
+            lines += [""] + OperationReport.list(operations.map(\.body), palette)
+        }
+        return lines
+    }
+
+    private func disks(_ palette: Palette) -> [String] {
+        var table = TextTable([
+            .text("DISK"), .text("STATE"), .number("DATA"), .number("FREE"), .number("TOTAL"),
+            .number("LOG LATENCY"), .number("READ LATENCY"),
+        ])
+        for disk in node.disks {
+            table.add([
+                disk.path, palette.state(disk.state), Quantity.bytes(disk.dataBytes),
+                Quantity.bytes(disk.freeBytes), Quantity.bytes(disk.totalBytes),
+                Quantity.milliseconds(disk.logDelayMillis),
+                Quantity.milliseconds(disk.engineDelayMillis),
+            ])
+        }
+        return table.lines(palette)
+    }
+}
+
+extension NodeView {
+    /// The state in text output. JSON has no `drained`: its values are frozen.
+    var displayedState: String {
+        let isExcluded = state == "draining" || (state == "up" && weight == 0)
+        return isExcluded && replicas == 0 ? "drained" : state
+    }
+}

@@ -1,0 +1,69 @@
+// The wording and completeness of `--help`.
+
+import Foundation
+import TestKit
+import Testing
+
+@Suite struct HelpGoldenTests {
+    private struct Command: Decodable {
+        var name: String
+        var aliases: [String]
+        var examples: [String]
+    }
+
+    private func output(_ program: String, _ line: String) throws -> String {
+        let run = try CommandRun(program, line.components(separatedBy: " "))
+        #expect(run.exitCode == 0, "\(program) \(line): \(run.errors)")
+        return run.output
+    }
+
+    private func commands() throws -> [Command] {
+        struct Table: Decodable { var commands: [Command] }
+        let json = try output("kvctl", "help -o json")
+        return try JSONDecoder().decode(Table.self, from: Data(json.utf8)).commands
+    }
+
+    @Test func everyCommandHasHelpWithExamples() throws {
+        let commands = try commands()
+        #expect(commands.count > 80)
+        #expect(Set(commands.map(\.name)).count == commands.count)
+        var pages = try ["--help", "help --all", "node --help"].map { try output("kvctl", $0) }
+        for command in commands {
+            let help = try output("kvctl", command.name + " --help")
+            #expect(help.hasPrefix("kvctl \(command.name) - "))
+            #expect(help.contains("Examples:\n  kvctl \(command.name)"))
+            #expect(command.examples.allSatisfy { $0.contains(command.name) })
+            let sections = help.components(separatedBy: "\n\n")
+            pages.append(
+                sections.filter { !$0.hasPrefix("Global flags:") }.joined(separator: "\n\n"))
+        }
+        let difference = try Golden.difference(pages.map { $0 + "----" }, from: "help-kvctl.txt")
+        #expect(difference == nil)
+    }
+
+    @Test(arguments: ["kvnode", "kvrouter", "kvcontrollerd", "kvbench"])
+    func otherPrograms(program: String) throws {
+        let help = try output(program, "--help").trimmingCharacters(in: .newlines)
+        let difference = try Golden.difference([help], from: "help-\(program).txt")
+        #expect(difference == nil)
+    }
+
+    @Test func overviewIsShortAndComplete() throws {
+        let lines = try output("kvctl", "--help").components(separatedBy: "\n")
+        #expect(lines.count <= 55 && lines.allSatisfy { $0.count <= 100 })
+        let listed = lines.filter { $0.hasPrefix("  ") }.flatMap {
+            $0.components(separatedBy: "  ")[1].components(separatedBy: ", ")
+        }
+        #expect(listed.starts(with: ["status", "doctor", "split", "replace"]))
+        let commands = try commands()
+        func entry(_ name: String) -> String {
+            let word = name.components(separatedBy: " ")[0]
+            return commands.contains { $0.name.hasPrefix(word + " ") } ? word + "*" : word
+        }
+        #expect(Set(listed).subtracting(commands.map { entry($0.name) }) == [])
+        for command in commands where command.name != "help" {
+            let entries = ([command.name] + command.aliases).map(entry)
+            #expect(!Set(listed).isDisjoint(with: entries), "\(command.name) is missing")
+        }
+    }
+}
