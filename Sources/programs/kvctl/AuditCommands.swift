@@ -31,9 +31,7 @@ extension Command {
 
     private static func audit(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let span = try span(invocation, limitMax: 5_000)
-        let request = try failing { () throws(ClientError) in
-            try JSONValue.object(span).decoded(as: API.ListAudit.self)
-        }
+        let request = API.ListAudit(since: span.since, until: span.until, limit: span.limit)
         return try show(request, invocation) {
             AuditReport.commands($0.commands, $1)
         }

@@ -1,5 +1,6 @@
 // Forecasts as lines of text, and beside what came of them.
 
+import AdminAPI
 import FleetCore
 import OperatorClient
 
@@ -23,7 +24,12 @@ struct ForecastReport {
         if forecast.omitted > 0 {
             lines.append("\(Quantity.grouped(forecast.omitted)) earlier decisions are left out")
         }
-        lines += StoryReport.lines(JSONValue(encoding: forecast.events).elements, palette)
+        let entries = forecast.events.map {
+            StoryEntryView(
+                at: $0.at, until: $0.until, kind: $0.kind, text: $0.text, events: [], nodes: [],
+                groups: [])
+        }
+        lines += StoryReport.lines(entries, palette)
         guard !forecast.advice.isEmpty else { return lines }
         lines += ["", palette.strong("can be done now") + " (--plan FILE makes a plan)"]
         return lines + forecast.advice.flatMap { ["  \($0.commandLine)", "      \($0.reason)"] }

@@ -38,9 +38,7 @@ extension Command {
 
     private static func heat(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let span = try span(invocation, limitMax: 1_000)
-        var request = try failing { () throws(ClientError) in
-            try JSONValue.object(span).decoded(as: API.Heat.self)
-        }
+        var request = API.Heat(since: span.since, until: span.until, limit: span.limit)
         (request.table, request.by) = (invocation.argument(0), invocation.string("by"))
         (request.node, request.name) = (invocation.string("node"), invocation.string("client"))
         if !invocation.wantsJSON {

@@ -30,11 +30,8 @@ extension Command {
     ]
 
     private static func openRunbook(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        var arguments: [String: JSONValue] = ["name": .string(invocation.positionals[0])]
-        try name(subjectOf: invocation, from: 1, in: &arguments)
-        let request = try failing { () throws(ClientError) in
-            try JSONValue.object(arguments).decoded(as: API.ShowRunbook.self)
-        }
+        let request = try withSubject(
+            API.ShowRunbook(name: invocation.positionals[0]), invocation, from: 1)
         let page: APIReply<RunbookView>
         do throws(Failure) {
             page = try Cluster(invocation).call(request)

@@ -1,5 +1,7 @@
 // `story` and `why`: what happened, and why.
 
+import AdminAPI
+import KVBase
 import OperatorClient
 
 extension Command {
@@ -16,10 +18,9 @@ extension Command {
             path: ["story"],
             summary: "event log: decisions, commands, leader changes, findings and alerts",
             details: """
-                One list of decisions, of what people asked for and what that changed, of new leaders and
-                the time without one, of daemons that came and went, and of findings. Times are those of
-                this machine. An operation is one entry; --steps shows each of its steps.
-                --compare shows what has come of it all: what was changed and changed back is left out.
+                Lists the controller's decisions, commands and their effects, leader changes, daemons that
+                joined or left, findings and alerts. Times are local. An operation is one entry; --steps
+                shows each step. --compare shows the net change, without changes that were undone.
                 """,
             positionals: subjects,
             flags: [
@@ -60,24 +61,23 @@ extension Command {
     ]
 
     private static func story(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        var arguments = try span(invocation, limitMax: 5_000)
-        try name(subjectOf: invocation, in: &arguments)
-        if let moment = try invocation.pastTime("compare") {
-            return try compare(with: moment, arguments, invocation)
+        let span = try span(invocation, limitMax: 5_000)
+        if let time = try invocation.pastTime("compare") {
+            return try compare(API.CompareState(since: time, limit: span.limit), invocation)
         }
-        for flag in ["kind", "words"] {
-            if let value = invocation.string(flag) { arguments[flag] = .string(value) }
-        }
-        if invocation.has("steps") { arguments["steps"] = true }
-        return try show("story", .object(arguments), invocation) { story, palette in
-            if invocation.has("words"), story["words"].string == nil {
+        let request = API.ListEvents(
+            since: span.since, until: span.until, limit: span.limit,
+            kind: invocation.string("kind"), words: invocation.string("words"),
+            steps: invocation.has("steps") ? true : nil)
+        return try show(withSubject(request, invocation), invocation) { story, palette in
+            if request.words != nil, story.words == nil {
                 Terminal.say("the controller is too old for --words: showing all entries")
             }
-            if let omitted = story["omitted"].int, omitted > 0 {
-                Terminal.say("\(Quantity.grouped(omitted)) earlier entries omitted: see --limit")
+            if story.omitted > 0 {
+                Terminal.say(
+                    "\(Quantity.grouped(story.omitted)) earlier entries omitted: see --limit")
             }
-            let entries = story["entries"].elements
-            return StoryReport.lines(entries, palette, ifNone: nothing(invocation))
+            return StoryReport.lines(story.entries, palette, ifNone: nothing(invocation))
         }
     }
 
@@ -95,79 +95,72 @@ extension Command {
     }
 
     private static func compare(
-        with moment: UInt64, _ arguments: [String: JSONValue], _ invocation: Invocation
+        _ request: API.CompareState, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
         if let other = ["since", "until", "kind", "steps", "words"].first(where: invocation.has) {
             throw invocation.usage("--\(other) cannot be combined with --compare")
         }
-        var arguments = arguments
-        arguments["since"] = .integer(Int64(moment))
-        return try show("story.compare", .object(arguments), invocation) { comparison, palette in
-            if let omitted = comparison["omitted"].int, omitted > 0 {
-                Terminal.say("\(Quantity.grouped(omitted)) more differences omitted: see --limit")
+        return try show(withSubject(request, invocation), invocation) { comparison, palette in
+            if comparison.omitted > 0 {
+                Terminal.say(
+                    "\(Quantity.grouped(comparison.omitted)) more differences omitted: see --limit")
             }
             return StoryReport.differences(comparison, palette)
         }
     }
 
     private static func why(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        var arguments = try span(invocation, limitMax: 1_000)
-        try name(subjectOf: invocation, in: &arguments)
-        return try show("why", .object(arguments), invocation) {
-            OperationReport.decisions($0["decisions"].elements, $1)
+        let span = try span(invocation, limitMax: 1_000)
+        let request = API.ListDecisions(since: span.since, until: span.until, limit: span.limit)
+        return try show(withSubject(request, invocation), invocation) {
+            OperationReport.decisions($0.decisions, $1)
         }
     }
 
-    /// `--since`, `--until` and `--limit`, as the controller takes them.
+    /// The flags `--since`, `--until` and `--limit`.
     static func span(
         _ invocation: Invocation, limitMax: Int
-    ) throws(Failure) -> [String: JSONValue] {
-        var arguments: [String: JSONValue] = [:]
-        for flag in ["since", "until"] {
-            if let time = try invocation.pastTime(flag) {
-                arguments[flag] = .integer(Int64(time))
-            }
-        }
-        if let since = arguments["since"]?.int, let until = arguments["until"]?.int, until < since {
+    ) throws(Failure) -> (since: UInt64?, until: UInt64?, limit: Int?) {
+        let (since, until) = (try invocation.pastTime("since"), try invocation.pastTime("until"))
+        if let since, let until, until < since {
             throw invocation.usage("--until must not be earlier than --since")
         }
-        if let limit = try invocation.int("limit", in: 1...limitMax) {
-            arguments["limit"] = .integer(Int64(limit))
-        }
-        return arguments
+        return (since, until, try invocation.int("limit", in: 1...limitMax))
     }
 
-    static func name(
-        subjectOf invocation: Invocation, from place: Int = 0,
-        in arguments: inout [String: JSONValue]
-    ) throws(Failure) {
+    /// Restricts a request to the object that the positional arguments name, starting at `place`.
+    static func withSubject<Request: SubjectRequest>(
+        _ request: Request, _ invocation: Invocation, from place: Int = 0
+    ) throws(Failure) -> Request {
+        var request = request
         let command = (invocation.command.path + invocation.positionals.prefix(place))
             .joined(separator: " ")
         switch (invocation.argument(place), invocation.argument(place + 1)) {
         case (nil, _): break
-        case ("table", let name?): arguments["table"] = .string(name)
-        case ("node", let name?): arguments["node"] = .string(name)
-        case ("group", let id?): arguments["group"] = try number(id, "group", invocation)
-        case ("shard", let id?): arguments["shard"] = try number(id, "shard", invocation)
-        case ("op", let id?): arguments["operation"] = try number(id, "operation", invocation)
+        case ("table", let name?): request.table = name
+        case ("node", let name?): request.node = name
+        case ("group", let id?): request.group = try number(id, "group", invocation)
+        case ("shard", let id?): request.shard = try number(id, "shard", invocation)
+        case ("op", let id?): request.operation = try number(id, "operation", invocation)
         default:
             throw invocation.usage(
                 "expected \(command) table NAME, \(command) node NAME, \(command) group ID, \(command) shard ID "
                     + "or \(command) op ID")
         }
+        return request
     }
 }
 
 /// The story as lines: each day with its time zone, then what happened on it.
 enum StoryReport {
     static func lines(
-        _ entries: [JSONValue], _ palette: Palette, ifNone: String = "nothing happened"
+        _ entries: [StoryEntryView], _ palette: Palette, ifNone: String = "nothing happened"
     ) -> [String] {
         guard !entries.isEmpty else { return [ifNone] }
         var lines: [String] = []
         var day = ""
         for entry in entries {
-            let time = LocalTime(milliseconds: entry["at"].int ?? 0)
+            let time = LocalTime(milliseconds: Int(clamping: entry.at))
             if time.day != day {
                 day = time.day
                 lines.append(palette.strong(day))
@@ -177,45 +170,47 @@ enum StoryReport {
         return lines
     }
 
-    static func differences(_ comparison: JSONValue, _ palette: Palette) -> [String] {
+    static func differences(_ comparison: ComparisonView, _ palette: Palette) -> [String] {
         var lines: [String] = []
-        if let limit = comparison["limit"].string {
+        if let limit = comparison.limit {
             lines.append(palette.warning("the event log does not go back that far: \(limit)"))
         }
-        let time = LocalTime(milliseconds: comparison["since"].int ?? 0)
-        let differences = comparison["differences"].elements
+        let time = LocalTime(milliseconds: Int(clamping: comparison.since))
+        let differences = comparison.differences
         lines.append(
             "compared with \(time.clock) on \(time.day)"
                 + (differences.isEmpty ? ": nothing differs" : ""))
         guard !differences.isEmpty else { return lines }
         var table = TextTable([.text("WHAT"), .text("THEN"), .text("NOW"), .text("CHANGED")])
         for one in differences {
-            let cells = ["what", "then", "now"].map { TextTable.plain(one[$0].text) }
-            table.add(cells.map { $0.isEmpty ? "-" : $0 } + [OperationReport.time(one["at"].int)])
+            let cells = [one.what, one.then, one.now].map { TextTable.plain($0) }
+            table.add(cells.map { $0.isEmpty ? "-" : $0 } + [OperationReport.time(one.at)])
         }
         return lines + table.lines(palette)
     }
 
-    private static func words(_ entry: JSONValue, _ palette: Palette) -> String {
-        var text = TextTable.plain(entry["text"].text)
-        switch entry["kind"].text {
+    private static func words(_ entry: StoryEntryView, _ palette: Palette) -> String {
+        var text = TextTable.plain(entry.text)
+        switch entry.kind {
         case "finding", "alert": text = palette.warning(text)
         case "relief": text = palette.good(text)
         default: break
         }
-        if let until = entry["until"].int, let at = entry["at"].int, until - at >= 1_000 {
-            text += " (\(Quantity.duration(seconds: Double(until - at) / 1_000)))"
+        if let until = entry.until, until > entry.at, until - entry.at >= 1_000 {
+            text += " (\(Quantity.duration(seconds: Double(until - entry.at) / 1_000)))"
         }
-        let command = entry["command"]
-        guard let verb = command["verb"].string else { return text }
-        let who = command["proven"].string ?? command["caller"].text
-        let asked = ([verb.split(separator: ".").joined(separator: " ")] + arguments(of: command))
+        guard let command = entry.command else { return text }
+        let who = command.proven.value ?? command.caller
+        let asked =
+            ([command.verb.split(separator: ".").joined(separator: " ")] + arguments(of: command))
             .joined(separator: " ")
-        let outcome = command["outcome"].text
+        let outcome = command.outcome
         // What it changed says more than that it was done.
-        if text.isEmpty { text = TextTable.plain(command["text"].text) }
-        // The decision about a refusal begins with the word.
-        if outcome != "done", !text.hasPrefix("\(outcome) ") {
+        if text.isEmpty { text = TextTable.plain(command.text) }
+        // The text of a refusal already states the outcome.
+        let isRefusal =
+            entry.events.first.map { $0.type == "refused" } ?? LegacyText.isRefusal(text)
+        if outcome != "done", outcome != "refused" || !isRefusal {
             text = text.isEmpty ? outcome : "\(outcome): \(text)"
         }
         let answer = outcome == "done" ? text : palette.warning(text)
@@ -223,8 +218,8 @@ enum StoryReport {
     }
 
     /// `name=orders`; very long ones are cut.
-    private static func arguments(of command: JSONValue) -> [String] {
-        let text = command["arguments"].text
+    private static func arguments(of command: AuditedCommandView) -> [String] {
+        let text = command.arguments
         guard case .object(let fields) = JSONValue(parsing: Array(text.utf8)) else {
             return [TextTable.shortened(text)]
         }

@@ -1,5 +1,6 @@
 // The net result of a story. That these are the controller's own words is shown by test_audit.py.
 
+import AdminAPI
 import KVBase
 import ShardCore
 import Testing

@@ -1,5 +1,6 @@
 // What belongs together in the story is told once.
 
+import AdminAPI
 import AdminHTTP
 import KVBase
 import ShardCore

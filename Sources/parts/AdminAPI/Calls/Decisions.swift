@@ -19,11 +19,13 @@ public struct DecisionView: Codable, Sendable {
     public var shard: UInt32?
     public var operation: UInt32?
     public var check: CheckView?
+    /// Controllers up to 0.3 send none.
+    public var event: EventView?
 
     public init(
         number: UInt64, at: UInt64, kind: String, text: String, nodes: [String],
         group: UInt32? = nil, shard: UInt32? = nil, operation: UInt32? = nil,
-        check: CheckView? = nil
+        check: CheckView? = nil, event: EventView? = nil
     ) {
         self.number = number
         self.at = at
@@ -34,6 +36,7 @@ public struct DecisionView: Codable, Sendable {
         self.shard = shard
         self.operation = operation
         self.check = check
+        self.event = event
     }
 }
 

@@ -3,7 +3,7 @@
 import SecurityCore
 
 extension API {
-    public struct ShowRunbook: APIRequest {
+    public struct ShowRunbook: APIRequest, SubjectRequest {
         public typealias Response = RunbookView
         public static let endpoint = Endpoint(
             "runbook", .viewer, .reads, "Show the runbook for a finding or alert")

@@ -92,7 +92,7 @@ final class TableConnection {
         do throws(ClientError) {
             reply = try router.call([Bytes("KV.DESCRIBE".utf8), table], deadline: cluster.deadline)
         } catch {
-            guard error.message.hasSuffix("no such table") else { throw Failure(error) }
+            guard LegacyText.isMissingTable(error.message) else { throw Failure(error) }
             throw Failure(.refused, missing(router))
         }
         // Names and values in turn.

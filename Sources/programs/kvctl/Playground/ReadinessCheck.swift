@@ -1,5 +1,7 @@
 // When a playground accepts writes: every group is served, every router has a map, the level has plain keys.
 
+import AdminAPI
+import KVBase
 import OperatorClient
 
 /// Asks the daemons how far they are.
@@ -17,7 +19,7 @@ struct ReadinessCheck {
     private let all: [DaemonPlan]
     private let groups: Int
 
-    /// Nodes that the cluster has forgotten, and so refuses; nil where these are waited for like others.
+    /// Nodes that the cluster has removed, and so refuses; nil where these are waited for like others.
     private(set) var forgotten: Set<String>?
 
     init(_ playground: Playground, skipsForgotten: Bool = false) {
@@ -38,25 +40,24 @@ struct ReadinessCheck {
                 _ = try ControllerClient(
                     addresses: [daemon.address], identity: controllers.identity
                 ).call(
-                    "controller.list", deadline: Deadline(seconds: 1))
+                    API.ListControllers(), deadline: Deadline(seconds: 1))
             } catch {
                 return (
                     Obstacle(reason: error.message, daemon: daemon, isOfCluster: false), [:]
                 )
             }
         }
-        let status: JSONValue
+        let status: APIReply<StatusView>
         do throws(ClientError) {
-            status = try controllers.call("status", deadline: Deadline(seconds: 1))
+            status = try controllers.call(API.Status(), deadline: Deadline(seconds: 1))
         } catch {
             return (Obstacle(reason: error.message, daemon: controller), [:])
         }
         var ids: [String: Int] = [:]
         var states: [String: String] = [:]
-        for node in status["nodes"].elements {
-            guard let name = node["name"].string else { continue }
-            ids[name] = node["id"].int
-            states[name] = node["state"].string
+        for node in status.nodes {
+            ids[node.name] = Int(node.id)
+            states[node.name] = node.state
         }
         for daemon in daemons where daemon.kind == .node {
             if states[daemon.name] == nil, isSkipped(daemon.name) { continue }
@@ -70,19 +71,19 @@ struct ReadinessCheck {
                 )
             }
         }
-        let known = status["groups"].elements
+        let known = status.groups
         guard known.count >= groups else {
             let reason = "\(known.count) of \(groups) groups placed"
             return (Obstacle(reason: reason, daemon: controller), ids)
         }
         for group in known
-        where group["leader"].string == nil && group["served"].bool != true {
-            let member = group["replicas"].elements.first?["node"].string
+        where group.leader.value == nil && group.served != true {
+            let member = group.replicas.first?.node
             let daemon = all.first { $0.name == member } ?? controller
             return (
                 Obstacle(
-                    reason: "group \(group["id"].text) "
-                        + (group["leaderless"].bool == true ? "is not served" : "has no leader"),
+                    reason: "group \(group.id) "
+                        + (group.leaderless == true ? "is not served" : "has no leader"),
                     daemon: daemon), ids
             )
         }
@@ -100,7 +101,9 @@ struct ReadinessCheck {
         }
         if isRising() {
             return (
-                Obstacle(reason: "plain keys are not there yet", daemon: controller), ids
+                Obstacle(
+                    reason: "the cluster format version is not finalized yet", daemon: controller),
+                ids
             )
         }
         for daemon in daemons where daemon.kind == .prometheus {
@@ -121,10 +124,12 @@ struct ReadinessCheck {
     private mutating func isSkipped(_ name: String) -> Bool {
         guard let forgotten else { return false }
         if forgotten.contains(name) { return true }
-        let told = try? controllers.call(
-            "why", ["node": .string(name)], deadline: Deadline(seconds: 1))
-        let texts = told?["decisions"].elements.map { $0["text"].text } ?? []
-        guard texts.contains(where: { $0.contains(") is forgotten: ") }) else { return false }
+        let log = try? controllers.call(
+            API.ListDecisions(node: name), deadline: Deadline(seconds: 1))
+        let wasRemoved = log?.decisions.contains { entry in
+            entry.event.map { $0.type == "nodeRemoved" } ?? LegacyText.isNodeRemoval(entry.text)
+        }
+        guard wasRemoved == true else { return false }
         self.forgotten?.insert(name)
         return true
     }
@@ -133,12 +138,13 @@ struct ReadinessCheck {
     private func isRising() -> Bool {
         // A controller of the first release knows no levels.
         guard
-            let upgrade = try? controllers.call("upgrade.status", deadline: Deadline(seconds: 1)),
-            upgrade["daemons"].elements.allSatisfy({ $0["up"].bool == true })
+            let upgrade = try? controllers.call(
+                API.UpgradeStatus(), deadline: Deadline(seconds: 1)),
+            upgrade.daemons.allSatisfy(\.up)
         else { return false }
-        return switch upgrade["phase"].string {
+        return switch upgrade.phase {
         case "closing": true
-        case "waiting": upgrade["risesAt"].int == nil
+        case "waiting": upgrade.risesAt.value == nil
         default: false
         }
     }

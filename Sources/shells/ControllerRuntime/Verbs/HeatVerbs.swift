@@ -80,7 +80,7 @@ extension ControllerServer {
             rows: max(1, min(request.limit ?? 30, 1_000)),
             columns: max(1, min(request.columns ?? 60, 3_000)))
         // For the length of its name.
-        _ = try views.subject(.init(table: request.table, node: request.node))
+        _ = try views.subject(API.ListEvents(table: request.table, node: request.node))
         if let name = request.node {
             let node =
                 views.controller.nodes.elements.first { $0.record.name == name }?.record.id

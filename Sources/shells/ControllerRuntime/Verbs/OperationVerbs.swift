@@ -117,16 +117,6 @@ extension ControllerServer {
                 + "--dry-run")
     }
 
-    func listDecisions(_ call: AdminCall) throws(DatabaseError) {
-        let views = try views()
-        let subject = try views.subject(call.arguments)
-        let found = views.decisions(about: subject, limit: call.limit(max: 1_000)) {
-            call.isAsked($0)
-        }
-        // What was there once is still told of.
-        ifKnown(found.decisions.isEmpty ? subject : nil, call) { _ in call.succeed(found) }
-    }
-
     /// Responds with the operation once it is stored.
     func submit<Request>(_ request: OperationRequest, _ call: APICall<Request>)
     where Request.Response == StartedView {

@@ -7,10 +7,7 @@ import KVBase
 extension ControllerServer {
     func showRunbook(_ call: APICall<API.ShowRunbook>) throws(DatabaseError) {
         let request = call.request
-        let subject = try views().subject(
-            .init(
-                table: request.table, node: request.node, group: request.group,
-                operation: request.operation, shard: request.shard))
+        let subject = try views().subject(request)
         try desk.runbooks.run("runbook") { () throws(DatabaseError) -> Runbook in
             try RunbookPages.runbook(request.name)
         } _: { [weak self] result in

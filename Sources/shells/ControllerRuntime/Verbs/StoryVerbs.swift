@@ -1,5 +1,6 @@
-// The verbs that tell what happened and what to do about it, and what the shell adds to it.
+// The calls that read the event log, and the findings and alerts that the shell adds to it.
 
+import AdminAPI
 import ControllerCore
 import KVBase
 
@@ -10,19 +11,29 @@ extension ControllerServer {
         "change",
     ]
 
-    func tellStory(_ call: AdminCall) throws(DatabaseError) {
-        let subject = try views().subject(call.arguments)
-        let (kind, limit) = (call.arguments.kind, call.limit(max: 5_000))
+    func listDecisions(_ call: APICall<API.ListDecisions>) throws(DatabaseError) {
+        let views = try views()
+        let subject = try views.subject(call.request)
+        let found = views.decisions(
+            about: subject, limit: call.request.entryLimit(max: 1_000), where: call.request.includes
+        )
+        // A subject that no longer exists is valid as long as it has entries.
+        ifKnown(found.decisions.isEmpty ? subject : nil, call.context) { _ in call.succeed(found) }
+    }
+
+    func listEvents(_ call: APICall<API.ListEvents>) throws(DatabaseError) {
+        let subject = try views().subject(call.request)
+        let (kind, limit) = (call.request.kind, call.request.entryLimit(max: 5_000))
         if let kind, !Self.storyKinds.contains(kind) {
             throw DatabaseError(
                 .invalidRequest, "kind must be one of \(Self.storyKinds.joined(separator: ", "))")
         }
-        let words = try StoryWords(call.arguments.words ?? "")
+        let words = try StoryWords(call.request.words ?? "")
         let isOperation = if case .operation = subject { true } else { false }
-        withCommands(call) { (views, commands) throws(DatabaseError) in
+        withCommands(call.context) { (views, commands) throws(DatabaseError) in
             let all = views.entries(
-                commands, about: subject, steps: call.arguments.steps ?? isOperation
-            ) { call.isAsked($0) }
+                commands, about: subject, steps: call.request.steps ?? isOperation
+            ) { call.request.includes($0) }
             if all.isEmpty { try views.checkKnown(subject, commands) }
             let found = all.filter { entry in
                 (kind == nil || (kind == "change" ? entry.isChange : entry.kind == kind))
@@ -31,19 +42,19 @@ extension ControllerServer {
             call.succeed(
                 StoryView(
                     entries: found.suffix(limit).map { views.view($0) },
-                    omitted: max(0, found.count - limit), words: call.arguments.words))
+                    omitted: max(0, found.count - limit), words: call.request.words))
         }
     }
 
-    func compareWithThen(_ call: AdminCall) throws(DatabaseError) {
-        let subject = try views().subject(call.arguments)
+    func compareState(_ call: APICall<API.CompareState>) throws(DatabaseError) {
+        let subject = try views().subject(call.request)
         if case .operation = subject {
             throw DatabaseError(
                 .invalidRequest, "operations cannot be compared: name a table, node, group or shard"
             )
         }
-        let (since, limit) = (try required(call.arguments.since, "since"), call.limit(max: 5_000))
-        withCommands(call) { (views, commands) throws(DatabaseError) in
+        let (since, limit) = (call.request.since, max(1, min(call.request.limit ?? .max, 5_000)))
+        withCommands(call.context) { (views, commands) throws(DatabaseError) in
             let found = views.comparison(with: since, commands, about: subject, limit: limit)
             if found.differences.isEmpty { try views.checkKnown(subject, commands) }
             call.succeed(found)
@@ -79,30 +90,6 @@ extension ControllerServer {
         readAudit(call) { [unowned self] records, head in
             auditBook.read.follow(records, head: head)
             answer()
-        }
-    }
-
-    func openRunbook(_ call: AdminCall) throws(DatabaseError) {
-        let code = try required(call.arguments.name, "name")
-        let subject = try views().subject(call.arguments)
-        try desk.runbooks.run("runbook") { () throws(DatabaseError) -> Runbook in
-            try RunbookPages.runbook(code)
-        } _: { [weak self] result in
-            switch result {
-            case .success(let runbook): self?.show(runbook, about: subject, call)
-            case .failure(let error): call.fail(error)
-            }
-        }
-    }
-
-    private func show(_ runbook: Runbook, about subject: StorySubject?, _ call: AdminCall) {
-        ifKnown(subject, call) { [unowned self] views in
-            let found = views.examine(
-                with: ownFindings(), looksAhead: ["RK030", "RK053"].contains(runbook.code))
-            let matter = views.matter(
-                of: runbook.code, about: subject, told: call.arguments.words ?? "",
-                findings: found.findings)
-            call.succeed(RunbookView(runbook, matter, standing: views.standing(of:)))
         }
     }
 

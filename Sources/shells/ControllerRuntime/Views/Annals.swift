@@ -1,6 +1,7 @@
 // Decisions and commands with the times at which they can have happened. Each was dated by the controller that acted then,
 // whose clock may have been wrong; their order is sure.
 
+import AdminAPI
 import ControllerCore
 
 struct Annals {

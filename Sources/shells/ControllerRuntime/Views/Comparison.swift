@@ -1,24 +1,11 @@
 // What differs between a moment and now, as operators see it.
 
+import AdminAPI
 import ControllerCore
 import KVBase
 import ShardCore
 
-struct DifferenceView: Encodable {
-    /// `setting`, `node`, `table`, `shard` or `replicas`.
-    var kind: String
-    var what: String
-    /// Empty: it was not there, or is not.
-    var then: String
-    var now: String
-    /// When it changed last, in milliseconds since 1970.
-    var at: UInt64
-    var setting: String?
-    var table: String?
-    var shard: UInt32?
-    var nodes: [String] = []
-    var groups: [UInt32] = []
-
+extension DifferenceView {
     func isAbout(_ subject: StorySubject) -> Bool {
         switch subject {
         case .table(let name): table == name
@@ -28,15 +15,6 @@ struct DifferenceView: Encodable {
         case .operation: false
         }
     }
-}
-
-struct ComparisonView: Encodable {
-    /// The moment that it is compared with: later than the one that was asked for if there is a `limit`.
-    var since: UInt64
-    /// Why the story does not reach back further.
-    var limit: String?
-    var differences: [DifferenceView]
-    var omitted: Int
 }
 
 extension ClusterViews {

@@ -254,7 +254,7 @@ extension ClusterViews {
             group: decision.group == .none ? nil : decision.group.rawValue,
             shard: decision.shard == .none ? nil : decision.shard.rawValue,
             operation: decision.operation == .none ? nil : decision.operation.rawValue,
-            check: decision.check.map { CheckView($0) })
+            check: decision.check.map { CheckView($0) }, event: EventView(decision.event))
     }
 
     /// With how often a refusal was the same since.

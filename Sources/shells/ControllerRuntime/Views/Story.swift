@@ -1,5 +1,6 @@
 // Everything that happened, as one list: what was decided and noticed, and what people asked for with what came of it.
 
+import AdminAPI
 import ControllerCore
 import KVBase
 import ShardCore
@@ -124,34 +125,25 @@ struct StoryWords {
     }
 }
 
-struct StoryEntryView: Encodable {
-    /// Milliseconds since 1970, and of an operation with several decisions the time of the last.
-    var at: UInt64
-    var until: UInt64?
-    /// `command`, `operation`, `decision`, `leaders`, `daemon`, `finding`, `relief` or `alert`.
-    var kind: String
-    var text: String
-    var nodes: [String]
-    var groups: [UInt32]
-    var shard: UInt32?
-    var table: String?
-    var operation: UInt32?
-    /// Who asked for it and how, as the audit log has it.
-    var command: AuditedCommandView?
-}
-
-struct StoryView: Encodable {
-    var entries: [StoryEntryView]
-    /// Earlier ones in the time that was asked for.
-    var omitted: Int
-    /// That were looked for: an older controller passes over the question.
-    var words: String?
+extension EventView {
+    init(_ event: ClusterEvent) {
+        let record = EventRecord(event)
+        var fields: [String: JSONValue] = [:]
+        for field in record.fields {
+            switch field.value {
+            case .string(let value): fields[field.name] = .string(value)
+            case .number(let value): fields[field.name] = .unsigned(value)
+            case .bool(let value): fields[field.name] = .bool(value)
+            }
+        }
+        self.init(type: record.type, fields: .object(fields))
+    }
 }
 
 extension ClusterViews {
     // MARK: Subjects
 
-    func subject(_ arguments: AdminRequest.Arguments) throws(DatabaseError) -> StorySubject? {
+    func subject(_ arguments: some SubjectRequest) throws(DatabaseError) -> StorySubject? {
         if let name = arguments.table {
             return .table(try checked(name, of: "table", bytesMax: Limits.tableNameBytesMax))
         }
@@ -290,7 +282,7 @@ extension ClusterViews {
         return StoryEntryView(
             at: entry.at, until: last > entry.at ? last : nil,
             kind: entry.kind,
-            text: texts.joined(separator: "; "),
+            text: texts.joined(separator: "; "), events: decisions.map { EventView($0.event) },
             nodes: Set(decisions.flatMap(\.nodes)).sorted().map { nodeName($0) },
             groups: groups.sorted().map(\.rawValue), shard: entry.shard?.rawValue,
             table: decisions.first { !$0.table.isEmpty }?.table,

@@ -1,5 +1,6 @@
 // The difference between a point in time and now, replayed from the event log: no earlier state is stored.
 
+import AdminAPI
 import ControllerCore
 import KVBase
 import ShardCore

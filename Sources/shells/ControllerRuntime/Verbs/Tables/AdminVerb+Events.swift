@@ -1,14 +1,13 @@
 // The handlers of calls about the decision log and the event log.
 
 import AdminAPI
-import SecurityCore
 
 extension AdminVerb {
     static var events: [AdminVerb] {
         [
-            AdminVerb("why", .viewer, .reads, ControllerServer.listDecisions),
-            AdminVerb("story", .viewer, .reads, ControllerServer.tellStory),
-            AdminVerb("story.compare", .viewer, .reads, ControllerServer.compareWithThen),
+            AdminVerb(API.ListDecisions.self, ControllerServer.listDecisions),
+            AdminVerb(API.ListEvents.self, ControllerServer.listEvents),
+            AdminVerb(API.CompareState.self, ControllerServer.compareState),
         ]
     }
 }

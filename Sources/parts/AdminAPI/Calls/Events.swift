@@ -1,0 +1,220 @@
+// Calls that read the event log.
+
+import SecurityCore
+
+/// A request that can be restricted to one object. The first field that is set applies.
+public protocol SubjectRequest {
+    var table: String? { get set }
+    var node: String? { get set }
+    var group: UInt32? { get set }
+    var shard: UInt32? { get set }
+    var operation: UInt32? { get set }
+}
+
+extension API {
+    public struct ListDecisions: APIRequest, SubjectRequest, TimeRangeRequest {
+        public typealias Response = DecisionsView
+        public static let endpoint = Endpoint(
+            "why", .viewer, .reads, "List decisions and refusals, with their reasons")
+        public var table: String?
+        public var node: String?
+        public var group: UInt32?
+        public var shard: UInt32?
+        public var operation: UInt32?
+        /// Milliseconds since 1970.
+        public var since: UInt64?
+        public var until: UInt64?
+        public var limit: Int?
+
+        public init(
+            table: String? = nil, node: String? = nil, group: UInt32? = nil, shard: UInt32? = nil,
+            operation: UInt32? = nil, since: UInt64? = nil, until: UInt64? = nil, limit: Int? = nil
+        ) {
+            self.table = table
+            self.node = node
+            self.group = group
+            self.shard = shard
+            self.operation = operation
+            self.since = since
+            self.until = until
+            self.limit = limit
+        }
+    }
+
+    public struct ListEvents: APIRequest, SubjectRequest, TimeRangeRequest {
+        public typealias Response = StoryView
+        public static let endpoint = Endpoint(
+            "story", .viewer, .reads, "List entries of the event log")
+        public var table: String?
+        public var node: String?
+        public var group: UInt32?
+        public var shard: UInt32?
+        public var operation: UInt32?
+        /// Milliseconds since 1970.
+        public var since: UInt64?
+        public var until: UInt64?
+        public var limit: Int?
+        /// The kind of an entry, or `change` for changes made by people.
+        public var kind: String?
+        /// Search terms, all of which must occur.
+        public var words: String?
+        /// Lists each step of an operation separately.
+        public var steps: Bool?
+
+        public init(
+            table: String? = nil, node: String? = nil, group: UInt32? = nil, shard: UInt32? = nil,
+            operation: UInt32? = nil, since: UInt64? = nil, until: UInt64? = nil, limit: Int? = nil,
+            kind: String? = nil, words: String? = nil, steps: Bool? = nil
+        ) {
+            self.table = table
+            self.node = node
+            self.group = group
+            self.shard = shard
+            self.operation = operation
+            self.since = since
+            self.until = until
+            self.limit = limit
+            self.kind = kind
+            self.words = words
+            self.steps = steps
+        }
+    }
+
+    public struct CompareState: APIRequest, SubjectRequest {
+        public typealias Response = ComparisonView
+        public static let endpoint = Endpoint(
+            "story.compare", .viewer, .reads, "List what differs between a point in time and now")
+        public var table: String?
+        public var node: String?
+        public var group: UInt32?
+        public var shard: UInt32?
+        public var operation: UInt32?
+        /// Milliseconds since 1970.
+        public var since: UInt64
+        public var limit: Int?
+
+        public init(
+            table: String? = nil, node: String? = nil, group: UInt32? = nil, shard: UInt32? = nil,
+            operation: UInt32? = nil, since: UInt64, limit: Int? = nil
+        ) {
+            self.table = table
+            self.node = node
+            self.group = group
+            self.shard = shard
+            self.operation = operation
+            self.since = since
+            self.limit = limit
+        }
+    }
+}
+
+/// What happened, for programs. docs/kvctl-json.md lists the types and their fields.
+public struct EventView: Codable, Sendable {
+    public var type: String
+    /// An object.
+    public var fields: JSONValue
+
+    public init(type: String, fields: JSONValue) {
+        self.type = type
+        self.fields = fields
+    }
+}
+
+public struct StoryEntryView: Codable, Sendable {
+    /// Milliseconds since 1970.
+    public var at: UInt64
+    /// The time of the last step, if that is later.
+    public var until: UInt64?
+    /// `command`, `operation`, `decision`, `leaders`, `daemon`, `finding`, `relief` or `alert`.
+    public var kind: String
+    public var text: String
+    /// One per step. Controllers up to 0.3 send none.
+    public var events: [EventView]
+    public var nodes: [String]
+    public var groups: [UInt32]
+    public var shard: UInt32?
+    public var table: String?
+    public var operation: UInt32?
+    /// The command that caused it, from the audit log.
+    public var command: AuditedCommandView?
+
+    public init(
+        at: UInt64, until: UInt64? = nil, kind: String, text: String, events: [EventView],
+        nodes: [String], groups: [UInt32], shard: UInt32? = nil, table: String? = nil,
+        operation: UInt32? = nil, command: AuditedCommandView? = nil
+    ) {
+        self.at = at
+        self.until = until
+        self.kind = kind
+        self.text = text
+        self.events = events
+        self.nodes = nodes
+        self.groups = groups
+        self.shard = shard
+        self.table = table
+        self.operation = operation
+        self.command = command
+    }
+}
+
+public struct StoryView: Codable, Sendable {
+    public var entries: [StoryEntryView]
+    /// Earlier entries that the limit cut off.
+    public var omitted: Int
+    /// Echoes the search terms, which an older controller ignores.
+    public var words: String?
+
+    public init(entries: [StoryEntryView], omitted: Int, words: String? = nil) {
+        self.entries = entries
+        self.omitted = omitted
+        self.words = words
+    }
+}
+
+public struct DifferenceView: Codable, Sendable {
+    /// `setting`, `node`, `table`, `shard` or `replicas`.
+    public var kind: String
+    public var what: String
+    /// Empty if it did not exist. Likewise `now`.
+    public var then: String
+    public var now: String
+    /// The last change, in milliseconds since 1970.
+    public var at: UInt64
+    public var setting: String?
+    public var table: String?
+    public var shard: UInt32?
+    public var nodes: [String] = []
+    public var groups: [UInt32] = []
+
+    public init(
+        kind: String, what: String, then: String, now: String, at: UInt64, setting: String? = nil,
+        table: String? = nil, shard: UInt32? = nil, nodes: [String] = [], groups: [UInt32] = []
+    ) {
+        self.kind = kind
+        self.what = what
+        self.then = then
+        self.now = now
+        self.at = at
+        self.setting = setting
+        self.table = table
+        self.shard = shard
+        self.nodes = nodes
+        self.groups = groups
+    }
+}
+
+public struct ComparisonView: Codable, Sendable {
+    /// The point in time compared with: later than requested if there is a `limit`.
+    public var since: UInt64
+    /// Why the event log does not go back further.
+    public var limit: String?
+    public var differences: [DifferenceView]
+    public var omitted: Int
+
+    public init(since: UInt64, limit: String? = nil, differences: [DifferenceView], omitted: Int) {
+        self.since = since
+        self.limit = limit
+        self.differences = differences
+        self.omitted = omitted
+    }
+}
