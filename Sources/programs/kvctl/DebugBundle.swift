@@ -1,5 +1,6 @@
 // A support bundle: a snapshot of the cluster's diagnostics, as files.
 
+import AdminAPI
 import FoundationEssentials
 import Glibc
 import KVBase
@@ -27,15 +28,15 @@ struct DebugBundle {
         var log: String?
     }
 
-    /// What the acting controller is asked for. Nothing in it is a secret or a value.
-    private static let verbs: [(file: String, verb: String, arguments: JSONValue)] = [
-        ("status", "status", [:]), ("doctor", "doctor", [:]), ("nodes", "nodes", [:]),
-        ("groups", "groups", [:]), ("tables", "tables", [:]), ("shards", "shards", [:]),
-        ("top", "top", ["limit": 100]), ("operations", "ops.list", [:]),
-        ("why", "why", ["limit": 1_000]), ("audit", "audit", ["limit": 1_000]),
-        ("story", "story", ["limit": 1_000]), ("heat", "heat", ["limit": 100]),
-        ("config", "config.list", [:]), ("backup", "backup.status", [:]),
-        ("metadata", "metadata.home", [:]),
+    /// The calls to the active controller. No response contains a secret or a record's value.
+    private static let requests: [(file: String, request: any APIRequest)] = [
+        ("status", API.Status()), ("doctor", API.Doctor()), ("nodes", API.ListNodes()),
+        ("groups", API.ListGroups()), ("tables", API.ListTables()), ("shards", API.ListShards()),
+        ("top", API.Top(limit: 100)), ("operations", API.ListOperations()),
+        ("why", API.ListDecisions(limit: 1_000)), ("audit", API.ListAudit(limit: 1_000)),
+        ("story", API.ListEvents(limit: 1_000)), ("heat", API.Heat(limit: 100)),
+        ("config", API.ListSettings()), ("backup", API.BackupStatus()),
+        ("metadata", API.ShowMetadataBackend()),
     ]
     private static let daemonsAtOnce = 8
     private static let logBytesMax = 1 << 20
@@ -45,12 +46,12 @@ struct DebugBundle {
 
     init(_ invocation: Invocation, progress: @escaping @Sendable (String) -> Void) throws(Failure) {
         let cluster = try Cluster(invocation)
-        var status = JSONValue.null
-        for (file, verb, arguments) in Self.verbs {
+        var status: StatusView?
+        for (file, request) in Self.requests {
             progress("querying the controller: \(file)")
             do throws(Failure) {
-                let answer = try cluster.call(verb, arguments)
-                if verb == "status" { status = answer }
+                let answer = try cluster.document(request)
+                if request is API.Status { status = try? answer.decoded(as: StatusView.self) }
                 add("cluster/\(file).json", answer.encoded(pretty: true) + "\n")
             } catch {
                 gaps.append(Gap(name: "cluster/\(file).json", reason: error.message))
@@ -137,7 +138,7 @@ struct DebugBundle {
     }
 
     /// Those that the controller knows; of a playground those that it was made of.
-    static func daemons(_ status: JSONValue, directory: String?) -> [Daemon] {
+    static func daemons(_ status: StatusView?, directory: String?) -> [Daemon] {
         if let directory, let file = try? PlaygroundFile(directory: directory) {
             let places =
                 file.controllers.map { ($0.name, $0.admin) }
@@ -147,6 +148,7 @@ struct DebugBundle {
                 Daemon(name: $0.0, admin: $0.1, log: "\(directory)/logs/\($0.0).log")
             }
         }
+        guard let status else { return [] }
         return Cluster.daemons(in: status).map {
             Daemon(name: $0.name, admin: $0.admin, log: nil)
         }

@@ -1,5 +1,6 @@
 // `debug bundle`: diagnostics in one archive.
 
+import AdminAPI
 import BuildInfo
 import FoundationEssentials
 import Glibc
@@ -64,7 +65,7 @@ extension Command {
         var address = name
         if !name.contains(":") {
             let status =
-                invocation.string("dir") == nil ? try cluster.call("status") : JSONValue.null
+                invocation.string("dir") == nil ? try cluster.call(API.Status()).body : nil
             let daemons = DebugBundle.daemons(status, directory: invocation.string("dir"))
             guard let daemon = daemons.first(where: { $0.name == name }) else {
                 throw Failure(.refused, "no daemon is called '\(name)'")

@@ -21,7 +21,7 @@ public final class ControllerConnection {
         peer = try ToolGreeting.exchange(socket, &received, deadline: deadline)
         guard peer.role == .controller else {
             throw ClientError(
-                .answered(.invalidRequest), "\(address) is no controller but a \(peer.role)")
+                .answered(.invalidRequest), "\(address) is a \(peer.role), not a controller")
         }
         self.socket = socket
         self.received = received
