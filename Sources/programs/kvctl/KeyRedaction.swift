@@ -12,7 +12,7 @@ enum KeyRedaction {
         "acks", "address", "admin", "caller", "cluster", "code", "engine", "form", "group", "kind",
         "leader", "level", "name", "node", "nodes", "origin", "partitioning", "proven", "replica",
         "resp", "role", "rpc", "runbook", "severity", "stage", "state", "step", "table", "tables",
-        "user", "verb", "verdict", "version", "zone",
+        "type", "user", "verb", "verdict", "version", "zone",
     ]
 
     /// Nil for unstructured text, such as a log, which has to be left out.
