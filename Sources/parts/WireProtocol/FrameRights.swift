@@ -2,7 +2,7 @@
 
 import SecurityCore
 
-/// The one table of rights between daemons and tools: docs/security.md shows it, and a frame without a row does not
+/// Which frames each role may send, as listed in docs/internals/permissions.md. A frame without a row does not
 /// compile. What is within a frame is for its handler to judge: a verb of `adminRequest`, or which node a heartbeat is of.
 public enum FrameRights {
     public typealias Role = Hello.Role

@@ -2,7 +2,7 @@ import Foundation
 import Testing
 import WireProtocol
 
-/// `docs/security.md` shows who may send what to whom; here it is held to the table that connections go by.
+/// `docs/internals/permissions.md` must match the permissions that connections enforce.
 @Suite struct SecurityPageTests {
     private static let roles: [(name: String, role: Hello.Role)] = [
         ("node", .node), ("router", .router), ("controller", .controller),
@@ -17,7 +17,8 @@ import WireProtocol
     private func told() throws -> [String: Set<String>] {
         let root = URL(filePath: #filePath).deletingLastPathComponent()
             .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
-        let page = try String(contentsOf: root.appending(path: "docs/security.md"), encoding: .utf8)
+        let page = try String(
+            contentsOf: root.appending(path: "docs/internals/permissions.md"), encoding: .utf8)
         var rows: [String: Set<String>] = [:]
         for row in page.matches(of: /(?m)^\| (\w+) \| (\w+) \| (`\w+`(?:, `\w+`)*) \|$/) {
             rows["\(row.1) \(row.2)"] = Set(row.3.matches(of: /\w+/).map { String($0.0) })
