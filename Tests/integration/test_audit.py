@@ -294,7 +294,7 @@ def test_the_log_outlives_its_controller_and_can_be_checked_against_a_noted_head
     number, seal = noted.split(":")
     forged = f"{number}:{'0' * len(seal)}"
     broken = cluster.kvctl("audit", "verify", "--since", forged)
-    assert broken.returncode == 5 and "another one" in broken.stdout
+    assert broken.returncode == 5 and "does not match the recorded head hash" in broken.stdout
     later = cluster.kvctl("audit", "verify", "--since", f"{10 ** 9}:{seal}")
     assert later.returncode == 5 and "missing" in later.stdout
     for text in ("yesterday", f"{2 ** 64 - 1}:{seal}"):

@@ -58,7 +58,7 @@ class Controllers(Cluster):
         """In which controller terms each controller acted, by its own log."""
         terms = []
         for name in NAMES:
-            terms += re.findall(r'"message":"acts in term (\d+) ', self.log_of(name))
+            terms += re.findall(r'"message":"(?:acts|became the active controller) in term (\d+) ', self.log_of(name))
         return [int(term) for term in terms]
 
     def check_nothing_was_decided_twice(self, shards_per_table=1):
@@ -155,7 +155,7 @@ def test_a_killed_acting_controller_is_replaced(controllers):
     assert doctor["verdict"] == "degraded"
     assert "RK002" in {finding["code"] for finding in doctor["findings"]}
     texts = [decision["text"] for decision in controllers.json("why")["decisions"]]
-    assert any(text.startswith("acts in term") and text.endswith(second) for text in texts)
+    assert any(text.startswith("became the active controller in term") and text.endswith(second) for text in texts)
     # A standby says who acts, and kvctl goes there.
     standby = next(name for name in NAMES if name not in (first, second))
     answer = run("kvctl", "table", "list", "-o", "json", "--controllers",

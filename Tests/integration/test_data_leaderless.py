@@ -51,7 +51,7 @@ def test_a_dropped_table_comes_back_as_it_was(started):
         listed, = [table for table in cluster.json("data-backup", "list")["tables"] if table["name"] == "kept"]
         assert 0 < listed["oldest"] <= moment <= listed["newest"]
         refused = cluster.kvctl("data-backup", "drill", "kept")
-        assert refused.returncode == 7 and "no leader" in refused.stderr, refused.stderr
+        assert refused.returncode == 7 and "is a quorum table" in refused.stderr, refused.stderr
         cluster.work("table", "drop", "kept", "--yes")
         plan = cluster.json("restore-table", "kept", "--at", text(moment), "--as", "old", "--dry-run")
         assert plan["isLeaderless"] and plan["mayLack"] is None

@@ -200,7 +200,7 @@ def lose_metadata(site, *command):
     def lacks():
         found = site.json(*command, "--dry-run")
         assert not found["unconfirmed"], found
-        assert not any(one["kind"] in ("refused", "silent") or "repeat" in one["text"] for one in found["findings"]), found
+        assert not any(one["kind"] in ("refused", "silent") or re.search("repeat|retry", one["text"]) for one in found["findings"]), found
         return [any(one["kind"] == "incomplete" for one in found["findings"])]
     # All nodes answer: what is missing now does not come by waiting.
     flags = ["--incomplete"] if wait_for(lacks, PATIENCE, "nodes that know their groups")[0] else []

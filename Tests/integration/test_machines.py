@@ -342,7 +342,7 @@ def test_a_node_that_only_its_own_machine_reaches_is_refused(site):
     site.start("m2", "kvnode", NODE.format(
         name="node-2", controllers=site.controllers).replace("rpc = :7400", ""))
     reason = ("node node-2 is at 127.0.0.1:7400, which only its own machine reaches, and node-1 is on "
-              "another one; let it listen for others: listen.rpc = :7400")
+              "another one; listen on an external address: listen.rpc = :7400")
     wait_for(lambda: reason in site.log("m2", "kvnode"), what="the reason in the node's log")
     assert reason in site.kvctl("why").stdout
     assert list(site.rpc()) == ["node-1"]

@@ -86,7 +86,7 @@ def test_what_two_nodes_had_is_waited_for(cluster):
     assert not cluster.group_of("t")["leader"]
     said = f"writes are missing on {victim}, possibly because a disk was restored from an older copy: start {keeper};"
     wait_for(lambda: said in advice(cluster), what="the advice")
-    assert f"{victim} lacks entries of group {group['id']} that it had" in cluster.kvctl("why").stdout
+    assert f"{victim} has lost log entries of group {group['id']}," in cluster.kvctl("why").stdout
     # The node knows it by now.
     cluster.kill("controller-1", victim)
     start_without_leaders(cluster, "controller-1", victim)

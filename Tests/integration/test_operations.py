@@ -372,7 +372,7 @@ def test_a_group_formed_short_is_filled(tmp_path):
         assert "2 missing" in cluster.kvctl("groups").stdout
         finding = next(one for one in cluster.json("doctor")["findings"] if one["code"] == "RK011")
         assert f"kvctl replica add {group}" in finding["advice"], finding
-        assert f"replicas are lacking in {group}" in refusal(cluster, "replica", "add", 1)
+        assert f"under-replicated: {group}" in refusal(cluster, "replica", "add", 1)
         with Inserts(cluster, "five") as inserts:
             wait_for_progress(inserts)
             plan = cluster.json("replica", "add", group, "--to", "node-5", "--dry-run")

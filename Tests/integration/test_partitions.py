@@ -299,7 +299,7 @@ def test_a_follower_that_its_leader_cannot_reach_is_replaced(spared_network, rec
     workload.check()
     why = network.kvctl("why", "node", lost).stdout
     assert re.search(rf"the replica of group \d+ on {lost} lags: it is [\d,]+ entries behind its "
-                     r"leader and got nothing for \d+ s", why), why
+                     r"leader and received nothing for \d+ s", why), why
 
 
 @pytest.mark.extended

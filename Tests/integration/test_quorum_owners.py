@@ -65,7 +65,7 @@ def test_what_operators_are_told(cluster):
     assert "drop" not in refused.stderr
     shard = cluster.json("table", "describe", "loose")["shards"][0]["id"]
     refused = cluster.kvctl("move", str(shard))
-    assert refused.returncode == 7 and "without a leader" in refused.stderr
+    assert refused.returncode == 7 and "belongs to a quorum table" in refused.stderr
     assert cluster.kvctl("table", "drop", "loose", "--yes").returncode == 0
 
 

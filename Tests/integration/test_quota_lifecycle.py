@@ -28,7 +28,7 @@ def test_no_old_router_serves_beside_a_quota(mixed):  # noqa: F811
     cluster.exchange(BINARIES, "router-1")
     assert "quota.set" in refusal()
     cluster.exchange(BINARIES, *CONTROLLERS, *NODES)
-    assert "quotas need level 6" in refusal()
+    assert "quotas need format version 6" in refusal()
     assert "router-2" in cluster.kvctl("upgrade", "finish", "--yes").stderr
     kvctl(cluster, "wait")
     upgraded = {setting["name"]: setting for setting in cluster.json("config", "list")["settings"]}

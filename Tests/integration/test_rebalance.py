@@ -62,7 +62,7 @@ def test_a_node_is_filled_while_requests_go_on(lopsided):
     assert replicas(cluster) == [3, 3, 3, 3]
     refused = cluster.kvctl("rebalance")
     assert refused.returncode == 7
-    assert "nothing to even out: 3 replicas" in refused.stderr
+    assert "nothing to rebalance: 3 replicas" in refused.stderr
     cluster.wait_until_equal()
     cluster.wait_until_healthy()
 
@@ -83,5 +83,5 @@ def test_it_is_paused_and_stopped_between_steps(lopsided):
     end = shown(cluster, operation)
     assert end["step"] == "cancelled" and "stopped by the operator after" in end["outcome"], end
     reverse = cluster.kvctl("ops", "reverse", operation)
-    assert reverse.returncode == 7 and "nothing of it is to be undone" in reverse.stderr
+    assert reverse.returncode == 7 and "there is nothing to undo" in reverse.stderr
     assert replicas(cluster)[3] <= 1

@@ -439,7 +439,7 @@ def test_what_a_table_without_a_leader_left_behind_is_no_table_the_next_time(res
         assert any(group.get("leaderless") for group in json.loads(cluster.kvctl("status", "-o", "json").stdout)["groups"])
         found, result = cluster.rebuild("recover", "--incomplete")
         assert result.returncode == 0, result.stderr + result.stdout
-        assert any("are left out: unled" in one["text"] for one in found["findings"]) == left_out, found["findings"]
+        assert any("are not recovered: unled" in one["text"] for one in found["findings"]) == left_out, found["findings"]
         cluster.start("controller-1")
         cluster.check_everything_is_there()
         # Then the nodes have the new map.

@@ -66,7 +66,7 @@ def test_what_the_last_replica_has_is_served(cluster):
     wait_for(lambda: succeed(cluster, "group", "revive", "2", "--yes", "--wait"), 60)
     wait_for(lambda: reconciliation(cluster)["finished"], 60, "the end of the reconciliation")
 
-    assert reconciliation(cluster)["outcome"] == "the groups hold the shards of the map; tables that may lack records: made"
+    assert reconciliation(cluster)["outcome"] == "the groups match the shard map; tables that may lack records: made"
     for table in ("cut", "moved", "joined"):
         assert client.hgetall(table) == RECORDS, table
         assert client.hset(table, mapping=dict.fromkeys("bnz", "new")) == 3
@@ -143,7 +143,7 @@ def test_a_restore_fails_when_its_shards_may_be_lost(cluster):
     for group in (1, 2):
         wait_for(lambda: succeed(cluster, "group", "revive", group, "--yes", "--wait"), 60)  # noqa: B023
     wait_for(lambda: operation()["finished"] and reconciliation(cluster)["finished"], 60, "the end of both")
-    assert operation()["step"] == "failed" and "was revived: restore the table again" in operation()["outcome"]
+    assert operation()["step"] == "failed" and "was recovered from quorum loss: restore the table again" in operation()["outcome"]
     wait_for(lambda: [table["name"] for table in cluster.json("table", "list")["tables"]] == ["t"], 60, "the end of the hidden table")
     assert client.hgetall("t") == records
 
@@ -161,6 +161,6 @@ def test_a_replica_in_the_middle_of_a_snapshot_goes_on_with_what_it_had(cluster)
     cluster.kvctl("playground", "start", "node-3", "--timeout", "1s")
     wait_for(lambda: any(replica["state"] == "restoring" for replica in cluster.group_of("t")["replicas"]), 30, "a snapshot")
     cluster.kill("node-1", "node-2")
-    wait_for(lambda: "was receiving a snapshot" in cluster.kvctl("group", "revive", group, "--yes").stderr, 30, "the refusal")
+    wait_for(lambda: "is aborting an incomplete snapshot" in cluster.kvctl("group", "revive", group, "--yes").stderr, 30, "the refusal")
     wait_for(lambda: succeed(cluster, "group", "revive", group, "--yes", "--wait"), 60)
     assert client.hgetall("t") == {b"early": b"v"}

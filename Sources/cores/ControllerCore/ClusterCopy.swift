@@ -108,7 +108,8 @@ public struct ClusterCopy: Hashable, Sendable {
         guard form == Self.form else {
             throw DatabaseError(
                 .newer,
-                "the controller is of another version than this kvctl; take the one beside it")
+                "the controller and this kvctl have different versions; use the kvctl installed "
+                    + "with the controller")
         }
         at = try reader.readUInt64()
         let revision: Revision = try reader.read()

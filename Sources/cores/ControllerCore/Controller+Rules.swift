@@ -91,7 +91,7 @@ extension Controller: ClusterView {
         into effects: inout ControllerEffects
     ) {
         sayOnce(
-            rule, subject, "\(rule.rawValue) does nothing: \(text)", now: now, into: &effects)
+            rule, subject, "\(rule.rawValue) takes no action: \(text)", now: now, into: &effects)
     }
 
     /// Logs a refusal, unless it is a repetition.

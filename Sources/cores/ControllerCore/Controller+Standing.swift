@@ -77,7 +77,8 @@ extension Controller {
         }
         effects.append(.acting(term))
         decide(
-            "acts in term \(term) for cluster \(hex(cluster)): \(settings.name)",
+            "became the active controller in term \(term) for cluster \(hex(cluster)): "
+                + "\(settings.name)",
             event: .plain(.controllerActive), kind: .daemon,
             now: now, into: &effects)
     }
@@ -98,6 +99,6 @@ extension Controller {
     }
 
     var notActing: DatabaseError {
-        DatabaseError(.unavailable, "this controller does not act; ask again")
+        DatabaseError(.unavailable, "this controller is not the active controller; retry")
     }
 }

@@ -163,7 +163,7 @@ public struct Controller: Sendable {
         case .storeFailed(_, let error): return resign(error, into: &effects)
         case .leaseLost:
             return resign(
-                DatabaseError(.fenced, "the lease to act has ended"), into: &effects)
+                DatabaseError(.fenced, "the active controller's lease has expired"), into: &effects)
         case .register(let connection, let registration):
             register(connection, registration, now: now, into: &effects)
         case .heartbeat(let connection, let heartbeat):

@@ -128,7 +128,7 @@ extension Forecaster {
             }
         }.map {
             Forecast.Advice(
-                verb: "drain", node: $0, reason: "moves its replicas before it is gone")
+                verb: "drain", node: $0, reason: "is drained before it is removed")
         }
         var taken: [ShardID] = []
         for record in operations(since: start) {

@@ -83,7 +83,7 @@ public struct Forecaster {
 
     private func checkFleet() throws(DatabaseError) {
         if let failure = fleet.failure {
-            throw DatabaseError(.unavailable, "the simulation cannot go on: \(failure)")
+            throw DatabaseError(.unavailable, "the simulation cannot continue: \(failure)")
         }
     }
 
@@ -128,12 +128,13 @@ public struct Forecaster {
 
     private func notes(hasCopied: Bool) -> [String] {
         guard fleet.isControlled else {
-            return ["no controller is left to act: nothing is replaced, split or moved"]
+            return ["no active controller is left: nothing is replaced, split or moved"]
         }
         var notes: [String] = []
         if let wait = fleet.controller.repairWait { notes.append("repair waits: \(wait.reason)") }
         if hasCopied, isPaceUnknown {
-            notes.append("copies are taken to go at 24 MiB/s: not all kinds were timed yet")
+            notes.append(
+                "copies are assumed to run at 24 MiB/s where no rate has been measured yet")
         }
         return notes
     }
@@ -188,7 +189,7 @@ public struct Forecaster {
         while fleet.now < end, fleet.failure == nil {
             guard fleet.stepCount < Self.stepsMax else {
                 return
-                    "so much happens that it was watched no further; ask for less time with --until"
+                    "the simulation stopped at its work limit; shorten the period with --until"
             }
             noteHappenings()
             let rest = fleet.now - happenedAt
@@ -207,7 +208,8 @@ public struct Forecaster {
             grow()
         }
         return question.seconds == nil
-            ? "after a day something still went on; look further with --until" : nil
+            ? "operations were still running after one simulated day; extend the period with "
+                + "--until" : nil
     }
 
     /// Something happens: steps are short again.

@@ -50,7 +50,7 @@ extension Forecast {
     /// Takes in what becomes of groups without a leader. `isMended`: somebody replaces what is lost.
     mutating func add(_ groups: [LeaderlessGroup], isMended: Bool) {
         guard !groups.isEmpty else { return }
-        notes.append("replicas of tables without a leader are not among the figures of nodes")
+        notes.append("the node statistics exclude replicas of quorum tables")
         var waiting: [LeaderlessGroup] = []
         var fewer: [LeaderlessGroup] = []
         var single: [String: [UInt32]] = [:]
@@ -82,11 +82,12 @@ extension Forecast {
             }
         }
         if !waiting.isEmpty {
-            notes.append("writes to \(Self.words(waiting)) wait until lost owners are replaced")
+            notes.append("writes to \(Self.words(waiting)) wait until lost replicas are replaced")
         }
         if !fewer.isEmpty {
             notes.append(
-                "\(Self.words(fewer)) \(fewer.count == 1 ? "is" : "are") served on, by fewer owners until the lost are replaced"
+                "\(Self.words(fewer)) \(fewer.count == 1 ? "is" : "are") still available, with "
+                    + "fewer replicas until the lost ones are replaced"
             )
         }
         for node in single.keys.sorted() {
@@ -101,7 +102,7 @@ extension Forecast {
 
     private static func words(_ groups: [LeaderlessGroup]) -> String {
         let tables = Set(groups.flatMap(\.tables).map(\.name)).sorted()
-        return "\(groups.count) group\(groups.count == 1 ? "" : "s") without a leader ("
+        return "\(groups.count) quorum group\(groups.count == 1 ? "" : "s") ("
             + tables.prefix(5).joined(separator: ", ")
             + (tables.count > 5 ? " and more)" : ")")
     }

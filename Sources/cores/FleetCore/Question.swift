@@ -52,13 +52,15 @@ public struct Question: Hashable, Sendable, Codable {
     public func check() throws(DatabaseError) {
         let times = [seconds, away].compactMap(\.self)
         guard times.allSatisfy({ 1...Forecaster.secondsMax ~= $0 }) else {
-            throw DatabaseError(.invalidRequest, "times are from a second to five years")
+            throw DatabaseError(
+                .invalidRequest, "durations must be between one second and five years")
         }
         guard 0...100 ~= added else {
-            throw DatabaseError(.invalidRequest, "at most 100 nodes join, not \(added)")
+            throw DatabaseError(.invalidRequest, "at most 100 nodes can be added, not \(added)")
         }
         guard (load + data).allSatisfy({ $0.percent <= Self.percentMax }) else {
-            throw DatabaseError(.invalidRequest, "load and data grow to 1000 times at most")
+            throw DatabaseError(
+                .invalidRequest, "the growth factor for load and data must be at most 1000")
         }
     }
 
@@ -149,7 +151,7 @@ public struct Names {
         guard found.isEmpty else {
             throw DatabaseError(
                 .refused,
-                "\(name) is a \(found.joined(separator: " and a ")): say "
+                "\(name) is a \(found.joined(separator: " and a ")): specify "
                     + found.map { "\($0):\(name)" }.joined(separator: " or "))
         }
         let lists = asked.compactMap { kind -> String? in
@@ -160,7 +162,7 @@ public struct Names {
         }
         throw DatabaseError(
             .refused,
-            "there is no \(asked.joined(separator: " or ")) named \(name) that runs; there are "
+            "there is no running \(asked.joined(separator: " or ")) named \(name); there are "
                 + (lists.isEmpty ? "none" : lists.joined(separator: "; ")))
     }
 }

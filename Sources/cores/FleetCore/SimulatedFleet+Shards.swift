@@ -9,7 +9,7 @@ extension SimulatedFleet {
         _ command: ShardCommand, in id: GroupID
     ) -> (error: DatabaseError?, floor: Sequencer) {
         guard groups[id]?.leader != ReplicaID.none, hasMajority(id) else {
-            return (DatabaseError(.notLeader, "nobody leads group \(id)"), .zero)
+            return (DatabaseError(.notLeader, "group \(id) has no leader"), .zero)
         }
         var index = LogIndex.none
         groups.update(id) { index = $0.log() }

@@ -206,7 +206,7 @@ public struct SimulatedFleet {
                 settings: settings, snapshot: ending, lease: LeaseID(1), clusterCandidate: 1,
                 now: now)
         } catch {
-            failure = "what a controller has stored cannot be read: \(error)"
+            failure = "the stored controller metadata cannot be read: \(error)"
             return
         }
         note("reading the store", since: begun)

@@ -99,7 +99,7 @@ import Testing
         simulation.crashController()
         simulation.run(for: .seconds(5))
         let decisions = simulation.store.durable.decisions.map(\.text)
-        #expect(decisions.count { $0.contains("acts in term") } == 2)
+        #expect(decisions.count { $0.contains("became the active controller") } == 2)
         #expect(!decisions.contains { $0.hasPrefix("repair waits: ") })
     }
 
@@ -209,7 +209,7 @@ import Testing
         simulation.operate(6, .addReplica(GroupID(1), on: nil))
         #expect(
             simulation.refusal(6)
-                == "group 1 has the 3 replicas that its tables ask for; replicas are lacking in 2")
+                == "group 1 has the 3 replicas that its tables ask for; under-replicated: 2")
         simulation.operate(7, .reverse(OperationID(1)))
         #expect(simulation.refusal(7).contains("kvctl replace --group 1 --replica node-3"))
     }

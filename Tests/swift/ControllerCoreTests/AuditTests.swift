@@ -123,7 +123,7 @@ import Testing
         var controller = try begin(&forged)
         for number in 0..<6 { note("other \(number)", &controller, &forged) }
         #expect(try fault(forged) == nil)
-        #expect(try fault(forged, since: noted)?.contains("another one") == true)
+        #expect(try fault(forged, since: noted)?.contains("recorded head hash") == true)
         let short = try self.store(2)
         #expect(try fault(short, since: noted)?.contains("missing") == true)
     }

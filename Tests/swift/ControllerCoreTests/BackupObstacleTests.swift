@@ -20,9 +20,10 @@ import Testing
     @Test func isToldWhereControllersAloneKnowThePlace() {
         #expect(Self.obstacle(raisesLevels: true, backsUpData: true) == nil)
         #expect(
-            Self.obstacle(raisesLevels: true, backsUpData: false)?.contains("of every node") == true
+            Self.obstacle(raisesLevels: true, backsUpData: false)?.contains("on every node") == true
         )
         #expect(
-            Self.obstacle(raisesLevels: false, backsUpData: true)?.contains("need level 4") == true)
+            Self.obstacle(raisesLevels: false, backsUpData: true)?.contains("need format version 4")
+                == true)
     }
 }

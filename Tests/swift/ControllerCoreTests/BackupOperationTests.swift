@@ -28,13 +28,13 @@ import Testing
         simulation.operate(3, .pause(open.id))
         simulation.run(for: .seconds(2))
         #expect(ShardOperationTests.failure(simulation, 2).contains("works on the backup"))
-        #expect(ShardOperationTests.failure(simulation, 3).contains("has no place to rest"))
+        #expect(ShardOperationTests.failure(simulation, 3).contains("cannot be paused"))
         let record = try #require(Self.backup(simulation))
         #expect(record.step == .done && record.outcome == "a snapshot is there")
         #expect(simulation.backups == 1)
         simulation.operate(4, .reverse(record.id))
         simulation.run(for: .seconds(1))
-        #expect(ShardOperationTests.failure(simulation, 4).contains("nothing to take back"))
+        #expect(ShardOperationTests.failure(simulation, 4).contains("nothing to undo"))
     }
 
     @Test func failsWithTheReason() throws {

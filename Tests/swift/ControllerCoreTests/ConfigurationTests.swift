@@ -152,7 +152,7 @@ import Testing
         let refused = simulation.store.durable.decisions.filter { $0.text.hasPrefix("refused") }
         #expect(refused.count == 3)
         simulation.operate(6, .configure(name: "release.after", value: "5"))
-        #expect(simulation.refusal(6).hasSuffix("'5' has no unit: say 5s for seconds"))
+        #expect(simulation.refusal(6).hasSuffix("'5' has no unit: use 5s for seconds"))
         // What changes nothing is no decision.
         let count = simulation.store.durable.decisions.count
         simulation.operate(7, .configure(name: "split.bytes", value: "1024MiB"))
@@ -220,7 +220,7 @@ import Testing
         let other = simulation.store.durable.operations.filter { $0.group != repair.group }
         #expect(other.map(\.step) == [.done])
         let why = simulation.store.durable.decisions.map(\.text)
-        #expect(why.contains { $0.contains("repair leaves this alone for 10m") })
+        #expect(why.contains { $0.contains("repair will not retry this for 10m") })
         simulation.run(for: .seconds(60))
         #expect(
             simulation.store.durable.operations.contains {

@@ -110,7 +110,7 @@ import ValueCore
         #expect(simulation.answers[RequestID(4)] == [nil])
         #expect(
             simulation.answers[RequestID(5)]?.first??.message
-                == "a group of 5 replicas needs 5 live nodes that are not spares, 3 there")
+                == "a group of 5 replicas needs 5 live nodes that are not spares, found 3")
         #expect(simulation.answers[RequestID(6)] == [nil])
         #expect(simulation.answers[RequestID(7)]?.first??.code == .tableNotFound)
         let state = simulation.store.durable

@@ -83,7 +83,7 @@ import Testing
         let found = simulation.controller?.patterns ?? []
         #expect(found.map(\.pattern) == [.oneKey(Bytes("k00007".utf8), percent: 88)])
         #expect(found.first?.load.operations == 3_390 && found.first?.hasCompany == false)
-        let told = Self.why(simulation).filter { $0.contains("split.hot does nothing") }
+        let told = Self.why(simulation).filter { $0.contains("split.hot takes no action") }
         #expect(told.count == 1, "as long as it is the same: \(told)")
         #expect(told.first?.contains("the key k00007 alone takes 88 %") == true, "\(told)")
         simulation.traffic?.setRate(10)
@@ -175,7 +175,7 @@ import Testing
         }
         simulation.run(for: .seconds(215))
         #expect(Self.operations(simulation).isEmpty)
-        let told = Self.why(simulation).filter { $0.contains("split.hot does nothing") }
+        let told = Self.why(simulation).filter { $0.contains("split.hot takes no action") }
         #expect(told.count == 2, "two groups: \(told)")
         #expect(
             told.first?.contains("the least busy other group, 2, has 5,000") == !isFull, "\(told)")
@@ -233,7 +233,7 @@ import Testing
         let after = Self.operations(simulation)
         #expect(after.map(\.step) == [.cancelled])
         #expect(
-            Self.why(simulation).contains { $0.contains("split.hot leaves this alone for 10m") })
+            Self.why(simulation).contains { $0.contains("split.hot will not retry this for 10m") })
         simulation.run(for: .seconds(400))
         #expect(Self.operations(simulation).count > 1, "ten minutes later it looks again")
     }

@@ -53,7 +53,9 @@ import Testing
         #expect(bench.controller.nodes[NodeID(1)]?.isLive == true)
         let texts = bench.store.durable.decisions.map(\.text)
         #expect(
-            texts.contains { $0.contains("is degraded: its disk /disk takes 1612 ms for a write") })
+            texts.contains {
+                $0.contains("is degraded: its disk /disk takes 1612 ms for a log write")
+            })
         #expect(texts.contains { $0.contains("moves the leaders of groups 1 off node-1") })
     }
 
@@ -234,7 +236,7 @@ import Testing
         #expect(state(bench, 1) == "ill")
         #expect(transfers(effects).count == 1)
         let illness = bench.controller.nodes[NodeID(1)]?.illness
-        #expect(illness?.reason == "its event loop stood still for 1700 ms")
+        #expect(illness?.reason == "its event loop stalled for 1700 ms")
         #expect(bench.controller.nodes[NodeID(1)]?.isEligible == false)
     }
 

@@ -75,7 +75,7 @@ import Testing
         #expect(
             told.first?.contains(
                 "the replica of group 1 on node-3 lags: it is 60") == true, "\(told)")
-        #expect(told.first?.contains("got nothing for 60 s; node-1 leads") == true, "\(told)")
+        #expect(told.first?.contains("received nothing for 60 s; node-1 leads") == true, "\(told)")
         let operation = try #require(bench.store.durable.operations.first)
         #expect(operation.origin == "repair" && operation.kind == .replaceReplica)
         #expect(operation.old.node == NodeID(3) && operation.new.node == NodeID(4))
@@ -88,7 +88,7 @@ import Testing
         }
         #expect(lagging(bench).isEmpty)
         #expect(bench.store.durable.operations.first?.isCancelled == true)
-        #expect(why(bench).contains("the replica of group 1 on node-3 lags no more"))
+        #expect(why(bench).contains("the replica of group 1 on node-3 has caught up"))
     }
 
     /// Starts to replace node 3. The result lets seconds pass in which the spare has so much of a snapshot.
@@ -121,7 +121,9 @@ import Testing
     @Test func aCopyThatStartsAgainIsNoted() throws {
         let after = try replacement()
         #expect(after(1_000, 2)?.note == "")
-        #expect(after(250, 1)?.note == "the copy has started again, and has 25 % of what it had")
+        #expect(
+            after(250, 1)?.note == "the copy restarted and has reached 25 % of its earlier progress"
+        )
         #expect(after(1_001, 1)?.note == "")
     }
 
@@ -134,7 +136,7 @@ import Testing
         #expect(lagging(bench) == [NodeID(3)])
         #expect(
             why(bench).contains {
-                $0.contains("20,000 entries behind its leader and came no closer")
+                $0.contains("20,000 entries behind its leader and has not reduced its lag")
             })
     }
 
@@ -186,7 +188,7 @@ import Testing
         #expect(lagging(bench).isEmpty)
         #expect(bench.controller.burdenedGroups == [GroupID(1)])
         #expect(bench.store.durable.operations.isEmpty)
-        let told = why(bench).filter { $0.contains("it is the leader's load") }
+        let told = why(bench).filter { $0.contains("an overloaded leader") }
         #expect(told.count == 1, "once a minute: \(told)")
         #expect(
             told.first?.contains("most followers of group 1 are behind its leader on node-1")
@@ -270,8 +272,8 @@ import Testing
         bench.beat(3, node: 3)
         #expect(
             maintain(bench, 1, "node-2")
-                == "group 1 would have 1 of 3 replicas left; first mend its replica on node-3, which "
-                + "has lost it, see kvctl doctor")
+                == "group 1 would have 1 of 3 replicas left; first repair its lost replica on "
+                + "node-3, see kvctl doctor")
     }
 
     @Test func theNextNodeWaitsForOneThatOthersDoNotReach() throws {
@@ -283,7 +285,7 @@ import Testing
             bench.pass(.milliseconds(100))
         }
         #expect(
-            maintain(bench, 1, "node-2")?.hasSuffix("first let the others reach node-3") == true)
+            maintain(bench, 1, "node-2")?.hasSuffix("first restore connectivity to node-3") == true)
         #expect(maintain(bench, 2, "node-1") == nil, "who says so may be at fault itself")
     }
 

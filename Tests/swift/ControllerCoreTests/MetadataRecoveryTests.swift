@@ -316,7 +316,8 @@ extension MetadataRecovery.Request {
         #expect(
             simulation.store.durable.tables.map(\.name) == ["recovered-1", "recovered-2"])
         #expect(recovered.shards == 3)
-        #expect(recovered.findings.contains { $0.text.contains("it may be one that was dropped") })
+        #expect(
+            recovered.findings.contains { $0.text.contains("offline: inspect it, and drop it") })
     }
 
     /// Its groups still have it, for some nodes were away while it was dropped.
@@ -326,7 +327,7 @@ extension MetadataRecovery.Request {
         var holdings = simulation.holdings(mapRevision: Revision(1 << 40))
         for index in holdings.indices { holdings[index].tables.removeAll { $0.name == "t" } }
         let recovered = try simulation.rebuild(from: older, holdings: holdings)
-        let said = recovered.findings.filter { $0.text.contains("being dropped, perhaps") }
+        let said = recovered.findings.filter { $0.text.contains("may have been dropped") }
         #expect(said.map(\.kind) == ["changed"] && said.first?.text.contains("table t ") == true)
         #expect(simulation.store.durable.tables.contains { $0.name == "t" })
     }

@@ -134,7 +134,7 @@ import Testing
         simulation.operate(2, .maintenance(node: "node-2", for: .seconds(60)))
         #expect(
             simulation.refusal(2).hasSuffix(
-                "first end that of node-1 with kvctl node maintenance node-1 --end"))
+                "first end the maintenance of node-1 with kvctl node maintenance node-1 --end"))
         simulation.crash(node: 0)
         simulation.run(for: .seconds(10))
         simulation.crashController()
@@ -145,7 +145,7 @@ import Testing
         #expect(simulation.store.durable.maintenances.isEmpty)
         #expect(simulation.store.durable.operations.count { $0.step == .done } == 2)
         let why = simulation.store.durable.decisions.map(\.text)
-        #expect(why.contains("the maintenance of node-1 has ended: its time is over"))
+        #expect(why.contains("the maintenance of node-1 has ended: the maintenance window expired"))
     }
 
     /// Its disk was exchanged: what it held will not come back.
@@ -168,7 +168,7 @@ import Testing
         simulation.run(for: .seconds(4))
         simulation.operate(1, .maintenance(node: "node-1", for: .seconds(600)))
         simulation.operate(2, .maintenance(node: "node-2", for: .seconds(600)))
-        #expect(simulation.refusal(2).contains("first end that of node-1"))
+        #expect(simulation.refusal(2).contains("first end the maintenance of node-1"))
         // It ends and begins again before either is stored.
         simulation.operate(3, .endMaintenance(node: "node-1"))
         simulation.operate(4, .maintenance(node: "node-1", for: .seconds(600)))

@@ -111,7 +111,8 @@ import Testing
             }
             #expect(Set(arriving.map(\.record.new.disk)).count == arriving.count)
         }
-        #expect(notes.contains("waits for operation 1, which brings a replica to the same disk"))
+        #expect(
+            notes.contains("waits for operation 1, which is copying a replica to the same disk"))
         #expect(simulation.store.durable.operations.map(\.step) == [.done, .done, .done])
         #expect(placed(simulation, on: 3).count == 3)
         ControllerSimulationTests.expectConverged(simulation, "\(simulation.log.suffix(20))")
@@ -263,7 +264,7 @@ import Testing
         simulation.nodes[3].isStuck = true
         simulation.operate(1, .replace(node: "node-1", group: GroupID(1), with: "node-4"))
         simulation.run(for: .seconds(20))
-        #expect(simulation.controller?.operations.last?.note == "node-4 does not answer")
+        #expect(simulation.controller?.operations.last?.note == "node-4 does not respond")
         simulation.run(for: .seconds(15))
         #expect(simulation.store.durable.operations.map(\.step) == [.done])
         #expect(placed(simulation, on: 4) == [GroupID(1)])
@@ -366,7 +367,7 @@ import Testing
         #expect(simulation.refusal(2).contains(advice))
         // What a plan names can be asked for.
         simulation.operate(3, .replace(node: "node-1", group: GroupID(1), with: "node-1"))
-        #expect(simulation.refusal(3) == "node-1 cannot take over from itself")
+        #expect(simulation.refusal(3) == "node-1 cannot replace itself")
         simulation.operate(4, .replace(node: "node-2", group: GroupID(1), with: "node-2"))
         simulation.run(for: .seconds(10))
         #expect(simulation.refusal(4) == "no error")
@@ -446,7 +447,7 @@ import Testing
         let drain = try #require(simulation.operationAnswers[RequestID(4)]).get()
         #expect(placed(simulation, on: 3) == [])
         let note = simulation.controller?.operations[drain]?.note
-        #expect(note?.hasPrefix("operation \(coming) brings a replica to node-4") == true)
+        #expect(note?.hasPrefix("operation \(coming) is copying a replica to node-4") == true)
         simulation.operate(5, .resume(coming))
         simulation.run(for: .seconds(15))
         #expect(simulation.store.durable.operations.allSatisfy { $0.step == .done })
@@ -512,7 +513,7 @@ import Testing
         simulation.operate(10, .transfer(GroupID(99), node: "node-1"))
         #expect(simulation.refusal(10) == "there is no group 99; there are 1, 2")
         simulation.operate(12, .drain(node: "node-4"))
-        #expect(simulation.refusal(12).hasPrefix("operation 1 brings a replica to node-4"))
+        #expect(simulation.refusal(12).hasPrefix("operation 1 is copying a replica to node-4"))
         #expect(simulation.nodes[3].isSpare, "no spare leaves the pool for nothing")
         simulation.run(for: .seconds(3))
         for index in 0..<2 { simulation.crash(node: index) }

@@ -78,7 +78,7 @@ import Testing
             (Self.create(wish: QuorumWish(writes: 3, reads: 1)), "more than half"),
             (Self.create(wish: QuorumWish(writes: 4)), "from 1 to REPLICAS"),
             (Self.create(partitioning: .range), "HASH table"),
-            (Self.create(acks: .all), "takes no ACKS"),
+            (Self.create(acks: .all), "does not accept ACKS"),
             (Self.create(replicas: 6), "1 to 5 replicas"),
             (Self.create(replicas: 5), "needs 5 live nodes"),
         ]
@@ -411,7 +411,7 @@ import Testing
     @Test func aLossIsRefusedWhereNoneIsNeeded() throws {
         let (simulation, group, lost) = try Self.bereft(seed: 23)
         simulation.operate(10, .revive(group, from: "node-1"))
-        #expect(simulation.refusal(10).contains("not from one"))
+        #expect(simulation.refusal(10).contains("omit --from"))
         simulation.start(node: lost[0])
         simulation.run(for: .seconds(2))
         simulation.operate(11, .revive(group, from: nil))
@@ -422,7 +422,7 @@ import Testing
         #expect(simulation.refusal(12).contains("may come back"))
         simulation.run(for: .seconds(8))
         simulation.operate(13, .revive(group, from: nil))
-        #expect(simulation.refusal(13).contains("no owner of group \(group) is left"))
+        #expect(simulation.refusal(13).contains("no replica of group \(group) is left"))
     }
 
     /// Whoever is being filled then stays, and a replacement that cannot go back ends.
@@ -672,7 +672,7 @@ import Testing
                 Issue.record("request \(request) was not refused")
                 continue
             }
-            #expect(error.message.contains("without a leader"), "\(error.message)")
+            #expect(error.message.contains("quorum table"), "\(error.message)")
         }
     }
 

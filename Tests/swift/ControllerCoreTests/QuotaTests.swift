@@ -49,7 +49,7 @@ private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
     }
 
     @Test(arguments: [
-        (Level.fifth, QuotaChange.set(shop, requests: 1, bytes: nil), "need level 6"),
+        (Level.fifth, QuotaChange.set(shop, requests: 1, bytes: nil), "need format version 6"),
         (.sixth, .set(shop, requests: 0, bytes: nil), "at least one limit"),
         (.sixth, .set(shop, requests: .max, bytes: nil), "at most 1099511627776 per second"),
         (.sixth, .set(QuotaSubject(.table, "_x"), requests: 1, bytes: 1), "not a valid table"),

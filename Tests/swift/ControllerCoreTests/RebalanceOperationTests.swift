@@ -67,7 +67,7 @@ import Testing
         simulation.run(for: .milliseconds(100))
         #expect(
             Self.failure(simulation, 2).hasPrefix(
-                "nothing to even out: 3 replicas and 1 leader per"),
+                "nothing to rebalance: 3 replicas and 1 leader per"),
             "\(Self.failure(simulation, 2))")
     }
 
@@ -116,14 +116,15 @@ import Testing
         simulation.run(for: .seconds(2))
         simulation.operate(1, .rebalance)
         simulation.run(for: .milliseconds(100))
-        #expect(Self.failure(simulation, 1).hasPrefix("node-2 is suspect; nothing is evened out"))
+        #expect(
+            Self.failure(simulation, 1).hasPrefix("node-2 is suspect; the affected groups cannot"))
         simulation.start(node: 1)
         simulation.run(for: .seconds(5))
         simulation.operate(2, .rebalance)
         simulation.operate(3, .rebalance)
         simulation.run(for: .milliseconds(100))
         #expect(Self.failure(simulation, 2).hasPrefix("operation "))
-        #expect(Self.failure(simulation, 3).contains("works on the balance of the cluster"))
+        #expect(Self.failure(simulation, 3).contains("works on cluster rebalancing"))
         simulation.run(for: .seconds(90))
         ControllerSimulationTests.expectConverged(simulation, "one")
     }

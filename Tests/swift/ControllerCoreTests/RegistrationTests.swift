@@ -176,7 +176,7 @@ import Testing
         #expect(
             refusal(stranger)
                 == "node c is at 127.0.0.1:7400, which only its own machine reaches, and a is "
-                + "on another one; let it listen for others: listen.rpc = :7400")
+                + "on another one; listen on an external address: listen.rpc = :7400")
         // One that was reached keeps its address rather than changing it for such a one.
         _ = register(bench, 3, "c", at: "10.0.0.3:7400", from: "10.0.0.3", host: "10.0.0.3")
         bench.step(.connectionClosed(ConnectionID(3)))

@@ -62,7 +62,7 @@ import Testing
         simulation.run(for: .seconds(30))
         #expect(operations(simulation) == [])
         #expect(placed(simulation, on: dead).contains(group.id))
-        #expect(why(simulation).contains { $0.contains("257.0 MiB free, 51.2 GiB stay free") })
+        #expect(why(simulation).contains { $0.contains("257.0 MiB free, 51.2 GiB are reserved") })
         // What a plan or a rule has found is no word of an operator.
         let found = simulation.nodes.first { node in
             !group.placements.contains { $0.node == node.id }
@@ -72,7 +72,7 @@ import Testing
             .replace(
                 node: simulation.nodes[dead].name, group: group.id, with: found?.name,
                 isNamed: false))
-        #expect(simulation.refusal(2).contains("51.2 GiB stay free (disks.reserved)"))
+        #expect(simulation.refusal(2).contains("51.2 GiB are reserved (disks.reserved)"))
         // An operator who names a node is obeyed.
         let other = try #require(
             simulation.nodes.first { node in
@@ -103,7 +103,7 @@ import Testing
         #expect(
             why(simulation).contains {
                 $0.contains("60.0 GiB free, 750.3 GiB needed")
-                    && $0.hasSuffix("; how much the group holds was not counted yet")
+                    && $0.hasSuffix("; the size of the group is not known yet")
             })
         simulation.sizes[shard.id] = ShardReport(
             shard: shard.id, epoch: shard.epoch, bytes: 1 << 30, records: 1)

@@ -138,8 +138,8 @@ import Testing
         #expect(none.place == nil)
         #expect(
             none.skipped.map(\.reason) == [
-                "59.0 GiB free, 50.0 GiB stay free (disks.reserved) unless it is named",
-                "40.0 GiB free, 50.0 GiB stay free (disks.reserved) unless it is named",
+                "59.0 GiB free, 50.0 GiB are reserved (disks.reserved) unless the node is chosen explicitly",
+                "40.0 GiB free, 50.0 GiB are reserved (disks.reserved) unless the node is chosen explicitly",
                 "9.0 GiB free, 15.3 GiB needed",
             ])
         #expect(best(10, .enough).place?.node == NodeID(1))
@@ -161,6 +161,6 @@ import Testing
         places.expect(20 * Self.gigabyte, at: Placement(replica: .none, node: NodeID(1), disk: 2))
         let full = places.best(for: wish)
         #expect(full.place == nil)
-        #expect(full.skipped.first?.reason.hasPrefix("70.0 GiB free beside copies on") == true)
+        #expect(full.skipped.first?.reason.hasPrefix("70.0 GiB free after copies in") == true)
     }
 }

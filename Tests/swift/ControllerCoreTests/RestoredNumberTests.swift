@@ -77,6 +77,6 @@ import Testing
         simulation.run(for: .seconds(3))
         simulation.operate(3, .restoreTable(Self.wanted(number)))
         simulation.run(for: .seconds(1))
-        #expect(simulation.refusal(3).contains("was given to another one here"))
+        #expect(simulation.refusal(3).contains("was already used in this cluster"))
     }
 }

@@ -85,16 +85,18 @@ import Testing
     @Test func refusalsSayWhatWouldWork() {
         let (former, _) = cluster(seed: 3, level: .first)
         former.operate(1, .revive(GroupID(1), from: nil))
-        #expect(former.refusal(1) == "needs level 2, in force is 1: kvctl upgrade status")
+        #expect(
+            former.refusal(1)
+                == "needs format version 2, but the cluster is at 1: see kvctl upgrade status")
         let (simulation, lost) = cluster(seed: 3)
         simulation.operate(1, .revive(GroupID(2), from: nil))
-        #expect(simulation.refusal(1).contains("it finds a leader by itself"))
+        #expect(simulation.refusal(1).contains("it will elect a leader"))
         simulation.operate(2, .revive(GroupID(1), from: simulation.nodes[lost[0]].name))
-        #expect(simulation.refusal(2).contains("has no replica of group 1 that is left"))
+        #expect(simulation.refusal(2).contains("has no surviving replica of group 1"))
         for index in simulation.nodes.indices { simulation.crash(node: index) }
         simulation.run(for: .seconds(1))
         simulation.operate(3, .revive(GroupID(1), from: nil))
-        #expect(simulation.refusal(3).contains("may come back: repeat"))
+        #expect(simulation.refusal(3).contains("may come back: retry"))
         simulation.run(for: .seconds(5))
         simulation.operate(4, .revive(GroupID(1), from: nil))
         #expect(simulation.refusal(4).contains("no replica of group 1 is left: start one of"))
@@ -417,7 +419,9 @@ import Testing
         let errors = effects.compactMap { effect -> DatabaseError? in
             if case .operationAnswer(_, .failure(let error)) = effect { error } else { nil }
         }
-        #expect(errors.map(\.message) == ["nothing is kept of what group 1 went on without"])
+        #expect(
+            errors.map(\.message) == ["group 1 has no old replicas retained from a quorum recovery"]
+        )
     }
 
     /// The third node never created its replica, and says so when the group is already without it.

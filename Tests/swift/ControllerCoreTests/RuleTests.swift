@@ -137,7 +137,8 @@ import Testing
         simulation.traffic?.setRate(40)
         simulation.run(for: .seconds(10))
         #expect(
-            HotShardTests.operations(simulation).last?.outcome == "withdrawn: they are used again")
+            HotShardTests.operations(simulation).last?.outcome
+                == "withdrawn: the shards are in use again")
     }
 
     // MARK: A day

@@ -152,15 +152,15 @@ private let node2 = Identity(.node, "node-2")
         let bench = try SecurityBench()
         let (free, named) = (try bench.token(1), try bench.token(2, name: "node-2"))
         let wrong = CertificateRequest.Proof.token(number: 1, secretHash: [1])
-        #expect(bench.objection(node1, "a", wrong)?.contains("does not know") == true)
+        #expect(bench.objection(node1, "a", wrong)?.contains("token is unknown") == true)
         let unknown = CertificateRequest.Proof.token(number: 9, secretHash: [1])
-        #expect(bench.objection(node1, "a", unknown)?.contains("does not know") == true)
+        #expect(bench.objection(node1, "a", unknown)?.contains("token is unknown") == true)
         let router = Identity(.router, "r")
         #expect(
             bench.objection(router, "a", free)?.contains("for a node, not for a router") == true)
         #expect(bench.objection(node1, "a", named)?.contains("is for node-2") == true)
         bench.pass(minutes: 42)
-        #expect(bench.objection(node1, "a", free)?.contains("ended 12 min ago") == true)
+        #expect(bench.objection(node1, "a", free)?.contains("expired 12 min ago") == true)
         let open = try SecurityBench(accepts: false)
         #expect(open.objection(node1, "a", free)?.contains("kvctl security accept") == true)
     }
@@ -171,7 +171,7 @@ private let node2 = Identity(.node, "node-2")
         let (used, lost) = (try bench.token(1), try bench.token(2))
         try bench.certify(node1, "a", used)
         try bench.ask(.withdraw(2))
-        #expect(bench.objection(node2, "b", lost)?.contains("ended just now") == true)
+        #expect(bench.objection(node2, "b", lost)?.contains("expired just now") == true)
         #expect(bench.refusal(.withdraw(1))?.contains("kvctl certs revoke node node-1") == true)
         #expect(bench.refusal(.withdraw(3))?.contains("no join token") == true)
     }
@@ -388,7 +388,8 @@ private let node2 = Identity(.node, "node-2")
             bench.settle([node1, node2], isPlain: true)
         }
         #expect(bench.state.dialsSecurely)
-        #expect(bench.refusal(.require(without: []))?.contains("does not dial by TLS yet") == true)
+        #expect(
+            bench.refusal(.require(without: []))?.contains("does not connect over TLS yet") == true)
         bench.settle([node1, node2])
         #expect(bench.refusal(.require(without: ["node-9"]))?.contains("no daemon named") == true)
         try bench.ask(.require(without: []))
@@ -422,7 +423,7 @@ private let node2 = Identity(.node, "node-2")
         try bench.certify(router, "a", .membership, isPresent: true)
         bench.settle([router, router])
         #expect(!bench.state.dialsSecurely)
-        #expect(bench.refusal(.require(without: []))?.contains("a name of its own") == true)
+        #expect(bench.refusal(.require(without: []))?.contains("a unique name") == true)
         bench.settle([router])
         #expect(bench.state.dialsSecurely)
     }
@@ -433,9 +434,11 @@ private let node2 = Identity(.node, "node-2")
         try bench.certify(node1, "a", .membership, isPresent: true)
         try bench.certify(node2, "b", .membership, isPresent: true)
         bench.settle([node1, node2])
-        #expect(bench.refusal(.endExchange)?.contains("no exchange") == true)
+        #expect(bench.refusal(.endExchange)?.contains("no CA rotation") == true)
         try bench.ask(.exchange(SecurityBench.authority(2)))
-        #expect(bench.refusal(.exchange(SecurityBench.authority(3)))?.contains("under way") == true)
+        #expect(
+            bench.refusal(.exchange(SecurityBench.authority(3)))?.contains(
+                "a CA rotation is in progress") == true)
         func phases() -> [Authority.Phase] { bench.state.authorities.map(\.phase) }
         bench.settle([node1])
         #expect(phases() == [.leaving, .signing], "who is away hears of it later")
@@ -498,8 +501,9 @@ private let node2 = Identity(.node, "node-2")
             .foundSecurity(
                 SecurityState(number: 1, mode: .require, dialsSecurely: true, authorities: [own])))
         let renewal = CertificateRequest.Proof.renewal(issuedAt: 5)
-        #expect(bench.objection(node1, "a", renewal)?.contains("operator's own") == true)
-        #expect(bench.refusal(.exchange(SecurityBench.authority(1)))?.contains("own") == true)
+        #expect(bench.objection(node1, "a", renewal)?.contains("external CA") == true)
+        #expect(
+            bench.refusal(.exchange(SecurityBench.authority(1)))?.contains("external CA") == true)
         // Its certificates may last for decades.
         try bench.ask(.revoke(node1))
         bench.bench.now = bench.bench.now + .seconds(410 * 86_400)
@@ -553,13 +557,14 @@ private let node2 = Identity(.node, "node-2")
             refusal = bench.refusal(
                 .change(user: "user-\(number)", UserChange(isNew: true, rules: rules)))
         }
-        #expect(refusal?.contains("is the most") == true)
+        #expect(refusal?.contains("above the limit") == true)
         #expect(bench.bench.store.largestRecord < Limits.etcdRecordBytesMax)
         // Revocations are never refused, and what came beyond the bound by them can still be changed.
         let long = String(repeating: "n", count: 100)
         for number in 0..<200 { try bench.ask(.revoke(Identity(.node, "\(long)\(number)"))) }
         #expect(
-            bench.refusal(.change(user: "last", UserChange(isNew: true)))?.contains("is the most")
+            bench.refusal(.change(user: "last", UserChange(isNew: true)))?.contains(
+                "above the limit")
                 == true)
         try bench.ask(.removeUser("user-1"))
         try bench.ask(.open)

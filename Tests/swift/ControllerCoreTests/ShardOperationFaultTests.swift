@@ -51,7 +51,9 @@ import Testing
             seen.from.isSuperset(of: [
                 .forming, .splitting, .switching, .copying, .verifying, .finishing,
             ]), "\(seen.from)")
-        for text in ["before anything moved", "the cut stays", "turned round", "stays in group 1"] {
+        for text in [
+            "before anything moved", "the split remains", "rolled back", "stays in group 1",
+        ] {
             #expect(outcomes.contains { $0.contains(text) }, "nothing with '\(text)'")
         }
     }

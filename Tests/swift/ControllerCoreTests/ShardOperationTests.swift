@@ -143,7 +143,7 @@ import Testing
         // Every node has two disks, and a replica of each group.
         ("moves.node.max", "1", "takes part in 1 move, at most 1 at a time"),
         ("moves.node.max", "2", "takes part in 2 moves, at most 2 at a time"),
-        ("moves.max", "2", "2 shards move already, at most 2 at a time"),
+        ("moves.max", "2", "2 shards are already moving, at most 2 at a time"),
     ])
     func movesOfOneNodeTakeTurns(setting: String, most: String, note: String) {
         let simulation = Self.threeMoves(seed: 15, (setting, most))
@@ -304,7 +304,7 @@ import Testing
         simulation.holdsCopies = false
         simulation.run(for: .seconds(20))
         #expect(Self.steps(simulation) == [.verifying])
-        #expect(simulation.controller?.operations.last?.note == "no digest has come yet")
+        #expect(simulation.controller?.operations.last?.note == "no digest received yet")
         simulation.isSilentAboutMoves = false
         simulation.run(for: .seconds(40))
         #expect(Self.steps(simulation) == [.done])
@@ -424,7 +424,7 @@ import Testing
         simulation.run(for: .seconds(1))
         #expect(
             Self.failure(simulation, 2)
-                == "the world moved: shard 1 has epoch 2, the plan is for epoch 1")
+                == "the plan is out of date: shard 1 has epoch 2, the plan is for epoch 1")
         #expect(Self.steps(simulation) == [.failed, .done])
         ControllerSimulationTests.expectConverged(simulation, "world moved")
     }

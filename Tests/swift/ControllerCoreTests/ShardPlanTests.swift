@@ -55,7 +55,7 @@ import Testing
         #expect(
             split("t", "m")
                 == "m is a boundary already: shard 2 begins there; give a key inside it, or none")
-        #expect(split("t", "").hasPrefix("a table begins with the empty key"))
+        #expect(split("t", "").hasPrefix("cannot split at the empty key"))
         #expect(split("t", nil).contains("give one with: kvctl split t --at KEY"))
         #expect(
             split("h", nil)
@@ -204,7 +204,7 @@ import Testing
         }
         #expect(
             refused
-                == "a new group of 3 replicas needs 3 live nodes with 256.0 MiB free, 1 there (1 of 2 "
+                == "a new group of 3 replicas needs 3 live nodes with 256.0 MiB free, found 1 (1 of 2 "
                 + "live spares are kept for repairs); add a node")
     }
 }

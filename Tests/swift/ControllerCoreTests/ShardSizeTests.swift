@@ -129,7 +129,7 @@ import Testing
         simulation.run(for: .seconds(1))
         let unknown = try plan("k00075")
         #expect(unknown.bytes == nil && unknown.records == nil && unknown.operations == nil)
-        #expect(unknown.grounds.hasSuffix("; how much lies above it is not known"))
+        #expect(unknown.grounds.hasSuffix("; the share above it is unknown"))
     }
 
     @Test func aCopyNeverGoesBack() {

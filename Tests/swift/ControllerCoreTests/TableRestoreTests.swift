@@ -91,7 +91,7 @@ import ValueCore
         simulation.run(for: .seconds(1))
         let refusals = [2, 3].map { simulation.answers[RequestID($0)]?.first??.message ?? "" }
         #expect(refusals[0].contains("being restored") && refusals[1].contains("works on"))
-        #expect(simulation.refusal(4).contains("there is a table named old"))
+        #expect(simulation.refusal(4).contains("table old already exists"))
         simulation.holdsCopies = false
         simulation.run(for: .seconds(8))
         let operation = try #require(Self.newest(simulation))

@@ -92,16 +92,16 @@ import Testing
         #expect(try lose("zone:node-3", copy).nodes == ["node-2", "node-3"])
         #expect(try lose("node:node-3", copy).nodes == ["node-3"])
         for (word, message) in [
-            ("node-3", "node-3 is a node and a zone: say node:node-3 or zone:node-3"),
+            ("node-3", "node-3 is a node and a zone: specify node:node-3 or zone:node-3"),
             (
                 "node-9",
-                "there is no node or zone or controller named node-9 that runs; there are the nodes node-0, "
+                "there is no running node or zone or controller named node-9; there are the nodes node-0, "
                     + "node-1, node-2, node-3; the zones a, node-3; the controllers controller-1, "
                     + "controller-2, controller-3"
             ),
             (
                 "zone:b",
-                "there is no zone named b that runs; there are the zones a, node-3"
+                "there is no running zone named b; there are the zones a, node-3"
             ),
         ] {
             do {

@@ -78,8 +78,8 @@ import Testing
         let outage = try #require(forecast.outages.first { $0.tables == ["q8"] })
         #expect(outage.groups == [8] && outage.lasts == nil)
         let notes = forecast.notes.joined(separator: "; ")
-        #expect(notes.contains("(q7) is served on"), "\(notes)")
-        #expect(notes.contains("writes to 1 group without a leader (q9) wait"), "\(notes)")
+        #expect(notes.contains("(q7) is still available"), "\(notes)")
+        #expect(notes.contains("writes to 1 quorum group (q9) wait"), "\(notes)")
         #expect(forecast.dangers.contains { $0.nodes == ["node-0"] && $0.groups == [9] })
     }
 
@@ -227,7 +227,7 @@ import Testing
             question.nodes = [name]
         }
         #expect(another.course.left == 0)
-        #expect(another.events.contains { $0.text.hasPrefix("acts in term ") })
+        #expect(another.events.contains { $0.text.hasPrefix("became the active controller ") })
         let nobody = try ask(copy) { question in
             question.controllers = ["controller-1", "controller-3"]
             question.nodes = [name]
@@ -235,7 +235,7 @@ import Testing
         #expect(nobody.events.isEmpty && nobody.course.left == 2)
         // Groups find their leaders by themselves.
         #expect(nobody.outages.map(\.lasts) == [3_000])
-        #expect(nobody.notes.first?.hasPrefix("no controller is left") == true)
+        #expect(nobody.notes.first?.hasPrefix("no active controller is left") == true)
     }
 
     @Test func aFullDiskLeadsNothing() throws {

@@ -57,7 +57,7 @@ import Testing
             check(report)
             outcomes.formUnion(report.reconciled)
         }
-        #expect(outcomes.contains("the groups hold the shards of the map"))
+        #expect(outcomes.contains("the groups match the shard map"))
         #expect(outcomes.contains { $0.hasSuffix("may lack records: t") })
     }
 

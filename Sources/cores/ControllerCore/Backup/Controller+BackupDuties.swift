@@ -17,13 +17,13 @@ extension Controller {
         guard level >= .fourth else {
             return DatabaseError(
                 .refused,
-                "backups of the data need level 4 of the cluster, in force is \(level.rawValue): see kvctl "
-                    + "upgrade status")
+                "data backups need format version 4, but the cluster is at \(level.rawValue): see "
+                    + "kvctl upgrade status")
         }
         return hasDataBackup
             ? nil
             : DatabaseError(
-                .refused, "no node has a place for it: set data-backup.to of every node")
+                .refused, "no node has a backup destination: set data-backup.to on every node")
     }
 
     mutating func observe(

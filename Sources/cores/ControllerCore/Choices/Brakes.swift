@@ -39,7 +39,7 @@ struct Brakes: Sendable {
                         && node.diskIllnesses[index].map { !$0.isFull && !$0.isFading } == true
             }
         }
-        let state = ill == 0 ? "lost" : silent == 0 ? "ill" : "lost or ill"
+        let state = ill == 0 ? "lost" : silent == 0 ? "ill" : "lost or degraded"
         let lostZones = zones.values.count { $0 }
         brake(silent + ill, of: count, lostMax) { "\($0) % of the nodes are \(state)" }
         brake(disks.lost, of: disks.count, lostMax) {

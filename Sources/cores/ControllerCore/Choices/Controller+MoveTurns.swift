@@ -13,7 +13,8 @@ extension Controller {
         }
         guard work.moving != .none else { return nil }
         if let former = formerShard(inTheWayOf: work) {
-            return "group \(former.group) gives up its former copy of shard \(former.shard) first"
+            return
+                "group \(former.group) must first delete its former copy of shard \(former.shard)"
         }
         for group in [work.source, work.target] where serving(group) == nil {
             if groups[group]?.record.state != .active { return "group \(group) is being formed" }
@@ -24,7 +25,8 @@ extension Controller {
                 && status.record.work.map { $0.moving != .none } == true
         }
         guard moving.count < runtime[.movesMax] else {
-            return "\(moving.count) shards move already, at most \(runtime[.movesMax]) at a time"
+            return "\(moving.count) shards are already moving, at most \(runtime[.movesMax]) at a "
+                + "time"
         }
         for group in [work.source, work.target] {
             let busy = moving.filter {

@@ -23,7 +23,8 @@ extension Controller {
             let holders = group.record.placements.map { self.name($0.node) }
             throw DatabaseError(
                 .refused,
-                "\(name) holds no replica of group \(id); \(holders.joined(separator: ", ")) do")
+                "\(name) holds no replica of group \(id); its replicas are on "
+                    + "\(holders.joined(separator: ", "))")
         }
         try checkFree(id)
         try checkServes(group)
@@ -33,7 +34,7 @@ extension Controller {
             target = spare.record.id
             guard target != node.record.id || isVacant(group.record.placements[index], in: group)
             else {
-                throw DatabaseError(.refused, "\(name) cannot take over from itself")
+                throw DatabaseError(.refused, "\(name) cannot replace itself")
             }
         }
         return try choose(
@@ -103,8 +104,8 @@ extension Controller {
                 .refused,
                 "group \(id) has the \(group.wanted) replicas that its tables ask for; "
                     + (lacking.isEmpty
-                        ? "no group lacks any"
-                        : "replicas are lacking in \(lacking.joined(separator: ", "))"))
+                        ? "no group is under-replicated"
+                        : "under-replicated: \(lacking.joined(separator: ", "))"))
         }
         try checkFree(id)
         try checkServes(group)
@@ -119,11 +120,11 @@ extension Controller {
     func checkServes(_ group: GroupStatus) throws(DatabaseError) {
         let id = group.record.id
         guard group.record.state == .active else {
-            throw DatabaseError(.refused, "group \(id) is still being created; repeat")
+            throw DatabaseError(.refused, "group \(id) is still being created; retry")
         }
         guard !serves(group) else { return }
         try checkMajority(of: group)
-        throw DatabaseError(.unavailable, lackOfService(group) + " now; repeat in a second")
+        throw DatabaseError(.unavailable, lackOfService(group) + " now; retry in a second")
     }
 
     /// Refuses what a group without a majority of live replicas would wait for without end.
@@ -135,7 +136,7 @@ extension Controller {
         let names = lost.map { name($0.node) }.joined(separator: " or ")
         throw DatabaseError(
             .refused,
-            "group \(group.record.id) has \(live) of \(places.count) replicas live and cannot agree "
-                + "on anything; start \(names) first")
+            "group \(group.record.id) has \(live) of \(places.count) replicas live and has no "
+                + "quorum; start \(names) first")
     }
 }

@@ -109,7 +109,8 @@ extension Controller {
                 guard let cut = NameFamily.cut(near: wanted, in: shard.range) else {
                     throw DatabaseError(
                         .refused,
-                        "all names in shard \(shard.id) are alike up to the first }, and stay together"
+                        "all keys in shard \(shard.id) share the prefix up to the first }, so "
+                            + "they must stay together"
                     )
                 }
                 wanted = cut
@@ -134,7 +135,7 @@ extension Controller {
                 throw DatabaseError(
                     .refused,
                     wanted.isEmpty
-                        ? "a table begins with the empty key: nothing lies below it; give a key "
+                        ? "cannot split at the empty key, where the table begins; give a key "
                             + "inside shard \(shard.id), or none"
                         : "\(text) is a boundary already: shard \(shard.id) begins there; give a key "
                             + "inside it, or none")
@@ -169,14 +170,15 @@ extension Controller {
         if let load, load.hottestPercent >= 50, let hottest = load.hottest {
             throw DatabaseError(
                 .refused,
-                "the key \(keyText(hottest, of: table.id)) alone takes \(load.hottestPercent) % of the "
-                    + "requests to shard \(shard.id); no split spreads that; give a key with: "
+                "the key \(keyText(hottest, of: table.id)) alone takes \(load.hottestPercent) % "
+                    + "of the requests to shard \(shard.id); a split cannot spread that load; "
+                    + "give a key with: "
                     + Shell.kvctl("split", table.name, flags: ["--at", "KEY"]))
         }
         throw DatabaseError(
             .refused,
-            "no key is known that halves shard \(shard.id): it has too few requests and records; give "
-                + "one with: " + Shell.kvctl("split", table.name, flags: ["--at", "KEY"]))
+            "no split key was found for shard \(shard.id): it has too few requests and records; "
+                + "give one with: " + Shell.kvctl("split", table.name, flags: ["--at", "KEY"]))
     }
 
     /// What a cut that was asked for leaves above it.
@@ -189,7 +191,7 @@ extension Controller {
             percent(loads.requestsBelow(cut, in: shard.id), of: "requests"),
         ].compactMap { $0 }
         return known.isEmpty
-            ? "how much lies above it is not known"
+            ? "the share above it is unknown"
             : known.joined(separator: " and ") + " lie above it"
     }
 
@@ -281,19 +283,20 @@ extension Controller {
             guard !name.contains(":") else {
                 throw DatabaseError(
                     .tableNotFound,
-                    "there is no table named \(name); a small hash becomes a table "
-                        + "when one of its fields is written with KV.PUT")
+                    "there is no table named \(name); an inline hash becomes a table when one of "
+                        + "its fields is written with KV.PUT")
             }
             let known = tables.elements.filter { $0.state == .active }.prefix(20).map(\.name)
             throw DatabaseError(
                 .tableNotFound,
                 "there is no table named \(name)"
                     + (known.isEmpty
-                        ? "; there is none at all" : "; there are \(known.joined(separator: ", "))")
+                        ? "; the cluster has no tables"
+                        : "; there are \(known.joined(separator: ", "))")
             )
         }
         guard let table = tables[id], tables.isActive(id) else {
-            throw DatabaseError(.refused, "table \(name) is still being created; repeat")
+            throw DatabaseError(.refused, "table \(name) is still being created; retry")
         }
         return table
     }
@@ -306,7 +309,7 @@ extension Controller {
             throw DatabaseError(
                 .refused,
                 "table \(table.name) is being "
-                    + (tables.procedures[table.id]?.isDrop == true ? "dropped" : "created; repeat"))
+                    + (tables.procedures[table.id]?.isDrop == true ? "dropped" : "created; retry"))
         }
         return table
     }
@@ -327,8 +330,9 @@ extension Controller {
         guard group.record.isLed else {
             throw DatabaseError(
                 .refused,
-                "shard \(shard.id) is of a table without a leader: it is neither split nor moved to another group; "
-                    + "to move its replicas: kvctl replace --group \(shard.group) --replica NODE")
+                "shard \(shard.id) belongs to a quorum table and cannot be split or moved to "
+                    + "another group; to move its replicas: kvctl replace --group \(shard.group) "
+                    + "--replica NODE")
         }
         try checkMajority(of: group)
     }
@@ -376,7 +380,7 @@ extension Controller {
             ? "group \(work.target)"
             : "a new group on " + plan.formsOn.map { name($0.node) }.joined(separator: ", ")
         let copied =
-            plan.bytes.map { "\(quantity($0)) to copy" } ?? "how much to copy is not known"
+            plan.bytes.map { "\(quantity($0)) to copy" } ?? "size unknown"
         var text: String
         switch plan.kind {
         case .split:

@@ -73,12 +73,12 @@ extension Controller {
                     + "\(kind(table)); \(advice)")
         }
         guard group.record.state == .active else {
-            throw DatabaseError(.unavailable, "group \(id) is still being formed; repeat")
+            throw DatabaseError(.unavailable, "group \(id) is still being formed; retry")
         }
         try checkMajority(of: group)
         guard serving(id) != nil else {
             throw DatabaseError(
-                .unavailable, "group \(id) has no serving leader now; repeat, or \(advice)")
+                .unavailable, "group \(id) has no serving leader now; retry, or \(advice)")
         }
         if let lack = lackOfRoom(group, bytes: bytes, room, in: places) {
             throw DatabaseError(.refused, "group \(id) has no room: \(lack); \(advice)")
@@ -89,7 +89,7 @@ extension Controller {
         _ group: GroupStatus, bytes: UInt64, _ room: ReplicaPlaces.Room, in places: ReplicaPlaces
     ) -> String? {
         let count = shards.count(in: group.record.id)
-        if count >= Limits.groupShardsMax { return "it holds \(count) shards, the most it may" }
+        if count >= Limits.groupShardsMax { return "it holds \(count) shards, the maximum" }
         for place in group.record.placements {
             guard let lack = places.lackOfRoom(at: place, for: bytes, room) else { continue }
             return "\(name(place.node)) has \(lack)"
@@ -144,7 +144,7 @@ extension Controller {
         if let relief {
             return TargetChoice(
                 group: relief.group, skipped: skipped,
-                grounds: "of the groups with room, group \(relief.group) has least to do: "
+                grounds: "of the groups with room, group \(relief.group) has the lowest load: "
                     + "\(loads.operations(of: relief.group)) requests/s")
         }
         let lack: DatabaseError
@@ -158,7 +158,7 @@ extension Controller {
         if let other, !isForRelief {
             return TargetChoice(
                 group: other.group, skipped: skipped.filter { $0.group != other.group },
-                grounds: "no group has less to do, and \(lack.message)")
+                grounds: "no group has a lower load, and \(lack.message)")
         }
         let reasons = skipped.map { "group \($0.group): \($0.reason)" }
         throw DatabaseError(
@@ -179,7 +179,7 @@ extension Controller {
             return "has \(group.record.placements.count) of \(group.wanted) replicas"
         }
         for placement in group.record.placements where nodes[placement.node]?.isLive != true {
-            return "misses its replica on \(name(placement.node))"
+            return "is missing its replica on \(name(placement.node))"
         }
         return lackOfRoom(group, bytes: bytes, .beyondReserve, in: places)
     }
@@ -232,7 +232,8 @@ extension Controller {
             throw DatabaseError(
                 .refused,
                 "a new group of \(count) replicas needs \(count) live nodes with "
-                    + "\(quantity(ReplicaPlaces.bytesNeeded(for: bytes))) free, \(chosen.count) there"
+                    + "\(quantity(ReplicaPlaces.bytesNeeded(for: bytes))) free, found "
+                    + "\(chosen.count)"
                     + (tight > 0 ? ", \(tight) more with less than disks.reserved" : "")
                     + (kept > 0
                         ? " (\(kept) of \(spares) live spares are kept for repairs)" : "")

@@ -95,7 +95,7 @@ struct Reconciliation {
                 mend(shard, table.partitioning)
             } else if table.id < firstNewTable {
                 // The command may have been confirmed by those that are lost.
-                wait = "table \(table.name) is still being made"
+                wait = "table \(table.name) is still being created"
             }
         }
         for one in all where sound.contains(one.shard.id) && isOwn(one) { completePair(of: one) }

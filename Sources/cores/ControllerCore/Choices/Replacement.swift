@@ -113,7 +113,7 @@ extension Controller {
                             ? ": every other node holds a replica of it; add a node"
                             : "; skipped " + reasons.joined(separator: ", "))
                         + (shards.isCounted(id)
-                            ? "" : "; how much the group holds was not counted yet")))
+                            ? "" : "; the size of the group is not known yet")))
         }
         return .success(
             Replacement(
@@ -167,7 +167,7 @@ extension Controller {
             (plan.isAddition
                 ? "adds a replica on \(node) to group \(plan.group)"
                 : plan.old.node == plan.node
-                    ? "makes a new replica of group \(plan.group) on \(node)"
+                    ? "rebuilds the replica of group \(plan.group) on \(node)"
                     : "replaces \(name(plan.old.node)) by \(node) in group \(plan.group)")
             + ", \(quantity(plan.bytes)) to copy"
         if let free = plan.freeBytes { text += ", \(quantity(free)) free there" }

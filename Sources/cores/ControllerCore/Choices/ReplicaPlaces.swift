@@ -347,9 +347,10 @@ struct ReplicaPlaces: Sendable {
     private func lackOfRoom(on disk: Disk, for bytes: UInt64) -> String {
         let free =
             quantity(disk.roomBytes ?? 0) + " free"
-            + (disk.awaitedBytes > 0 ? " beside copies on their way" : "")
+            + (disk.awaitedBytes > 0 ? " after copies in progress" : "")
         return hasRoom(disk, for: bytes, .enough)
-            ? "\(free), \(quantity(reserve(of: disk))) stay free (disks.reserved) unless it is named"
+            ? "\(free), \(quantity(reserve(of: disk))) are reserved (disks.reserved) unless "
+                + "the node is chosen explicitly"
             : "\(free), \(quantity(Self.bytesNeeded(for: bytes))) needed"
     }
 

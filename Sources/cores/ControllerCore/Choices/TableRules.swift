@@ -17,31 +17,33 @@ enum TableRules {
             if level < .fifth { return lackOfLevel(level) }
             guard partitioning != .range else {
                 return DatabaseError(
-                    .invalidRequest, "a table without a leader is a HASH table, not a RANGE one")
+                    .invalidRequest, "a quorum table must be a HASH table, not a RANGE table")
             }
             guard acks == .majority else {
                 return DatabaseError(
                     .invalidRequest,
-                    "WRITE says how many replicas of a table without a leader have a write: it takes no ACKS"
+                    "a quorum table does not accept ACKS; set its write quorum with WRITE"
                 )
             }
         }
         if acks != .majority, level < .fourth {
             return DatabaseError(
                 .refused,
-                "a table with writes at another level than majority needs level 4 of the cluster, in force is "
-                    + "\(level.rawValue): see kvctl upgrade status")
+                "a table with writes at a consistency level other than majority needs format "
+                    + "version 4, but the cluster is at \(level.rawValue): see kvctl upgrade "
+                    + "status")
         }
         let isOfNames = name == Table.ofNames
         if isOfNames, level < .second {
             return DatabaseError(
                 .refused,
-                "plain keys need level 2 of the cluster, in force is \(level.rawValue): see kvctl "
-                    + "upgrade status")
+                "plain keys need format version 2, but the cluster is at \(level.rawValue): see "
+                    + "kvctl upgrade status")
         }
         guard !isOfNames || partitioning == .range else {
             return DatabaseError(
-                .invalidRequest, "table \(name) is a RANGE table: names are sorted")
+                .invalidRequest,
+                "table \(name) must be a RANGE table, because Redis keys are stored in order")
         }
         guard isOfNames || isValid(name) else {
             return DatabaseError(
@@ -52,7 +54,7 @@ enum TableRules {
         if quorum != nil, let replicas, !(1...5 ~= replicas) {
             return DatabaseError(
                 .invalidRequest,
-                "a table without a leader has 1 to 5 replicas, not \(replicas)")
+                "a quorum table has 1 to 5 replicas, not \(replicas)")
         }
         if quorum == nil, let replicas, ![1, 3, 5].contains(replicas) {
             return DatabaseError(.invalidRequest, "a table has 1, 3 or 5 replicas, not \(replicas)")
@@ -80,8 +82,8 @@ enum TableRules {
     static func lackOfLevel(_ level: Level) -> DatabaseError {
         DatabaseError(
             .refused,
-            "tables without a leader need level 5 of the cluster, in force is \(level.rawValue): see kvctl "
-                + "upgrade status")
+            "quorum tables need format version 5, but the cluster is at \(level.rawValue): see "
+                + "kvctl upgrade status")
     }
 
     static func isValid(_ name: String) -> Bool {
@@ -116,14 +118,14 @@ enum TableRules {
             }
             guard compareBytes(previous, split) < 0 else {
                 return DatabaseError(
-                    .invalidRequest, "split points are not empty and rise strictly")
+                    .invalidRequest, "split points must be non-empty and strictly ascending")
             }
             previous = split
             total += split.count
         }
         guard total <= bytesMax else {
             return DatabaseError(
-                .tooLarge, "the split points have \(total) bytes, at most \(bytesMax) are taken")
+                .tooLarge, "the split points have \(total) bytes, at most \(bytesMax) are allowed")
         }
         return nil
     }

@@ -24,7 +24,7 @@ extension Controller {
         let loop: String? =
             node.loopDelay <= settings.loopDelayMax
                 || !nodes.isOutlier(id, delay: node.loopDelay, now: now)
-            ? nil : "its event loop stood still for \(milliseconds(node.loopDelay))"
+            ? nil : "its event loop stalled for \(milliseconds(node.loopDelay))"
         let symptoms = peerComparison.symptoms(of: id)
         let loopIllness = Illness.after(
             node.loopIllness, overLimit: loop, relative: symptoms.stall, wellAfter: wellAfter,
@@ -44,8 +44,8 @@ extension Controller {
                 case .full: "its disk \(disk.path) is full"
                 case .slow where !standsOut: nil
                 case .slow:
-                    "its disk \(disk.path) takes \(milliseconds(disk.logDelay)) for a write of "
-                        + "the log and \(milliseconds(disk.engineDelay)) for a read"
+                    "its disk \(disk.path) takes \(milliseconds(disk.logDelay)) for a log write "
+                        + "and \(milliseconds(disk.engineDelay)) for a read"
                 }
             var illness = Illness.after(
                 before, overLimit: reason, relative: symptoms.disk(index) ?? stalls,

@@ -128,7 +128,7 @@ struct HeatCells: Hashable, Sendable {
                 if byte < 0x80 { return number }
                 shift += 7
             }
-            throw DatabaseError(.malformed, "a number without an end")
+            throw DatabaseError(.malformed, "unterminated number")
         }
 
         /// How much it has of a former key of `count` bytes, and where the rest stands.

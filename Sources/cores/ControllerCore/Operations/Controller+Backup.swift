@@ -27,13 +27,13 @@ extension Controller {
         let record = OperationRecord(
             id: operations.takeID(), kind: kind, step: writes ? .writing : .reading,
             group: .none, old: .nowhere, new: .nowhere)
-        let place = isOfData ? "the backup of the data" : "the backup"
+        let place = isOfData ? "the data backup" : "the backup"
         begin(
             OperationChange(record: record, usesIDs: true), request: request,
             !writes
                 ? "reads every object of \(place)"
                 : isOfData
-                    ? "stores everything that was written before in \(place)"
+                    ? "flushes all earlier writes to \(place)"
                     : "stores the metadata and a snapshot of it in the backup",
             now: now, into: &effects)
     }

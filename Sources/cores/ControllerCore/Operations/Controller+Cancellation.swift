@@ -10,7 +10,8 @@ extension Controller {
             throw DatabaseError(.refused, "operation \(id) has ended: \(status.record.step)")
         }
         guard status.cancellations.count < 16 else {
-            throw DatabaseError(.overloaded, "too many cancellations of operation \(id) wait")
+            throw DatabaseError(
+                .overloaded, "too many cancellations of operation \(id) are pending")
         }
         operations.update(id) { $0.cancellations.append(request) }
         operations.wake(id)
@@ -39,7 +40,7 @@ extension Controller {
         if record.isStopped, let rule = RuleName(rawValue: record.origin) {
             let setting = RuntimeSetting.holdAfterCancel
             decide(
-                "\(rule.rawValue) leaves this alone for \(setting.write(runtime[setting])): the "
+                "\(rule.rawValue) will not retry this for \(setting.write(runtime[setting])): the "
                     + "operator stopped operation \(id)", event: .plain(.ruleNotice),
                 nodes: [record.old.node].filter { $0 != .none },
                 group: record.group, operation: id, now: now, into: &effects)
@@ -64,8 +65,8 @@ extension Controller {
         case .replaceReplica, .addReplica:
             record.step = .retracting
             decide(
-                "operation \(id) is being cancelled: takes \(name(record.new.node)) out of group "
-                    + "\(record.group) again", event: .plain(.operationAborting),
+                "operation \(id) is being cancelled: removing \(name(record.new.node)) from group "
+                    + "\(record.group)", event: .plain(.operationAborting),
                 nodes: [record.new.node], group: record.group, operation: id, now: now,
                 into: &effects)
             save(OperationChange(record: record), now: now, into: &effects)

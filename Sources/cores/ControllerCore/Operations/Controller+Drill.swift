@@ -26,8 +26,8 @@ extension Controller {
             guard named.quorum == nil else {
                 throw DatabaseError(
                     .refused,
-                    "table \(name) has no leader, so there is no one state of it to compare with: try it with kvctl "
-                        + "restore-table")
+                    "table \(name) is a quorum table, so a drill has no single state to compare "
+                        + "with; test its backup with kvctl restore-table")
             }
             table = named
         } else {
@@ -37,7 +37,7 @@ extension Controller {
             let turns = tables.elements.filter { tables.isActive($0.id) && $0.quorum == nil }
                 .map { table in (tried.lastIndex(of: table.id) ?? -1, table) }
             guard let next = turns.min(by: { ($0.0, $0.1.id) < ($1.0, $1.1.id) }) else {
-                throw DatabaseError(.refused, "there is no table to try the backup with")
+                throw DatabaseError(.refused, "there is no table to run a restore drill on")
             }
             table = next.1
         }
@@ -51,7 +51,7 @@ extension Controller {
             bytes: shards.elements.filter { $0.table == table.id }
                 .reduce(0) { $0 + (shards.size(of: $1.id)?.bytes ?? 0) })
         begin(
-            change, request: request, "tries to restore table \(table.name)", now: now,
+            change, request: request, "runs a restore drill on table \(table.name)", now: now,
             into: &effects)
     }
 

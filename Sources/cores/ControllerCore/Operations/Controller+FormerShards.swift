@@ -58,7 +58,7 @@ extension Controller {
         guard let status = leftovers.former[id] else { return }
         let record = status.record
         guard groups[record.group] != nil else {
-            return forget(status, "is gone with its group", now: now, into: &effects)
+            return forget(status, "was deleted with its group", now: now, into: &effects)
         }
         // Nobody needs the records of a table that is dropped, nor can anybody prove anything.
         if tables[record.table]?.state == .active, !prove(status, now: now, into: &effects) {
@@ -145,7 +145,8 @@ extension Controller {
             }
             if let other {
                 note(
-                    "shard \(shard.id) is proven for operation \(other.record.operation) first",
+                    "shard \(shard.id) is being verified for operation \(other.record.operation) "
+                        + "first",
                     ofFormer: id)
                 return false
             }

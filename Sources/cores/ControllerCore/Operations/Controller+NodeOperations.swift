@@ -30,7 +30,7 @@ extension Controller {
             throw DatabaseError(
                 .refused,
                 hasSubstitute(node.record.id)
-                    ? "\(name) has only substitutes, which are not replaced: "
+                    ? "\(name) holds only hints, so there is nothing to replace; use: "
                         + Shell.kvctl("drain", name)
                     : "\(name) holds no replica: there is nothing to replace")
         }
@@ -116,8 +116,8 @@ extension Controller {
             if let arrival = arrival(at: node) { throw arrival }
             throw DatabaseError(
                 .refused,
-                "\(name) holds no replica: there is nothing to drain; so that it gets none: "
-                    + Shell.kvctl("node weight", name, "0") + "; to forget it once it is stopped: "
+                "\(name) holds no replica: there is nothing to drain; to keep replicas off it: "
+                    + Shell.kvctl("node weight", name, "0") + "; to remove it once it is stopped: "
                     + Shell.kvctl("node remove", name)
             )
         }
@@ -217,7 +217,7 @@ extension Controller {
             }
             if hasSubstitute(node.record.id) {
                 return operations.note(
-                    "waits until its substitutes have nothing left for others", of: record.id)
+                    "waiting for its hints to be delivered", of: record.id)
             }
             return finish(
                 OperationChange(record: record), as: .done,

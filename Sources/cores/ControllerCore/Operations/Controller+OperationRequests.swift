@@ -111,8 +111,8 @@ extension Controller {
         guard !group.record.isLed else { return }
         throw DatabaseError(
             .refused,
-            "group \(group.record.id) has tables without a leader: nobody leads it, and what it has on lost nodes is "
-                + "replaced by: kvctl replace NODE")
+            "group \(group.record.id) holds quorum tables, which use no leader; to replace its "
+                + "replicas on a lost node: kvctl replace NODE")
     }
 
     /// Refuses what there is not.

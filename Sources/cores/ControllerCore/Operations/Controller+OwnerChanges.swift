@@ -37,7 +37,7 @@ extension Controller {
         case .adding:
             if let table = tables.creating(in: record.group) {
                 return operations.note(
-                    "waits for table \(table.name), which is made", of: record.id)
+                    "waiting for table \(table.name) to be created", of: record.id)
             }
             var next = group.current
             next.place(next.group.placements, others: next.others + [record.new])
@@ -64,7 +64,7 @@ extension Controller {
             guard !shards.contains(where: \.placement.isSettled) else {
                 return finish(
                     OperationChange(record: record), as: .failed,
-                    "group \(record.group) went on without lost owners meanwhile", now: now,
+                    "group \(record.group) has since undergone unsafe quorum recovery", now: now,
                     into: &effects)
             }
             let isOver = shards.allSatisfy { status in
@@ -100,7 +100,7 @@ extension Controller {
     ) {
         var record = record
         record.step = step
-        effects.append(.decided("operation \(record.id) goes on: \(step.words)"))
+        effects.append(.decided("operation \(record.id) continues: \(step.words)"))
         save(
             OperationChange(
                 record: record, group: group,
@@ -112,8 +112,8 @@ extension Controller {
     private func obstacleToFill(_ group: GroupStatus) -> String {
         guard !canBeRead(group) else { return "" }
         let lost = group.record.placements.filter { nodes[$0.node]?.isLive != true }
-        return "too few owners are left to fill it from: start "
+        return "too few replicas are left to copy from: start "
             + lost.map { name($0.node) }.joined(separator: ", ")
-            + "; if their disks are lost for good: kvctl group revive \(group.record.id)"
+            + "; if their disks are permanently lost: kvctl group revive \(group.record.id)"
     }
 }

@@ -35,12 +35,13 @@ extension Controller {
         guard wanted == nil else {
             throw DatabaseError(
                 .invalidRequest,
-                "group \(id) has tables without a leader: it goes on with all owners that are left, not from one"
+                "group \(id) holds quorum tables and is recovered from all surviving replicas; "
+                    + "omit --from"
             )
         }
         guard group.record.state == .active else {
             throw DatabaseError(
-                .refused, "group \(id) is still being created: it has nothing to lose")
+                .refused, "group \(id) is still being created: there is nothing to recover")
         }
         let shards = owners.of(id)
         // Who is being filled is no owner yet, and may be replaced by another one.
@@ -56,19 +57,21 @@ extension Controller {
         guard !serves(group) || !canBeRead(group) else {
             throw DatabaseError(
                 .refused,
-                "group \(id) has \(left.count) of \(members.count) owners live: new ones are filled from them, and "
-                    + "nothing is lost")
+                "group \(id) has \(left.count) of \(members.count) replicas live: repair can copy "
+                    + "from them, and nothing is lost")
         }
         if let place = members.first(where: { nodes[$0.node].map(mayComeBack) == true }) {
             throw DatabaseError(
-                .unavailable, "\(name(place.node)) may come back: repeat when it is up, or down")
+                .unavailable,
+                "\(name(place.node)) may come back: retry once it is reported as up or down")
         }
         guard !left.isEmpty else {
             throw DatabaseError(
                 .refused,
-                "no owner of group \(id) is left: start one of "
+                "no replica of group \(id) is left: start one of "
                     + lost.compactMap { nodes[$0.node]?.startTarget }.joined(separator: ", ")
-                    + "; if all are lost for good, drop the tables that it holds: kvctl shards")
+                    + "; if all are permanently lost, drop the tables that it holds: kvctl "
+                    + "shards")
         }
         let losing = Set(
             shards.compactMap { status in
@@ -89,17 +92,18 @@ extension Controller {
         if let other = operations.open.first(where: {
             $0.record.kind == .revive && $0.record.group == id
         }) {
-            throw DatabaseError(.refused, "operation \(other.record.id) does so already")
+            throw DatabaseError(
+                .refused, "operation \(other.record.id) is already recovering the group")
         }
         let record = OperationRecord(
             id: operations.takeID(), kind: .revive, step: .moving, group: id, old: .nowhere,
             new: .nowhere)
         begin(
             OperationChange(record: record, usesIDs: true), request: request,
-            "has group \(id) go on without \(names(plan.lost)): "
+            "recovers group \(id) without \(names(plan.lost)): "
                 + (plan.tables.isEmpty
-                    ? "all that was acknowledged is on \(names(plan.left))"
-                    : "writes that only these had are lost, of "
+                    ? "all acknowledged writes are on \(names(plan.left))"
+                    : "writes stored only on those nodes are lost; affected tables: "
                         + plan.tables.map(\.name).joined(separator: ", ")),
             now: now,
             into: &effects)

@@ -67,7 +67,7 @@ extension Controller {
         }
         if record.kind == .transfer, let reason = objection(toTransfer: record) { return reason }
         if rule == .rebalance, wallClock(now) >= record.startedAt + 3_600_000 {
-            return "it is an hour old and checked again"
+            return "the proposal expired after an hour and will be re-evaluated"
         }
         let view: any ClusterView = self
         return rules.firstAnswer { $0.objection(to: record, in: view) }

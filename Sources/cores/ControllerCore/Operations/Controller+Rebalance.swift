@@ -21,22 +21,24 @@ extension Controller {
     /// What `rebalance` would do, or why it is refused.
     public func planRebalance(now: Instant) throws(DatabaseError) -> RebalancePlan {
         if let running = operations.open.first(where: { $0.record.kind == .rebalance }) {
-            throw isWorkedOn("the balance of the cluster", running)
+            throw isWorkedOn("cluster rebalancing", running)
         }
         let plan = forecastRebalance(RebalanceLimits(since: .max), now: now)
         if plan.steps.isEmpty, let obstacle = obstacleToRebalance() {
             throw DatabaseError(
                 .refused,
-                "\(obstacle); nothing is evened out in the affected groups, and the others need nothing; see: kvctl doctor"
+                "\(obstacle); the affected groups cannot be rebalanced, and the others are "
+                    + "balanced; see: kvctl doctor"
             )
         }
         guard !plan.steps.isEmpty else {
             throw DatabaseError(
                 .refused,
-                "nothing to even out: \(describe(plan.before)); a step is worth it when a node holds "
-                    + "two replicas more than another of its weight or leads two groups more, "
-                    + "when it relieves a busy node, or when groups of a kind are more than "
-                    + "\(quantity(runtime[.splitBytes] / 2)) apart and a shard lessens that"
+                "nothing to rebalance: \(describe(plan.before)); rebalancing acts when a node "
+                    + "holds two more replicas than another of its weight or leads two more "
+                    + "groups, when it can relieve a busy node, or when moving a shard narrows a "
+                    + "gap of more than \(quantity(runtime[.splitBytes] / 2)) between comparable "
+                    + "groups"
                     + (mode(of: .hotShard) == .off
                         ? "; split.hot is off, so no shard is split and no group is formed" : ""))
         }
@@ -231,7 +233,7 @@ extension Controller {
         record.outcome = "before: \(describe(plan.before))"
         begin(
             OperationChange(record: record, usesIDs: true), request: request,
-            "evens out the cluster in \(steps(plan.steps.count))\(plan.isCut ? " or more" : ""), "
+            "rebalances the cluster in \(steps(plan.steps.count))\(plan.isCut ? " or more" : ""), "
                 + "\(quantity(plan.bytes)) to copy; \(describe(plan.before))", now: now,
             into: &effects)
     }
@@ -254,7 +256,8 @@ extension Controller {
         if record.isCancelled {
             return finish(
                 OperationChange(record: record), as: .cancelled,
-                "stopped by the operator after \(steps(done)), which stay; \(record.outcome); now: "
+                "stopped by the operator after \(steps(done)), not rolled back; "
+                    + "\(record.outcome); now: "
                     + describe(balance), now: now, into: &effects)
         }
         guard !record.isPaused, now >= status.sendAgainAt else { return }
@@ -287,11 +290,12 @@ extension Controller {
                 return operations.note(obstacle, of: record.id)
             }
             guard isSettled else {
-                return operations.note("waits for new figures of load", of: record.id)
+                return operations.note("waiting for new load statistics", of: record.id)
             }
             return finish(
                 OperationChange(record: record), as: .done,
-                "\(steps(done)), none more is a gain; \(record.outcome); now: \(describe(balance))",
+                "\(steps(done)), no further improvement is possible; \(record.outcome); now: "
+                    + "\(describe(balance))",
                 now: now, into: &effects)
         }
         let left = forecastRebalance(limits, now: now).steps.count

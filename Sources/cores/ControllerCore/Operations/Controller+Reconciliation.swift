@@ -51,11 +51,12 @@ extension Controller {
         }
         let record = OperationRecord(
             id: operations.takeID(), kind: .reconcile, step: .moving, origin: revival.origin,
-            reason: "operation \(revival.id) has revived group \(revival.group)", group: .none,
+            reason: "operation \(revival.id) recovered group \(revival.group) from quorum loss",
+            group: .none,
             old: .nowhere, new: .nowhere)
         begin(
             OperationChange(record: record, usesIDs: true), request: nil,
-            "compares what the groups hold with the map", now: now, into: &effects)
+            "reconciles the shards that groups hold with the shard map", now: now, into: &effects)
         return record.id
     }
 
@@ -120,7 +121,7 @@ extension Controller {
         else {
             return finish(
                 OperationChange(record: record), as: .done,
-                "the groups hold the shards of the map" + (named.isEmpty ? "" : "; \(named)"),
+                "the groups match the shard map" + (named.isEmpty ? "" : "; \(named)"),
                 now: now,
                 into: &effects)
         }
@@ -153,8 +154,9 @@ extension Controller {
         if let error = outcome.error {
             guard [.wrongKind, .tableExists, .isTable].contains(error.code) else { return }
             decide(
-                "operation \(id): a value has the name of table \(tables[table]?.name ?? "\(table)") again; it is "
-                    + "hidden until the table is dropped", event: .plain(.operationProgress),
+                "operation \(id): a recovered Redis key has the same name as table "
+                    + "\(tables[table]?.name ?? "\(table)"); the key is hidden until the table is "
+                    + "dropped", event: .plain(.operationProgress),
                 operation: id, now: now, into: &effects)
         }
         operations.update(id) { status in
@@ -235,8 +237,8 @@ extension Controller {
             shard.epoch = shard.epoch.next().next().next()
             finish(
                 OperationChange(record: other.record, shards: [shard]), as: .failed,
-                "a group was revived without shard \(shard.id) as it is: operation "
-                    + "\(record.id) sees to it", now: now, into: &effects)
+                "quorum recovery left shard \(shard.id) out of date; operation \(record.id) is "
+                    + "reconciling it", now: now, into: &effects)
         case .place(let shard, let pieces, let epoch):
             var change = OperationChange(record: record, usesIDs: true)
             for piece in pieces {

@@ -223,7 +223,7 @@ extension Controller {
             }
             // Else the note says why it was refused.
             if !status.mayHaveSent || status.command != 0 {
-                let silence = "\(name(record.new.node)) does not answer"
+                let silence = "\(name(record.new.node)) does not respond"
                 operations.note(status.command == 0 ? "" : silence, of: record.id)
             }
             var shown = group.stored.shown
@@ -244,12 +244,12 @@ extension Controller {
                 && !$0.isProposed && !isHeldUp($0)
         }.map(\.record)
         if let other = before.first(where: { $0.new.sharesDisk(with: record.new) }) {
-            return "waits for operation \(other.id), which brings a replica to the same disk"
+            return "waits for operation \(other.id), which is copying a replica to the same disk"
         }
         let isRepair = record.origin == RuleName.repair.rawValue
         let taken = isRepair ? Repair.turnsTaken(by: before) : before.count
         return taken < runtime[.replacementsMax]
-            ? nil : "waits for its turn: \(plural(before.count, "new replica")) under way"
+            ? nil : "queued: \(plural(before.count, "new replica")) in progress"
     }
 
     /// Waits until the new replica has nearly everything; gives its node up when nothing moves.
@@ -327,7 +327,8 @@ extension Controller {
             let sent = member.snapshotBytes ?? most
             status.note =
                 sent < (resumes ? most / 2 : most)
-                ? "the copy has started again, and has \(UInt64(100).share(sent, of: most)) % of what it had"
+                ? "the copy restarted and has reached \(UInt64(100).share(sent, of: most)) % "
+                    + "of its earlier progress"
                 : ""
         }
     }

@@ -54,7 +54,7 @@ extension Controller {
         }
         record.step = .retracting
         decide(
-            "operation \(record.id) gives up: \(reason)", event: .plain(.operationAborting),
+            "operation \(record.id) is aborting: \(reason)", event: .plain(.operationAborting),
             nodes: [record.old.node].filter { $0 != .none },
             group: record.group, operation: record.id, now: now, into: &effects)
         save(OperationChange(record: record), now: now, into: &effects)

@@ -29,7 +29,7 @@ extension Controller {
         var record = status.record
         let id = record.id
         guard !status.isStoring else {
-            throw DatabaseError(.unavailable, "operation \(id) is being stored; repeat")
+            throw DatabaseError(.unavailable, "operation \(id) is being stored; retry")
         }
         try checkFree(record.group)
         guard let group = groups[record.group],

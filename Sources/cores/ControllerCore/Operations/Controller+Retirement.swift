@@ -76,7 +76,7 @@ extension Controller {
         var replicas = leftovers.retired.elements.filter { $0.group == id && $0.end != nil }
         guard !replicas.isEmpty else {
             throw DatabaseError(
-                .refused, "nothing is kept of what group \(id) went on without")
+                .refused, "group \(id) has no old replicas retained from a quorum recovery")
         }
         var transaction = MetadataTransaction()
         for index in replicas.indices {
@@ -85,7 +85,8 @@ extension Controller {
             transaction.put(StoreKey.retired(replica.replica)) { replica.encode(into: &$0) }
         }
         decide(
-            "what group \(id) went on without may be deleted: \(OperationRecord.operatorReason)",
+            "the old replicas retained from the quorum recovery of group \(id) may be deleted: "
+                + "\(OperationRecord.operatorReason)",
             event: .plain(.retainedCopy),
             nodes: replicas.map(\.node), group: id, now: now, into: &effects)
         store(transaction, then: .letGo(replicas, request), into: &effects)

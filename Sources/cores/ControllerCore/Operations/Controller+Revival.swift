@@ -54,11 +54,13 @@ extension Controller {
         let group = try find(group: id)
         guard level >= .second else {
             throw DatabaseError(
-                .refused, "needs level 2, in force is \(level.rawValue): kvctl upgrade status")
+                .refused,
+                "needs format version 2, but the cluster is at \(level.rawValue): see kvctl "
+                    + "upgrade status")
         }
         guard group.record.state == .active else {
             throw DatabaseError(
-                .refused, "group \(id) is still being created: it has nothing to lose")
+                .refused, "group \(id) is still being created: there is nothing to recover")
         }
         let replicas = replicas(of: group)
         let left = replicas.filter(\.isLeft)
@@ -67,7 +69,8 @@ extension Controller {
         }
         if let node = awaitedNode(of: group) {
             throw DatabaseError(
-                .unavailable, "\(name(node)) may come back: repeat when it is up, or down")
+                .unavailable, "\(name(node)) may come back: retry once it is reported as up or down"
+            )
         }
         if let (follower, _) = unheardLeader(of: group) {
             throw DatabaseError(.refused, "group \(id) " + hasMajority(follower))
@@ -75,7 +78,7 @@ extension Controller {
         if left.isEmpty, let node = receiver(in: group) {
             throw DatabaseError(
                 .unavailable,
-                "\(name(node)) was receiving a snapshot, and gives that up: repeat in 10 s")
+                "\(name(node)) is aborting an incomplete snapshot transfer: retry in 10 s")
         }
         let usable = left + replicas.filter { $0.isLacking && $0.lastIndex != LogIndex.none }
         var chosen = usable.max(by: Revival.Replica.isShorter)
@@ -90,9 +93,10 @@ extension Controller {
             throw DatabaseError(
                 .refused,
                 usable.isEmpty
-                    ? "no replica of group \(id) is left: start one of \(names.joined(separator: ", ")); "
-                        + "if all are lost for good, drop the tables that it holds: kvctl shards"
-                    : "\(wanted ?? "") has no replica of group \(id) that is left; "
+                    ? "no replica of group \(id) is left: start one of "
+                        + "\(names.joined(separator: ", ")); if all are permanently lost, drop "
+                        + "the tables that it holds: kvctl shards"
+                    : "\(wanted ?? "") has no surviving replica of group \(id); "
                         + "\(names.joined(separator: ", ")) \(names.count == 1 ? "does" : "do")")
         }
         return Revival(
@@ -113,9 +117,9 @@ extension Controller {
         for status in operations.open where status.record.group == id && status.record.work == nil {
             guard !status.isStoring else {
                 throw DatabaseError(
-                    .unavailable, "operation \(status.record.id) is being stored; repeat")
+                    .unavailable, "operation \(status.record.id) is being stored; retry")
             }
-            let reason = "group \(id) is formed again"
+            let reason = "group \(id) is being recovered from quorum loss"
             if status.record.kind.bringsReplica, !status.isProposed {
                 endReplacement(
                     status.record, as: .failed, reason, keptBeyond: end, now: now, &effects)
@@ -136,7 +140,7 @@ extension Controller {
         record.end = end
         begin(
             OperationChange(record: record, usesIDs: true), request: request,
-            "forms group \(id) again from its replica on \(name(plan.chosen.node)), entry "
+            "recovers group \(id) from its replica on \(name(plan.chosen.node)), entry "
                 + "\(plan.lastIndex), without \(lost.joined(separator: ", "))", now: now,
             into: &effects)
     }
@@ -159,7 +163,7 @@ extension Controller {
             guard kept.count < places.count else {
                 return finish(
                     OperationChange(record: record), as: .failed,
-                    "group \(record.group) has found its majority again: nothing was lost",
+                    "group \(record.group) has regained its quorum: nothing was lost",
                     now: now, into: &effects)
             }
             var next = GroupRecord(group: group.record, wanted: group.wanted)
@@ -254,8 +258,8 @@ extension Controller {
     }
 
     private func needsNobody(_ id: GroupID, _ replicas: [Revival.Replica]) -> String {
-        "group \(id) has \(replicas.count { $0.isLeft }) of \(replicas.count) replicas live: it finds a "
-            + "leader by itself, and loses nothing"
+        "group \(id) has \(replicas.count { $0.isLeft }) of \(replicas.count) replicas live: it "
+            + "will elect a leader without data loss"
     }
 
     /// A node of the group that is not heard, but may be in a moment: it is not lost.

@@ -23,7 +23,7 @@ extension Controller {
 
     public func lackOfService(_ group: GroupStatus) -> String {
         "group \(group.record.id) has "
-            + (group.record.isLed ? "no serving leader" : "too few live owners")
+            + (group.record.isLed ? "no serving leader" : "too few live replicas")
     }
 
     /// Sends the command of a step, or of a part of it, when it is due. `isUrgent`: clients wait.
@@ -38,7 +38,7 @@ extension Controller {
         }
         guard !awaitsReconciliation(group) else {
             return operations.note(
-                "group \(group) may hold shards as they were before a revival", of: id)
+                "group \(group) may hold outdated shards after a quorum recovery", of: id)
         }
         let sent = outbox.command(leader, .shard(group, shardCommand), .operation(id))
         let again = now + (isUrgent ? settings.commandRetryDelay * 4 : settings.commandTimeout)

@@ -12,21 +12,21 @@ extension Controller {
         if record.kind == .revive, status.mayHaveSent {
             return DatabaseError(
                 .refused,
-                "operation \(record.id) may have formed group \(record.group) again already; when "
-                    + "\(name(record.new.node)) is gone too, go on with another node: kvctl group revive "
-                    + "\(record.group) --from NODE")
+                "operation \(record.id) may already have recovered group \(record.group); if "
+                    + "\(name(record.new.node)) is lost too, recover from another node: kvctl "
+                    + "group revive \(record.group) --from NODE")
         }
         if record.kind == .reconcile {
             return DatabaseError(
                 .refused,
-                "shards do not answer until operation \(record.id) is done; what it waits for: kvctl ops show "
-                    + "\(record.id)")
+                "shards are unavailable until operation \(record.id) is done; for its progress: "
+                    + "kvctl ops show \(record.id)")
         }
         if record.step == .swapping, groups[record.group]?.record.isLed == false {
             return DatabaseError(
                 .refused,
-                "reads ask the new replica on \(name(record.new.node)) already: operation \(record.id) can only be "
-                    + "finished")
+                "the new replica on \(name(record.new.node)) already serves reads: operation "
+                    + "\(record.id) can only be finished")
         }
         guard record.work != nil, !record.isCancelled else { return nil }
         switch record.step {
@@ -62,7 +62,8 @@ extension Controller {
             record.step = .declining
             record.outcome = ""
             decide(
-                "operation \(record.id) is being cancelled: asks group \(work.target) to decline",
+                "operation \(record.id) is being cancelled: asking group \(work.target) to reject "
+                    + "the shard",
                 event: .plain(.operationAborting),
                 group: work.source, operation: record.id, shard: work.moving, now: now,
                 into: &effects)
@@ -107,7 +108,7 @@ extension Controller {
             guard !restless.contains(record.kind) else {
                 throw DatabaseError(
                     .refused,
-                    "operation \(id) has no place to rest; stop it with: kvctl ops cancel \(id)"
+                    "operation \(id) cannot be paused; stop it with: kvctl ops cancel \(id)"
                 )
             }
             guard !record.isCancelled else {
@@ -151,14 +152,14 @@ extension Controller {
         guard record.isFinished else { return try cancel(id, request) }
         guard record.step == .done else {
             throw DatabaseError(
-                .refused, "operation \(id) \(record.step.predicate): nothing of it is to be undone")
+                .refused, "operation \(id) \(record.step.predicate): there is nothing to undo")
         }
         guard let work = record.work else {
             throw DatabaseError(.refused, "operation \(id) " + adviceToUndo(record))
         }
         if work.neighbour != .none {
             throw DatabaseError(
-                .refused, "operation \(id) is a merge, which nothing takes back: \(record.outcome)")
+                .refused, "operation \(id) is a merge, which cannot be reversed: \(record.outcome)")
         }
         guard work.moving != .none else {
             throw DatabaseError(
@@ -177,7 +178,7 @@ extension Controller {
         }
         let plan = try plan(moveOf: work.moving, to: .group(work.source), now: now)
         start(
-            plan, reason: "takes back operation \(id)", request: request,
+            plan, reason: "reverses operation \(id)", request: request,
             now: now, into: &effects)
     }
 
@@ -185,35 +186,39 @@ extension Controller {
         let isGone = record.old.node != .none && nodes[record.old.node] == nil
         return switch record.kind {
         case .replaceReplica where isGone:
-            "cannot be taken back, node \(record.old.node) was removed; put the replica elsewhere "
-                + "with: kvctl replace --group \(record.group) --replica \(Shell.quote(name(record.new.node)))"
+            "cannot be reversed, node \(record.old.node) was removed; put the replica elsewhere "
+                + "with: kvctl replace --group \(record.group) --replica "
+                + "\(Shell.quote(name(record.new.node)))"
         case .replaceNode where isGone, .drain where isGone, .transfer where isGone:
-            "cannot be taken back: node \(record.old.node) was removed"
+            "cannot be reversed: node \(record.old.node) was removed"
         case .replaceReplica:
-            "cannot be taken back, its old replica is deleted; put one there again with: kvctl "
-                + "replace --group \(record.group) --replica \(Shell.quote(name(record.new.node))) --with "
+            "cannot be reversed, its old replica is deleted; put one there again with: kvctl "
+                + "replace --group \(record.group) --replica "
+                + "\(Shell.quote(name(record.new.node))) --with "
                 + Shell.quote(name(record.old.node))
         case .addReplica:
-            "cannot be taken back: a group gives up no replica that its tables ask for; put it "
-                + "elsewhere with: kvctl replace --group \(record.group) --replica "
+            "cannot be reversed: the group would be under-replicated; move the replica elsewhere "
+                + "with: kvctl replace --group \(record.group) --replica "
                 + Shell.quote(name(record.new.node))
         case .replaceNode, .drain:
-            "cannot be taken back; let \(name(record.old.node)) hold replicas again with: "
+            "cannot be reversed; let \(name(record.old.node)) hold replicas again with: "
                 + Shell.kvctl("drain", name(record.old.node), flags: ["--end"])
         case .transfer:
             "handed over the leadership; hand it back with: "
                 + Shell.kvctl("transfer \(record.group)", name(record.old.node))
-        case .backup, .backupData: "wrote a backup: there is nothing to take back"
-        case .verifyBackup, .verifyData, .drill: "read a backup: there is nothing to take back"
+        case .backup, .backupData: "wrote a backup: there is nothing to undo"
+        case .verifyBackup, .verifyData, .drill: "read a backup: there is nothing to undo"
         case .restoreTable:
             "restored a table; drop that with: "
                 + Shell.kvctl(
                     "table drop", record.restore.flatMap { tables[$0.table]?.name } ?? "NAME")
-        case .restore: "is the restore of all metadata: there is nothing to go back to"
-        case .revive: "formed group \(record.group) again: what only the others had is gone"
-        case .reconcile: "mended what a revival left: there is nothing to go back to"
+        case .restore: "restored all metadata: there is nothing to undo"
+        case .revive:
+            "recovered group \(record.group) from quorum loss and cannot be reversed: writes "
+                + "held only by the other replicas are lost"
+        case .reconcile: "reconciled shards after a quorum recovery: there is nothing to undo"
         case .rebalance:
-            "took several steps; take back one of its moves with its own number: kvctl ops list"
+            "took several steps; reverse each move by its own operation ID: kvctl ops list"
         case .split, .move, .merge: "has nothing to undo"
         }
     }

@@ -127,7 +127,8 @@ extension Controller {
                     report.bytes == status.reached && now - status.reachedAt > settings.stallTimeout
                         ? "nothing was copied for \(silence) s"
                         : report.isThrottled
-                            ? "the copy rests: requests on the nodes involved take too long" : "",
+                            ? "the copy is throttled: request latency on the nodes involved "
+                                + "is too high" : "",
                     of: id)
             }
         } else {
@@ -169,8 +170,8 @@ extension Controller {
         if work.isTurned {
             return finish(
                 change, as: .cancelled,
-                "turned round: shard \(shard.id) is in group \(work.target) again, with all that was "
-                    + "written meanwhile" + standingCut(work), now: now, into: &effects)
+                "rolled back: shard \(shard.id) is in group \(work.target) again, including all "
+                    + "writes made during the move" + standingCut(work), now: now, into: &effects)
         }
         let done =
             "shard \(shard.id) moved from group \(work.source) to group \(work.target)"
@@ -178,7 +179,8 @@ extension Controller {
         if work.neighbour != .none, !record.isCancelled {
             change.record.step = operations.isHeldBack(record) ? .forming : .merging
             change.record.outcome = done
-            effects.append(.decided("operation \(record.id) goes on: \(change.record.step.words)"))
+            effects.append(
+                .decided("operation \(record.id) continues: \(change.record.step.words)"))
             return save(change, now: now, into: &effects)
         }
         let grace = RuntimeSetting.releaseAfter
@@ -194,7 +196,7 @@ extension Controller {
     /// What a cancellation leaves.
     func standingCut(_ work: ShardWork) -> String {
         work.cut != nil && shards[work.upper] != nil
-            ? "; the cut stays: shard \(work.upper) has the upper keys" : ""
+            ? "; the split remains: shard \(work.upper) has the upper keys" : ""
     }
 
     // MARK: Giving up
@@ -254,8 +256,8 @@ extension Controller {
         change.record.work?.isTurned = true
         change.shards = changed
         decide(
-            "operation \(record.id) turns round: shard \(work.moving) goes from group \(work.target) "
-                + "back to group \(work.source)", event: .plain(.operationAborting),
+            "operation \(record.id) is rolling back: shard \(work.moving) goes from group "
+                + "\(work.target) back to group \(work.source)", event: .plain(.operationAborting),
             group: work.source, operation: record.id, shard: work.moving, now: now,
             into: &effects)
         save(change, now: now, into: &effects)
@@ -279,7 +281,7 @@ extension Controller {
             record.isCancelled = true
             record.outcome = "group \(work.target) refused the shard: \(error.message)"
             decide(
-                "operation \(record.id) gives up: \(record.outcome)",
+                "operation \(record.id) is aborting: \(record.outcome)",
                 event: .plain(.operationAborting), group: work.target,
                 operation: record.id, shard: shard.id, now: now, into: &effects)
             save(OperationChange(record: record), now: now, into: &effects)
@@ -295,7 +297,7 @@ extension Controller {
         case (.verifying, _), (.finishing, _):
             if error.code == .refused {
                 advance(
-                    record, to: .copying, "not copied whole: \(error.message)", now: now,
+                    record, to: .copying, "the copy is incomplete: \(error.message)", now: now,
                     into: &effects)
             }
         default: break

@@ -44,7 +44,7 @@ extension Controller {
             for status in twins + older.prefix(max(0, surplus)) {
                 finish(
                     OperationChange(record: status.record), as: .cancelled,
-                    "gives way to a later proposal", now: now, into: &effects)
+                    "superseded by a later proposal", now: now, into: &effects)
             }
         }
         var record = OperationRecord(
@@ -110,7 +110,7 @@ extension Controller {
     }
 
     func worldMoved(_ text: String) -> DatabaseError {
-        DatabaseError(.refused, "the world moved: \(text)")
+        DatabaseError(.refused, "the plan is out of date: \(text)")
     }
 
     // MARK: Proposals
@@ -134,7 +134,7 @@ extension Controller {
                     + "apply")
         }
         guard !status.isStoring else {
-            throw DatabaseError(.unavailable, "operation \(id) is being stored; repeat")
+            throw DatabaseError(.unavailable, "operation \(id) is being stored; retry")
         }
         var record = status.record
         if let change = whatMoved(since: work) {
@@ -259,7 +259,7 @@ extension Controller {
         }
         var next = record
         next.step = step
-        effects.append(.decided("operation \(record.id) goes on: \(step.words)"))
+        effects.append(.decided("operation \(record.id) continues: \(step.words)"))
         save(OperationChange(record: next), now: now, into: &effects)
     }
 
@@ -315,7 +315,7 @@ extension Controller {
         guard left.group == right.group, left.range.end == right.range.start else {
             return finish(
                 OperationChange(record: status.record), as: .failed,
-                "a revival has put shard \(left.id) elsewhere than beside shard \(right.id)",
+                "shard \(left.id) is no longer next to shard \(right.id) after a quorum recovery",
                 now: now,
                 into: &effects)
         }

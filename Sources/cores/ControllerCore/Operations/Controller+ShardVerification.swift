@@ -38,8 +38,8 @@ extension Controller {
             next.isPaused = true
             next.outcome = text
             decide(
-                "operation \(record.id) stops: \(text); go on with: kvctl ops resume \(record.id), "
-                    + "go back with: kvctl ops cancel \(record.id)",
+                "operation \(record.id) is paused: \(text); continue with: kvctl ops resume "
+                    + "\(record.id), roll back with: kvctl ops cancel \(record.id)",
                 event: .plain(.operationPaused),
                 group: work.target, operation: record.id, shard: shard.id, now: now,
                 into: &effects)
@@ -141,14 +141,14 @@ extension Controller {
         let live = places.enumerated().filter { index, place in
             nodes[place.node]?.isLive == true && group.reports[index]?.state == .active
         }.map(\.element)
-        guard let newest = own.map(\.index).max() else { return .waits("no digest has come yet") }
+        guard let newest = own.map(\.index).max() else { return .waits("no digest received yet") }
         let agreeing = own.filter { $0.index == newest }
         let missing = live.filter { place in
             !agreeing.contains { $0.replica == place.replica }
         }
         guard missing.isEmpty else {
             let names = missing.map { name($0.node) }.joined(separator: ", ")
-            return .waits("no digest has come from \(names) yet")
+            return .waits("no digest received from \(names) yet")
         }
         guard agreeing.count > places.count / 2, let first = agreeing.first else {
             return .waits("only \(agreeing.count) of \(places.count) replicas are live")

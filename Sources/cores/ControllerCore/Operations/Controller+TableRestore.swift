@@ -34,11 +34,11 @@ extension Controller {
         guard tables.id(named: wanted.name) == nil else {
             throw DatabaseError(
                 .tableExists,
-                "there is a table named \(wanted.name): restore it under another name")
+                "table \(wanted.name) already exists: restore it under another name")
         }
         let ranges = TableRules.ranges(of: table.partitioning, splits: wanted.cuts)
         guard wanted.moments.isEmpty || wanted.moments.count == ranges.count else {
-            throw DatabaseError(.invalidRequest, "not every shard has a moment")
+            throw DatabaseError(.invalidRequest, "not every shard has a recovery point")
         }
         // Users who may write to the new name never owned the hash.
         if table.name != wanted.name { table.isConvertedHash = false }
@@ -48,8 +48,8 @@ extension Controller {
             guard isFree(table.id) else {
                 throw DatabaseError(
                     .refused,
-                    "the number \(table.id) of table \(table.name) was given to another one here: all tables "
-                        + "of a cluster are restored into an empty one only")
+                    "ID \(table.id) of table \(table.name) was already used in this cluster; a "
+                        + "restore of all tables needs an empty cluster")
             }
             ids.table = max(ids.table, table.id.rawValue + 1)
         } else {
@@ -93,8 +93,8 @@ extension Controller {
         guard level >= .fourth else {
             throw DatabaseError(
                 .refused,
-                "restores need level 4 of the cluster, in force is \(level.rawValue): see kvctl upgrade "
-                    + "status")
+                "restores need format version 4, but the cluster is at \(level.rawValue): see "
+                    + "kvctl upgrade status")
         }
         guard tables.total < settings.tablesMax else {
             throw DatabaseError(
@@ -204,7 +204,7 @@ extension Controller {
 
     private func drillOutcome(_ work: TableRestore) -> String {
         "the backup has all \(work.proofs.reduce(0) { $0 + $1.records }) records of table "
-            + "\(work.source) as the live one had them"
+            + "\(work.source) and matches the live table"
     }
 
     /// Takes up further shards, as far as there is room.
@@ -308,7 +308,7 @@ extension Controller {
         let readers = able.isEmpty ? holding : able
         guard isReady(status, table), !readers.isEmpty else {
             if live.count < group.record.placements.count {
-                operations.note("group \(shard.group) has too few live owners", of: id)
+                operations.note("group \(shard.group) has too few live replicas", of: id)
             }
             return .goesOn
         }
@@ -494,7 +494,7 @@ extension Controller {
         guard var table = tables[work.table], table.state != .dropping else {
             return finish(
                 OperationChange(record: record), as: .cancelled,
-                "the table was dropped before it appeared", now: now, into: &effects)
+                "the table was dropped before the restore finished", now: now, into: &effects)
         }
         guard !tables.isActive(table.id) else {
             let event = ClusterEvent.tableRestored(table: table.name)
@@ -589,14 +589,14 @@ extension Controller {
             else { continue }
             guard !status.isStoring else {
                 throw DatabaseError(
-                    .unavailable, "operation \(status.record.id) is being stored; repeat")
+                    .unavailable, "operation \(status.record.id) is being stored; retry")
             }
             if let procedure = tables.procedures[table] {
                 if procedure.phase.isTelling { abandon(table, into: &effects) }
             } else {
                 giveUp(
                     status.record, as: .failed,
-                    "group \(group) was revived: restore the table again",
+                    "group \(group) was recovered from quorum loss: restore the table again",
                     now: now, into: &effects)
             }
         }
@@ -613,7 +613,7 @@ extension Controller {
         record.step = .declining
         record.outcome = outcome
         decide(
-            "operation \(record.id) gives up: \(outcome)", event: .plain(.operationAborting),
+            "operation \(record.id) is aborting: \(outcome)", event: .plain(.operationAborting),
             operation: record.id, now: now,
             into: &effects)
         save(OperationChange(record: record), now: now, into: &effects)

@@ -15,11 +15,11 @@ extension Controller {
         guard let index = group.placementIndex(node: node.record.id) else {
             let names = places.map { self.name($0.node) }.joined(separator: ", ")
             throw DatabaseError(
-                .refused, "\(name) holds no replica of group \(id); \(names) do")
+                .refused, "\(name) holds no replica of group \(id); its replicas are on \(names)")
         }
         try checkFree(id)
         guard let leader = places.first(where: { $0.node == group.leader.node }) else {
-            throw DatabaseError(.unavailable, "group \(id) has no leader now; repeat")
+            throw DatabaseError(.unavailable, "group \(id) has no leader now; retry")
         }
         guard leader.node != node.record.id else {
             throw DatabaseError(.refused, "\(name) leads group \(id) already")
@@ -27,13 +27,15 @@ extension Controller {
         guard !node.isInMaintenance else {
             throw DatabaseError(
                 .refused,
-                "\(name) is in maintenance and leads nothing; end that first with: "
+                "\(name) is in maintenance and cannot lead; end the maintenance first with: "
                     + Self.endOfMaintenance(name))
         }
         // When both are ahead it may be the controller's clock that is wrong.
         guard !node.isClockAhead || nodes[leader.node]?.isClockAhead == true else {
             throw DatabaseError(
-                .refused, "the clock of \(name) is ahead: it leads nothing that others can lead")
+                .refused,
+                "the clock of \(name) is ahead: it may lead only groups that have no other "
+                    + "candidate")
         }
         guard node.isLive, group.reports[index]?.state == .active else {
             throw DatabaseError(.refused, "the replica of group \(id) on \(name) is not active")
@@ -112,7 +114,7 @@ extension Controller {
     ) throws(DatabaseError) {
         var record = status.record
         guard !status.isStoring else {
-            throw DatabaseError(.unavailable, "operation \(record.id) is being stored; repeat")
+            throw DatabaseError(.unavailable, "operation \(record.id) is being stored; retry")
         }
         (record.old, record.new) = try planTransfer(of: record.group, to: name(record.new.node))
         record.step = .moving

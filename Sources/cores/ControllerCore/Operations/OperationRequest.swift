@@ -69,20 +69,20 @@ extension OperationRequest {
         switch self {
         case .replace(let node, nil, _, _): "replace \(node)"
         case .replace(let node, let group?, _, _): "replace \(node) in group \(group)"
-        case .addReplica(let group, _, _): "a further replica of group \(group)"
-        case .revive(let group, _): "revival of group \(group)"
-        case .release(let group): "release of what group \(group) went on without"
+        case .addReplica(let group, _, _): "an additional replica of group \(group)"
+        case .revive(let group, _): "unsafe quorum recovery of group \(group)"
+        case .release(let group): "release of the retained replicas of group \(group)"
         case .drain(let node): "drain \(node)"
         case .endDrain(let node): "the end of the drain of \(node)"
         case .transfer(let group, let node): "transfer of group \(group) to \(node)"
         case .rebalance: "rebalance"
         case .backup: "backup"
         case .verifyBackup: "verification of the backup"
-        case .backUpData: "backup of the data"
-        case .verifyData: "verification of the backup of the data"
+        case .backUpData: "data backup"
+        case .verifyData: "verification of the data backup"
         case .restoreTable(let restore):
             "restore of table \(restore.source.name) as \(restore.name)"
-        case .drill(let table): "trial of the backup" + (table.map { " with table \($0)" } ?? "")
+        case .drill(let table): "restore drill" + (table.map { " with table \($0)" } ?? "")
         case .split(let split): "split of table \(split.table)"
         case .move(let shard, _): "move of shard \(shard)"
         case .merge(let shard): "merge of shard \(shard)"
@@ -100,7 +100,7 @@ extension OperationRequest {
         case .maintenance(let node, _): "maintenance of \(node)"
         case .endProbation(let node): "the end of the probation of \(node)"
         case .endMaintenance(let node): "the end of the maintenance of \(node)"
-        case .finishUpgrade: "the end of the upgrade"
+        case .finishUpgrade: "finalization of the upgrade"
         }
     }
 }

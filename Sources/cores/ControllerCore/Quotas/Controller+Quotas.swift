@@ -37,8 +37,8 @@ extension Controller {
         guard level >= .sixth else {
             throw DatabaseError(
                 .refused,
-                "quotas need level 6 of the cluster, which is at level \(level.rawValue): "
-                    + "see kvctl upgrade status")
+                "quotas need format version 6, but the cluster is at \(level.rawValue): see kvctl "
+                    + "upgrade status")
         }
         let key = StoreKey.quota(change.subject)
         var transaction = MetadataTransaction()

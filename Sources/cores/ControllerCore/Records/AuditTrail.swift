@@ -35,21 +35,22 @@ public struct AuditTrail: Sendable {
         var next = head.first
         var seal = entries.first?.previous ?? head.seal
         if let anchor, anchor.number + 1 == head.first, anchor.seal != seal {
-            return "entry \(anchor.number) was another one when its seal was noted"
+            return "entry \(anchor.number) does not match the recorded head hash"
         }
         for entry in entries {
             guard entry.number == next else {
                 return entry.number < next
-                    ? "entry \(entry.number) is out of place" : "entry \(next) is missing"
+                    ? "entry \(entry.number) is out of order" : "entry \(next) is missing"
             }
             guard entry.previous == seal else {
-                return "entry \(entry.number) does not follow entry \(next - 1) as it is now"
+                return
+                    "the hash chain is broken between entry \(next - 1) and entry \(entry.number)"
             }
             guard hash(entry.sealedBytes) == entry.seal else {
                 return "entry \(entry.number) was changed"
             }
             if let anchor, anchor.number == entry.number, anchor.seal != entry.seal {
-                return "entry \(entry.number) was another one when its seal was noted"
+                return "entry \(entry.number) does not match the recorded head hash"
             }
             seal = entry.seal
             next += 1
@@ -83,7 +84,9 @@ public struct AuditAnchor: Hashable, Sendable {
             let seal = Self.bytes(hexadecimal: parts[1])
         else {
             throw DatabaseError(
-                .invalidRequest, "a noted head is NUMBER:SEAL, as kvctl audit verify prints it")
+                .invalidRequest,
+                "a recorded head must be NUMBER:SEAL (entry number and hash), as printed by "
+                    + "kvctl audit verify")
         }
         self.number = number
         self.seal = seal

@@ -79,7 +79,7 @@ extension MetadataRecovery {
         settings.append((name, longest))
         note(
             "changed",
-            "\(name) is \(longest), so that nothing is deleted from a backup of the data. Set it again: "
+            "\(name) is \(longest), so that nothing is deleted from a data backup. Set it again: "
                 + "kvctl config set \(name) TIME")
     }
 

@@ -43,10 +43,11 @@ extension MetadataRecovery {
             let operators = found.users.filter { $0.role != nil && $0.isEnabled }.map(\.name)
             note(
                 "changed",
-                "users and revocations are those that nodes know, with the passwords of the older state"
+                "users and revocations were recovered from the nodes, passwords from the saved "
+                    + "metadata"
                     + (withoutPassword.isEmpty
                         ? ""
-                        : "; to be set again (kvctl user password): "
+                        : "; reset these passwords (kvctl user password): "
                             + withoutPassword.joined(separator: ", "))
                     + (operators.isEmpty ? "" : "; operators: " + operators.joined(separator: ", "))
             )

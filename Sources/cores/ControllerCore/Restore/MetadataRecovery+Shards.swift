@@ -40,8 +40,7 @@ extension MetadataRecovery {
             let name = "\(table.name).\(table.id)"
             note(
                 "changed",
-                "table \(table.id) is called \(name) from now on: a newer table is called "
-                    + "\(table.name)")
+                "table \(table.id) was renamed to \(name): a newer table is called \(table.name)")
             tables.update(table.id) { $0.name = name }
         }
         for shard in shards.elements {
@@ -54,7 +53,7 @@ extension MetadataRecovery {
     private mutating func giveUpRestore(of table: Table) {
         note(
             "changed",
-            "table \(table.name) was being restored from a backup of the data, and is dropped: restore "
+            "table \(table.name) was being restored from a data backup, and is dropped: restore "
                 + "it again")
         tables.update(table.id) { $0.state = .dropping }
     }
@@ -70,9 +69,8 @@ extension MetadataRecovery {
         let name = "recovered-\(id)"
         note(
             "incomplete",
-            "table \(id) has shards, and nobody knows its name: it is called \(name) from now on; it "
-                + "may be one that was dropped while nodes of it were away: look into it, and drop "
-                + "it if it is"
+            "table \(id) has shards but no known name, so it was named \(name); it may have been "
+                + "dropped while some of its nodes were offline: inspect it, and drop it if so"
         )
         let group = groups[claim.group]
         tables.set(
@@ -117,8 +115,8 @@ extension MetadataRecovery {
         if isGone(table.id) {
             note(
                 "changed",
-                "table \(table.name) is kept, though the newest map does not know it: it was being "
-                    + "dropped, perhaps, while nodes of it were away; drop it again if it was")
+                "table \(table.name) is kept although the newest shard map omits it; it may have "
+                    + "been dropped while some of its nodes were offline: if so, drop it again")
         }
         take(own, as: .active)
         for hole in missing { fill(hole, table, stored) }
@@ -153,7 +151,7 @@ extension MetadataRecovery {
             "no group holds the keys from '\(start)' to \(end.map { "'\($0)'" } ?? "the end") of table "
                 + "\(table.name)"
                 + (isGone(table.id)
-                    ? "; the newest map has no such table, so it was being dropped, perhaps"
+                    ? "; the newest shard map has no such table, so it may have been dropped"
                     : ""))
         var rest = hole
         let candidates = stored.filter { shards[$0.id] == nil && $0.range.overlaps(hole) }
@@ -261,7 +259,7 @@ extension MetadataRecovery {
                 note("refused", text)
             } else {
                 let loser = Self.isWorse(last, claim) ? last : claim
-                note("changed", text + "; shard \(loser.shard.id) is old and left out")
+                note("changed", text + "; shard \(loser.shard.id) is stale and was skipped")
                 if Self.isWorse(last, claim) { kept[kept.count - 1] = claim }
             }
         }
@@ -294,7 +292,7 @@ extension MetadataRecovery {
                 record.changedAt = clock
                 record.outcome =
                     isKept
-                    ? "the metadata was restored from what it kept"
+                    ? "the metadata was restored from its backup"
                     : "ended by the restore of the metadata from \(origin)"
                 ended.append(record.id)
                 if record.kind == .drain || record.kind == .replaceNode {
@@ -342,8 +340,8 @@ extension MetadataRecovery {
                 guard groups[target] != nil else {
                     return note(
                         "incomplete",
-                        "shard \(shard.id) is on its way from group \(shard.group) to group \(target), "
-                            + "which is unknown: nobody serves it")
+                        "shard \(shard.id) is moving from group \(shard.group) to unknown group "
+                            + "\(target) and is unavailable")
                 }
                 return add(
                     shard, .switching, from: shard.group, to: target, isTurned: !isWhole)
@@ -377,8 +375,8 @@ extension MetadataRecovery {
                 since: max(1, clock), bytes: 0))
         note(
             "changed",
-            "group \(claim.group) has a former copy of shard \(held.id), epoch \(held.epoch): it is "
-                + "deleted once the present owners have proven that they have the keys")
+            "group \(claim.group) has a former copy of shard \(held.id), epoch \(held.epoch): it "
+                + "is deleted once the current owners' copies are verified")
         return true
     }
 
@@ -392,15 +390,16 @@ extension MetadataRecovery {
         work.isTurned = isTurned
         var record = OperationRecord(
             id: IDAllocators.take(&nextOperation), kind: .move, step: step, origin: "restore",
-            reason: "was under way in the groups", group: source, old: .nowhere, new: .nowhere,
+            reason: "was in progress before the metadata restore", group: source, old: .nowhere,
+            new: .nowhere,
             work: work)
         record.startedAt = clock
         record.changedAt = clock
         operations.append(record)
         note(
             "changed",
-            "shard \(shard.id) is on its way from group \(source) to group \(target): it goes on as "
-                + "operation \(record.id)")
+            "shard \(shard.id) is moving from group \(source) to group \(target): the move "
+                + "continues as operation \(record.id)")
     }
 }
 

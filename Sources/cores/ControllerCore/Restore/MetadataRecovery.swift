@@ -191,7 +191,8 @@ public struct MetadataRecovery {
         let named = ([base.cluster] + holdings.map(\.cluster)).first { $0 != 0 }
         guard let cluster = named else {
             throw DatabaseError(
-                .refused, "no node that answered belongs to a cluster: there is nothing to recover")
+                .refused, "no node that responded belongs to a cluster: there is nothing to recover"
+            )
         }
         for holding in holdings where holding.cluster != 0 && holding.cluster != cluster {
             note(
@@ -202,14 +203,16 @@ public struct MetadataRecovery {
         for holding in holdings where holding.level > Level.highest.rawValue {
             note(
                 "refused",
-                "node \(holding.node.name) works at level \(holding.level), and \(request.version) knows "
-                    + "levels up to \(Level.highest.rawValue): install a newer kvctl")
+                "node \(holding.node.name) uses format version \(holding.level), but "
+                    + "\(request.version) supports format versions up to "
+                    + "\(Level.highest.rawValue): install a newer kvctl")
         }
         for holding in holdings where holding.isControlled {
             note(
                 "refused",
-                "node \(holding.node.name) answers to a controller that acts: stop all "
-                    + "controllers of this cluster first, and never start them again with their data"
+                "node \(holding.node.name) is connected to an active controller: stop all "
+                    + "controllers of this cluster first, and never start them again with their "
+                    + "data"
             )
         }
         return cluster
@@ -246,8 +249,8 @@ public struct MetadataRecovery {
         if !names.isEmpty {
             note(
                 "incomplete",
-                "tables without a leader are left out: \(names.joined(separator: ", ")); what their replicas "
-                    + "hold stays on the disks of the nodes, and nobody serves it")
+                "quorum tables are not recovered: \(names.joined(separator: ", ")); their data "
+                    + "stays on the nodes' disks but is not served")
         }
         let groups = base.groups.map(\.group) + (book?.groups ?? [])
         // No map names those that an earlier restore has left out.
@@ -286,18 +289,18 @@ public struct MetadataRecovery {
                 "group \(group.id) has the replicas \(Self.list(record.placements)), not "
                     + "\(Self.list(stored.placements))")
         } else if stored == nil, !base.nodes.isEmpty {
-            note("changed", "group \(group.id) was formed after the older state")
+            note("changed", "group \(group.id) was formed after the metadata was saved")
         }
         if authority.isChanging {
             note(
                 "incomplete",
-                "group \(group.id) is changing its members: repeat this in a moment")
+                "group \(group.id) is changing its members: retry shortly")
         }
         if !group.isConfirmed {
             note(
                 "incomplete",
-                "group \(group.id): of its replicas \(Self.list(record.placements)) none that answers "
-                    + "leads; what is known of it may be old")
+                "group \(group.id): no leader responded among its replicas "
+                    + "\(Self.list(record.placements)); its recovered state may be stale")
         }
         // Created for good: an empty replica under an old id must never come into being.
         set(record, createdMask: UInt8((1 << record.placements.count) - 1))
@@ -313,14 +316,15 @@ public struct MetadataRecovery {
         }
         guard answered.count < record.placements.count else {
             note(
-                "changed", "group \(id): all its nodes answer and none has a replica: it is gone")
+                "changed", "group \(id) was removed: all its nodes responded and none has a replica"
+            )
             known.remove(id)
             return
         }
         note(
             "incomplete",
-            "group \(id): none of its replicas \(Self.list(record.placements)) answers; it stays as "
-                + "the older state has it")
+            "group \(id): none of its replicas \(Self.list(record.placements)) responded; its "
+                + "saved metadata is kept")
         record.state = .active
         set(record, createdMask: UInt8((1 << record.placements.count) - 1))
     }
@@ -349,7 +353,7 @@ public struct MetadataRecovery {
             if let known = nodes[node.id] {
                 node.isSpare = known.isSpare
             } else {
-                note("changed", "node \(node.name) was admitted after the older state")
+                note("changed", "node \(node.name) was admitted after the metadata was saved")
             }
             nodes.set(node, for: node.id)
         }
@@ -358,9 +362,9 @@ public struct MetadataRecovery {
                 if nodes[place.node] == nil {
                     note(
                         "incomplete",
-                        "node \(place.node), where replica \(place.replica) of group "
-                            + "\(record.group.id) is, is known to nobody; it is taken in when it "
-                            + "comes")
+                        "node \(place.node), which holds replica \(place.replica) of group "
+                            + "\(record.group.id), is unknown; it will be admitted when it "
+                            + "connects")
                     nodes.set(
                         Node(
                             id: place.node, name: Controller.unknownNode(place.node),
@@ -376,12 +380,12 @@ public struct MetadataRecovery {
             if !isHere, !isUsed, isBookNewer,
                 book?.nodes.contains(where: { $0.id == node.id }) == false
             {
-                note("changed", "node \(node.name) was removed after the older state")
+                note("changed", "node \(node.name) was removed after the metadata was saved")
                 nodes.remove(node.id)
             } else if !isHere {
                 note(
                     "silent",
-                    "node \(node.name) does not answer; it stays as the older state has it")
+                    "node \(node.name) does not respond; its saved metadata is kept")
             }
         }
         // Of several with one name the one that answers keeps it, else the newest.
@@ -416,12 +420,12 @@ public struct MetadataRecovery {
                     "replica \(replica.replica) of group \(replica.group) on node "
                         + "\(holding.node.name) is "
                         + (isLearner
-                            ? "a learner of a replacement that ends, and is deleted"
-                            : "no member any more, and is deleted"))
+                            ? "a learner of an aborted replacement, and is deleted"
+                            : "no longer a member, and is deleted"))
                 retired.set(
                     RetiredReplica(
                         group: replica.group, replica: replica.replica, node: holding.node.id,
-                        reason: "is no voter of its group, as found by the restore"),
+                        reason: "is not a voter of its group, as found by the restore"),
                     for: replica.replica)
             }
         }

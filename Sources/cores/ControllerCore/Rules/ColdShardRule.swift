@@ -58,8 +58,8 @@ struct ColdShardRule: Rule {
             return nil
         }
         let seam = Seam(lower: work.shard, upper: work.neighbour)
-        guard seams.contains(seam) else { return "they are no neighbours any more" }
-        return isWarm(seam, in: cluster) ? "they are used again" : nil
+        guard seams.contains(seam) else { return "the shards are no longer adjacent" }
+        return isWarm(seam, in: cluster) ? "the shards are in use again" : nil
     }
 
     /// Checks the next seams, and proposes at most one merge.

@@ -134,7 +134,7 @@ private struct SpreadSearch {
             return .failure(
                 DatabaseError(
                     .refused,
-                    "\(reason(plan)), but no node elsewhere can take one"
+                    "\(reason(plan)), but no node in another failure domain can take one"
                         + (skipped.isEmpty ? "" : "; skipped " + skipped.joined(separator: ", "))))
         }
     }

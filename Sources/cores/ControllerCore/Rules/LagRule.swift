@@ -163,8 +163,8 @@ struct LagRule: Rule {
                     Proposal(
                         action: .refusal(.group(lag.group)), origin: .repair,
                         reason:
-                            "most followers of group \(lag.group) are behind its leader on \(cluster.name(leader)), "
-                            + "so it is the leader's load and not theirs"))
+                            "most followers of group \(lag.group) are behind its leader on "
+                            + "\(cluster.name(leader)), which points to an overloaded leader"))
                 continue
             }
             let reason = lag.description(now: cluster.now, patience: patience)
@@ -243,10 +243,10 @@ extension Lag {
     fileprivate func description(now: Instant, patience: Nanoseconds) -> String {
         let count = "\(Controller.counted(entries)) entries behind its leader"
         let seconds = (now - since).count / 1_000_000_000
-        if now - movedAt >= patience { return count + " and got nothing for \(seconds) s" }
+        if now - movedAt >= patience { return count + " and received nothing for \(seconds) s" }
         if snapshots > Self.snapshotsMax {
             return count + " after \(snapshots) snapshots, none of which helped"
         }
-        return count + " and came no closer for \(seconds) s"
+        return count + " and has not reduced its lag for \(seconds) s"
     }
 }

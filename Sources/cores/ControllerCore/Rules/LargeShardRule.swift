@@ -81,7 +81,7 @@ struct LargeShardRule: Rule {
                 "it was merged less than \(RuntimeSetting.splitQuiet.write(quiet.count)) ago")
         }
         guard report.middle != nil || table.partitioning != .range else {
-            throw DatabaseError(.refused, "its leader found no key that halves it")
+            throw DatabaseError(.refused, "its leader found no split key")
         }
         var plan = try cluster.plan(
             split: SplitRequest(
@@ -92,7 +92,8 @@ struct LargeShardRule: Rule {
             now: cluster.now)
         plan.grounds =
             "the key \(cluster.keyText(plan.work.cut ?? [], of: table.id)) halves its bytes"
-            + (plan.moves ? "" : "; no other group has clearly less, so both halves stay")
+            + (plan.moves
+                ? "" : "; no other group holds significantly less data, so both halves stay")
         return plan
     }
 

@@ -19,6 +19,6 @@ struct NightlyDrillRule: Rule {
         if let last, !last.record.isFinished || clock < last.record.startedAt + Self.nightMin {
             return []
         }
-        return [Proposal(action: .drill, reason: "one is tried each night")]
+        return [Proposal(action: .drill, reason: "a restore drill runs every night")]
     }
 }

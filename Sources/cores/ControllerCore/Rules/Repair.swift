@@ -64,7 +64,7 @@ struct Repair: Sendable {
                 reason: "no heartbeats come from " + heard.joined(separator: ", ")
                     + ", but the leaders of \(whose) groups reach \(whom); check the network between "
                     + "the controllers and \(whom)",
-                advice: "to replace one all the same: kvctl replace NODE")
+                advice: "to replace one anyway: kvctl replace NODE")
         }
         var damages = lost + Self.lacking(in: cluster)
         for index in damages.indices {
@@ -83,8 +83,9 @@ struct Repair: Sendable {
             if lacking.count < damages.count {
                 wait = Wait(
                     reason: brakes.reason
-                        + "; bring them back, or replace one that is gone for good: kvctl replace NODE",
-                    advice: "to repair all the same: kvctl config set repair.lost.max 100")
+                        + "; bring them back, or replace one that is permanently lost: kvctl "
+                        + "replace NODE",
+                    advice: "to repair anyway: kvctl config set repair.lost.max 100")
             }
             damages = lacking
         }
@@ -209,7 +210,7 @@ struct Repair: Sendable {
                 damage.reason +=
                     ", and operation \(emptying.record.id) (\(emptying.record.kind.words)) "
                     + (cluster.operations.isHeldBack(emptying.record)
-                        ? "is paused" : "gets no further")
+                        ? "is paused" : "is stalled")
             }
             let running = working[id]
             if damage.need == .lost, mode == .auto { claims.append((id, damage.old.node)) }

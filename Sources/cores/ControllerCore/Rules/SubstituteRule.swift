@@ -41,14 +41,15 @@ struct SubstituteRule: Rule {
             return Proposal(
                 action: .substitutes(id, .remove(place)),
                 reason: cluster.isLost(extra: place)
-                    ? "has lost its substitute" : "substitutes for nobody any more")
+                    ? "has lost its hint store" : "no longer stores hints")
         }
         if group.stored.others.count < Self.substitutesMax {
             // One node stays free for the next owner, and one for each that lacks.
             let free = search.best(2 + group.lacking, for: group)
             if free.count > 1 + group.lacking {
                 return Proposal(
-                    action: .substitutes(id, .add(free[0])), reason: "substitutes for its owners")
+                    action: .substitutes(id, .add(free[0])),
+                    reason: "stores hints for unavailable replicas")
             }
         }
         guard !cluster.lateShards(of: group.current).isEmpty else { return nil }

@@ -53,8 +53,8 @@ extension Controller {
         return DatabaseError(
             .invalidRequest,
             "node \(registration.name) is at \(address), which only its own machine reaches, and "
-                + "\(elsewhere.record.name) is on another one; let it listen for others: listen.rpc = "
-                + ":\(address.port)")
+                + "\(elsewhere.record.name) is on another one; listen on an external address: "
+                + "listen.rpc = :\(address.port)")
     }
 
     /// Why a node cannot be placed, as it registers: it listens in one family, and is seen in the other.
@@ -64,8 +64,9 @@ extension Controller {
         else { return nil }
         return DatabaseError(
             .invalidRequest,
-            "node \(request.name) listens on IPv4 only, and is seen at \(host); let it listen on both "
-                + "families, or say where it is: listen.rpc = :\(address.port), announce.rpc")
+            "node \(request.name) listens on IPv4 only, and is seen at \(host); listen on IPv4 "
+                + "and IPv6, or set its advertised address: listen.rpc = :\(address.port), "
+                + "announce.rpc")
     }
 
     private func knownAddress(of node: NodeID) -> SocketAddress? {

@@ -18,7 +18,8 @@ extension Controller {
             nodes.update(id) { $0.isClockAhead = isAhead }
             decide(
                 isAhead
-                    ? "the clock of \(node.record.name) is ahead: others lead in its place"
+                    ? "the clock of \(node.record.name) is ahead: its leaders are moved to "
+                        + "other nodes"
                     : "the clock of \(node.record.name) is not ahead any more",
                 event: .plain(isAhead ? .clockAhead : .clockCorrected),
                 nodes: [id], now: now, into: &effects)

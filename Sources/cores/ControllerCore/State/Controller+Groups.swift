@@ -45,7 +45,7 @@ extension Controller {
                     DatabaseError(
                         .refused,
                         "a group of \(replicas) replicas needs \(needed) live nodes that are not "
-                            + "spares, \(chosen.count) there"))
+                            + "spares, found \(chosen.count)"))
             }
             var group = newGroup(on: chosen, engine: kind.engine)
             group.isLed = kind.isLed

@@ -23,8 +23,8 @@ extension Controller {
         if report.role == .learner, group.reports[index] == nil, group.logs.isForgotten(in: report)
         {
             decide(
-                "\(name(node)) lacks entries of group \(report.group) that it had, as after its disk "
-                    + "was put back from a copy: it does not lead until it has them again",
+                "\(name(node)) has lost log entries of group \(report.group), possibly because "
+                    + "its disk was restored from a copy: it cannot lead until it has caught up",
                 event: .plain(.replicaLostEntries),
                 kind: .daemon, nodes: [node], groups: [report.group], now: now, into: &effects)
         }

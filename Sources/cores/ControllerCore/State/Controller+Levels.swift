@@ -66,12 +66,13 @@ extension Controller {
         into effects: inout ControllerEffects
     ) throws(DatabaseError) {
         guard !isRiseOnItsWay else {
-            throw DatabaseError(.unavailable, "the upgrade is taking a step; repeat")
+            throw DatabaseError(.unavailable, "an upgrade step is in progress; retry")
         }
         guard !otherDaemons.isEmpty else {
             throw DatabaseError(
                 .unavailable,
-                "this controller has just taken over and does not know all daemons yet; repeat in a second"
+                "this controller has just taken over and does not know all daemons yet; retry in "
+                    + "a second"
             )
         }
         let next = try rise.finish(
@@ -113,16 +114,18 @@ extension Controller {
     private func words(for next: LevelRise) -> String? {
         let level = (rise.target ?? next.level).rawValue
         if next.level != rise.level {
-            return "level \(next.level.rawValue) is in force: every daemon knows it"
+            return "format version \(next.level.rawValue) is finalized: every daemon supports it"
         }
         if next.closing != nil {
-            return "level \(level) is about to come into force: older daemons are admitted no more"
+            return
+                "format version \(level) is being finalized: older daemons are no longer admitted"
         }
         if rise.closing != nil {
-            return "level \(level) does not come into force: the upgrade is held"
+            return "format version \(level) is not finalized: the upgrade is held"
         }
-        if next.since != nil { return "every daemon knows level \(level)" }
+        if next.since != nil { return "every daemon supports format version \(level)" }
         guard !isRiseHeld else { return nil }
-        return "not every daemon knows level \(level)" + (rise.since == nil ? "" : " any more")
+        return "not every daemon supports format version \(level)"
+            + (rise.since == nil ? "" : " any more")
     }
 }

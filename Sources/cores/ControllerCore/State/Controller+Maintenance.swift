@@ -32,10 +32,10 @@ extension Controller {
     ) throws(DatabaseError) {
         let node = try find(node: name)
         guard time >= .seconds(1), time <= Self.maintenanceMax else {
-            throw DatabaseError(.refused, "a maintenance lasts from 1s to 7d")
+            throw DatabaseError(.refused, "the maintenance duration must be from 1s to 7d")
         }
         guard clock != nil else {
-            throw DatabaseError(.unavailable, "the controller has just started; repeat")
+            throw DatabaseError(.unavailable, "the controller has just started; retry")
         }
         let id = node.record.id
         // What the node itself says of others may be its own fault.
@@ -69,9 +69,13 @@ extension Controller {
     mutating func keepMaintenance(now: Instant, into effects: inout ControllerEffects) {
         for node in nodes.elements {
             if node.maintenanceEnd.map({ now >= $0 }) ?? false {
-                end(maintenanceOf: node, "its time is over", nil, now: now, into: &effects)
+                end(
+                    maintenanceOf: node, "the maintenance window expired", nil, now: now,
+                    into: &effects)
             } else if node.isInMaintenance, node.wasWiped {
-                end(maintenanceOf: node, "it came back empty", nil, now: now, into: &effects)
+                end(
+                    maintenanceOf: node, "it restarted without its data", nil, now: now,
+                    into: &effects)
             } else if node.isInMaintenance || node.isClockAhead, node.leaders > 0, node.isLive {
                 handOver(leadersOf: node, into: &effects)
             }
@@ -164,17 +168,17 @@ extension Controller {
         let place = group.record.placements[index]
         let name = name(place.node)
         if nodes[place.node]?.isInMaintenance == true {
-            return "end that of \(name) with \(Self.endOfMaintenance(name))"
+            return "end the maintenance of \(name) with \(Self.endOfMaintenance(name))"
         }
         guard let node = nodes[place.node], node.isLive, node.hasReported else {
             return "bring back \(name)"
         }
-        if unreached.contains(place.node) { return "let the others reach \(name)" }
+        if unreached.contains(place.node) { return "restore connectivity to \(name)" }
         switch group.reports[index]?.state {
         case .active where isUpToDate(place.replica): return nil
-        case .failed: return "mend its replica on \(name), see kvctl doctor"
+        case .failed: return "repair its replica on \(name), see kvctl doctor"
         case nil where group.createdMask & (1 << index) != 0:
-            return "mend its replica on \(name), which has lost it, see kvctl doctor"
+            return "repair its lost replica on \(name), see kvctl doctor"
         case .active, .restoring, nil: return "wait until \(name) has caught up, with kvctl wait"
         }
     }

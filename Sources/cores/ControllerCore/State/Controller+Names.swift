@@ -161,8 +161,9 @@ extension Controller {
                     }
                 }
                 operations.note(
-                    "the name \(procedure.table.name) is taken: delete or rename what has it, or stop this "
-                        + "with: kvctl ops cancel \(procedure.operation)", of: procedure.operation)
+                    "the name \(procedure.table.name) is taken: delete or rename the Redis key of "
+                        + "that name, or stop this with: kvctl ops cancel \(procedure.operation)",
+                    of: procedure.operation)
             } else {
                 abandon(id, because: refusal, into: &effects)
             }
@@ -179,12 +180,13 @@ extension Controller {
         if let id = tables.id(named: name) { return join(waiter, id) }
         guard TableRules.isValid(name) else {
             return refuse(
-                waiter, .refused, "no table may be named so: the hash stays in one record")
+                waiter, .refused, "the key is not a valid table name, so the hash stays inline")
         }
         guard tables.total < settings.tablesMax / 2 else {
             return refuse(
                 waiter, .tooLarge,
-                "hashes become tables up to \(settings.tablesMax / 2) tables; drop one first")
+                "hashes are converted to tables only while there are fewer than "
+                    + "\(settings.tablesMax / 2) tables; drop one first")
         }
         guard let id = tables.id(named: Table.ofNames), tables.isActive(id),
             let names = tables[id], let home = home(of: name)

@@ -54,7 +54,7 @@ extension Controller {
             switch choose(id, replacing: group.record.placements[index], .share, in: places) {
             case .failure(let error): return "replicas stay there: \(error.message)"
             case .success(let plan) where plan.isSpare:
-                return "replicas stay there, where only spares could take over: "
+                return "replicas stay there, because only spares could take over: "
                     + Shell.kvctl("drain", node.record.name)
             case .success: break
             }
@@ -70,7 +70,7 @@ extension Controller {
         let id = node.record.id
         guard node.record.isSpare != isSpare else {
             throw DatabaseError(
-                .refused, isSpare ? "\(name) is a spare already" : "\(name) is no spare")
+                .refused, isSpare ? "\(name) is a spare already" : "\(name) is not a spare")
         }
         if isSpare {
             try checkEmpty(node, "become a spare")
@@ -196,7 +196,7 @@ extension Controller {
         guard !hasSubstitute(id) else {
             throw DatabaseError(
                 .refused,
-                "\(name) keeps writes for owners elsewhere and cannot \(wish); first: "
+                "\(name) holds hints for other nodes and cannot \(wish); first: "
                     + Shell.kvctl("drain", name)
             )
         }
@@ -212,17 +212,17 @@ extension Controller {
         if let coming {
             return DatabaseError(
                 .refused,
-                "operation \(coming.record.id) brings a replica to \(name); wait for it, or stop "
-                    + "it with: kvctl ops cancel \(coming.record.id)")
+                "operation \(coming.record.id) is copying a replica to \(name); wait for it, or "
+                    + "stop it with: kvctl ops cancel \(coming.record.id)")
         }
         if groups.planned.contains(where: { $0.group.placements.contains { $0.node == id } }) {
-            return DatabaseError(.unavailable, "a group is being formed on \(name); repeat")
+            return DatabaseError(.unavailable, "a group is being formed on \(name); retry")
         }
         let isChosen = outbox.isStoring {
             $0.kind.bringsReplica && $0.new.node == id && $0.step != .proposed && !$0.isFinished
         }
         return isChosen
-            ? DatabaseError(.unavailable, "\(name) has just been chosen for a replica; repeat")
+            ? DatabaseError(.unavailable, "\(name) has just been chosen for a replica; retry")
             : nil
     }
 }

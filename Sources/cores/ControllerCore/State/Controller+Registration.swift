@@ -178,8 +178,9 @@ extension Controller {
         guard registration.levels.highest >= rise.admitted.rawValue else {
             return DatabaseError(
                 .refused,
-                "\(name) knows levels up to \(registration.levels.highest), and this cluster is at level "
-                    + "\(rise.admitted.rawValue): install a newer version for it")
+                "\(name) supports format versions up to \(registration.levels.highest), but this "
+                    + "cluster is at format version \(rise.admitted.rawValue): install a newer "
+                    + "version for it")
         }
         if registration.cluster != 0, registration.cluster != cluster {
             return DatabaseError(
@@ -192,12 +193,12 @@ extension Controller {
         if nodes.admissions.contains(where: {
             $0.record.name == name || $0.record.id == registration.node
         }) {
-            return DatabaseError(.unavailable, "node \(name) is being registered; repeat")
+            return DatabaseError(.unavailable, "node \(name) is being registered; retry")
         }
         let holder = nodes.named(name).flatMap { $0.record.id == registration.node ? nil : $0 }
         // Renaming a node would store its record again behind the deletion.
         if [holder, nodes[registration.node]].contains(where: { $0?.isBeingRemoved == true }) {
-            return DatabaseError(.unavailable, "node \(name) is being removed; repeat")
+            return DatabaseError(.unavailable, "node \(name) is being removed; retry")
         }
         guard registration.node != .none else {
             guard let named = nodes.named(name), named.incarnation != registration.incarnation,
@@ -246,7 +247,7 @@ extension Controller {
             return DatabaseError(
                 .unavailable,
                 "another process runs as node \(registration.node) and sent a heartbeat "
-                    + "\((now - known.lastHeard).count / 1_000_000) ms ago; repeat")
+                    + "\((now - known.lastHeard).count / 1_000_000) ms ago; retry")
         }
         return nil
     }

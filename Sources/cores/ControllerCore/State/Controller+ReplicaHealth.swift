@@ -28,7 +28,7 @@ extension Controller {
         }
         for node in recovered {
             decide(
-                "the replica of group \(report.group) on \(name(node)) lags no more",
+                "the replica of group \(report.group) on \(name(node)) has caught up",
                 event: .plain(.replicaCaughtUp), nodes: [node],
                 group: report.group, now: now, into: &effects)
         }

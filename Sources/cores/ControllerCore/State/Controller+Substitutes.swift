@@ -44,7 +44,7 @@ extension Controller {
         let retired = old.map { place in
             RetiredReplica(
                 group: id, replica: place.replica, node: place.node,
-                reason: "group \(id) has no use for this substitute")
+                reason: "group \(id) no longer needs this hint store")
         }
         if let retired {
             transaction.put(StoreKey.retired(retired.replica)) { retired.encode(into: &$0) }

@@ -100,16 +100,17 @@ public struct LevelRise: Hashable, Sendable {
         // Routers keep nothing: one that comes back is admitted or not.
         if daemon.kind == .router { return nil }
         guard daemon.isUp else { return wayOut(of: daemon) }
-        guard daemon.levels != nil else { return "has not answered yet" }
+        guard daemon.levels != nil else { return "has not responded yet" }
         guard let closing, let marked = daemon.marked, marked != closing.number else { return nil }
-        return "marks its disks"
+        return "is updating the format version on its disks"
     }
 
     private func wayOut(of daemon: Daemon) -> String {
         switch daemon.kind {
         case .router: "down"
         case .node where daemon.isIrreplaceable:
-            "down: start it; lost for good: kvctl upgrade finish --without \(Shell.quote(daemon.name))"
+            "down: start it; permanently lost: kvctl upgrade finish --without "
+                + "\(Shell.quote(daemon.name))"
         case .node where daemon.replicas > 0:
             "down: start it, or " + Shell.kvctl("replace", daemon.name)
         case .node: "down: start it, or " + Shell.kvctl("node remove", daemon.name)
@@ -189,7 +190,8 @@ public struct LevelRise: Hashable, Sendable {
         guard target != nil else {
             throw DatabaseError(
                 .refused,
-                "level \(level.rawValue) is in force, and this controller knows no higher one")
+                "the cluster is at format version \(level.rawValue), the latest that this "
+                    + "controller supports")
         }
         guard !isHeld else {
             throw DatabaseError(.refused, "the upgrade is held; first: kvctl upgrade hold --end")
@@ -214,7 +216,8 @@ public struct LevelRise: Hashable, Sendable {
                     )
                 }
                 guard !daemon.isUp else {
-                    throw DatabaseError(.refused, "\(name) runs: stop it first, or upgrade it")
+                    throw DatabaseError(
+                        .refused, "\(name) is running: stop it first, or upgrade it")
                 }
             }
         }
@@ -225,7 +228,8 @@ public struct LevelRise: Hashable, Sendable {
             let list = left.map { "\($0.name) (\(next.obstacle($0) ?? ""))" }
             throw DatabaseError(
                 .refused,
-                "not all daemons can go on: \(list.joined(separator: ", ")); see: kvctl upgrade status"
+                "not all daemons are ready to finalize the upgrade: "
+                    + "\(list.joined(separator: ", ")); see: kvctl upgrade status"
             )
         }
         next.closing = Closing(number: revision.rawValue, without: without)

@@ -185,65 +185,70 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
     var meaning: String {
         switch self {
         case .repair:
-            "replace replicas of nodes that stay down, of failed disks and that lag; add lacking ones; "
-                + "separate those that share a zone or host needlessly"
+            "replace replicas that lag or are on down nodes or failed disks; add missing "
+                + "replicas; spread replicas across zones and hosts"
         case .splitHot:
             "split or move shards of busy nodes, and of groups above split.rate if that is set"
         case .splitLarge:
             "split shards with more bytes than split.bytes; keep groups small enough to be replaced"
-        case .mergeCold: "merge shards that a split made and that nearly nobody uses"
-        case .rebalance: "even out the load and replicas of nodes, and the bytes of groups"
+        case .mergeCold: "merge nearly idle shards that were created by a split"
+        case .rebalance: "balance load and replicas across nodes, and data across groups"
         case .repairAfter: "how long a node is down before repair begins"
         case .repairLostMax:
-            "percent of the nodes, zones or disks that are lost or ill at once above which repair waits; "
-                + "above half of it, it replaces one replica at a time"
+            "repair pauses when more than this percentage of nodes, zones or disks is lost or "
+                + "degraded; above half of it, repair replaces one replica at a time"
         case .replacementsMax:
-            "new replicas under way at a time, one per disk; others wait their turn"
+            "maximum number of concurrent replica copies, one per disk; others are queued"
         case .replicasMin:
-            "replicas with which a group is formed when there are too few nodes for all that its "
-                + "table asks for; repair adds the others"
+            "minimum number of replicas for a new group when there are too few nodes for its "
+                + "table's replication factor; repair adds the others"
         case .lagAfter:
-            "how long a follower is behind without coming closer before it counts as lagging"
+            "how long a follower may stay behind without catching up before it counts as lagging"
         case .lagEntries:
-            "log entries by which a follower that receives the log may be behind without lagging"
+            "how many log entries a replicating follower may be behind before it counts as lagging"
         case .groupsEmptyAfter:
-            "how long a group has no shards before it is dissolved, where more than groups.initial "
-                + "are left"
+            "how long a group may be empty before it is dissolved; at least groups.initial groups "
+                + "are kept"
         case .splitRate:
-            "if set, the requests per second that a group may have; otherwise only nodes are balanced"
+            "if set, the request rate per second above which a group is relieved; otherwise only "
+                + "nodes are balanced"
         case .splitSustain:
             "how long a group must be above split.rate on average; if set, also how long a node must be busy"
-        case .splitBytes: "bytes up to which a shard is left whole"
-        case .splitQuiet: "how long rules leave a shard where it is after a move or merge"
+        case .splitBytes: "shard size above which a shard is split"
+        case .splitQuiet: "cooldown after a move or merge before a shard is moved automatically"
         case .splitKeys:
             "let rules split _keys and spread it over groups; transactions, RENAME and MSETNX fail across groups"
-        case .mergeBytes: "bytes of two shards together up to which they may be merged"
-        case .mergeQuiet: "how long rules do not merge a shard after a split, move or merge of it"
-        case .mergeSustain: "how long two shards must be cold, without a break"
-        case .movesMax: "moves of shards under way at a time"
-        case .movesPerNodeMax: "moves of shards in which a node takes part at a time"
-        case .movesPerDiskMax: "moves of shards that read from or write to a disk at a time"
+        case .mergeBytes: "maximum combined size of two shards for an automatic merge"
+        case .mergeQuiet:
+            "cooldown after a split, move or merge before a shard is merged automatically"
+        case .mergeSustain: "how long two shards must stay nearly idle before they are merged"
+        case .movesMax: "maximum number of concurrent shard moves in the cluster"
+        case .movesPerNodeMax: "maximum number of concurrent shard moves per node"
+        case .movesPerDiskMax: "maximum number of concurrent shard moves per disk"
         case .releaseAfter: "how long a group keeps its copy of a shard that has moved away"
         case .sparesReserved:
             "spares that are kept for repair: no new group takes them, even on request"
         case .disksReserved:
-            "percent of each disk that stay free: no replica or shard goes there that would take from "
-                + "them, unless an operator names the node or the group"
-        case .rebalanceQuiet: "how long nothing must have happened before rebalance acts"
+            "percentage of each disk that placement keeps free, unless an operator names the "
+                + "target node or group"
+        case .rebalanceQuiet:
+            "how long the cluster must be stable before automatic rebalancing starts"
         case .rebalanceSustain: "how long the load must be uneven before rebalance moves shards"
         case .balanceBudget: "bytes that may be moved per hour to balance the load of nodes"
         case .holdAfterCancel:
-            "how long a rule leaves alone what an operator has stopped it from doing"
+            "how long a rule waits before retrying an operation that an operator cancelled"
         case .holdAfterTransfer: "how long leaders and replicas stay where an operator has put them"
         case .upgradeAfter:
-            "how long all daemons must know the next level before it comes into force; then there is no "
-                + "way back to the older version"
-        case .upgradeHold: "keep the level that is in force, and with it the way back"
+            "how long all daemons must support the next format version before it is finalized; "
+                + "after that, rollback is impossible"
+        case .upgradeHold: "keep the current format version, so that rollback stays possible"
         case .dataBackupKeep:
-            "how far back the backup of the data can go; what only older moments need is deleted"
+            "retention period for point-in-time recovery; backup data needed only for older "
+                + "recovery points is deleted"
         case .dataBackupDrill:
-            "each night one table is restored from the backup of the data, compared and dropped"
-        case .dataBackupDrillHour: "the hour, in UTC, in which that begins"
+            "nightly restore drill: restore one table from the data backup, compare it with the "
+                + "live table, and drop the copy"
+        case .dataBackupDrillHour: "the hour (UTC) at which the nightly restore drill starts"
         }
     }
 
@@ -255,8 +260,8 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .bytes(let range):
             "bytes from \(write(range.lowerBound)) to \(write(range.upperBound)), such as 64GiB"
         case .duration(let range):
-            "a time from \(write(range.lowerBound.count)) to \(write(range.upperBound.count)), "
-                + "such as 30s, 10m or 1h"
+            "a duration from \(write(range.lowerBound.count)) to "
+                + "\(write(range.upperBound.count)), such as 30s, 10m or 1h"
         }
     }
 
@@ -276,7 +281,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
             if UInt64(text) != nil {
                 throw DatabaseError(
                     .refused,
-                    "\(name) is \(allowed); '\(text)' has no unit: say \(text)s for seconds")
+                    "\(name) is \(allowed); '\(text)' has no unit: use \(text)s for seconds")
             }
             value = Self.scaled(text, Self.timeUnits).flatMap {
                 range.contains(Nanoseconds($0)) ? $0 : nil

@@ -40,7 +40,8 @@ public enum KeyText {
     {
         guard case .hash(let ranges) = partitioning else {
             guard let key = key(text) else {
-                throw DatabaseError(.invalidRequest, "key \(text): after a backslash comes xNN")
+                throw DatabaseError(
+                    .invalidRequest, "key \(text): a backslash must be followed by xNN")
             }
             return key
         }

@@ -24,8 +24,8 @@ extension OperationRecord.Kind: Worded {
         case .addReplica: "add replica"
         case .verifyBackup: "verify"
         case .reconcile: "reconcile shards"
-        case .backupData: "backup of the data"
-        case .verifyData: "verify the data"
+        case .backupData: "data backup"
+        case .verifyData: "verify data backup"
         case .restoreTable: "restore table"
         case .drain, .transfer, .split, .move, .merge, .rebalance, .backup, .restore, .drill,
             .revive:
@@ -42,13 +42,13 @@ extension OperationRecord.Step: Worded {
         case .adding: "adding the replica"
         case .catchingUp: "catching up"
         case .swapping: "swapping replicas"
-        case .retracting: "taking the replica out"
+        case .retracting: "removing the replica"
         case .forming: "preparing"
         case .switching: "handing over"
         case .declining: "undoing the hand-over"
         case .verifying: "comparing replicas"
-        case .finishing: "ending the copy"
-        case .naming: "taking the name"
+        case .finishing: "finishing the copy"
+        case .naming: "claiming the table name"
         case .splitting, .merging, .moving, .done, .cancelled, .failed, .proposed, .copying,
             .writing, .reading:
             "\(self)"

@@ -21,7 +21,8 @@ extension ClusterView {
         -> RebalanceStep
     {
         let isMember = groups[step.group]?.placementIndex(node: step.node.id) != nil
-        let reason = describe(step.node) + (isMember ? "" : ", and this prepares its relief")
+        let reason =
+            describe(step.node) + (isMember ? "" : ", and this step prepares to reduce its load")
         let target = target ?? step.target
         var planned: ShardPlan
         switch step.action {

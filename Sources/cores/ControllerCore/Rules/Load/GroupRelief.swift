@@ -36,12 +36,14 @@ struct GroupRelief {
         // Nodes count groups and shards separately, and a group's figure can lag behind.
         rate = max(hot.rate, shards.reduce(0) { $0 + $1.load.operations })
         reason =
-            "group \(group) serves \(Controller.counted(rate)) requests/s \(isBursty ? "in bursts " : "")for "
-            + "\((cluster.now - hot.since).count / 1_000_000_000) s, rated \(Controller.counted(limit))"
+            "group \(group) serves \(Controller.counted(rate)) requests/s "
+            + "\(isBursty ? "in bursts " : "")for "
+            + "\((cluster.now - hot.since).count / 1_000_000_000) s, above its limit of "
+            + "\(Controller.counted(limit))"
     }
 
     mutating func plan() -> ShardPlan? {
-        guard let busiest = shards.first else { return ruleOut("its leader names no shard") }
+        guard let busiest = shards.first else { return ruleOut("its leader reports no busy shard") }
         reason +=
             "; \(cluster.title(of: busiest.shard)) has \(Controller.counted(busiest.load.operations)) of them"
         return split(busiest) ?? move()
@@ -111,9 +113,10 @@ struct GroupRelief {
     private func describe(_ pattern: LoadPattern, _ table: TableID) -> String {
         switch pattern {
         case .oneKey(let key, let percent):
-            "the key \(cluster.keyText(key, of: table)) alone takes \(percent) % of those: no split parts it"
-        case .writesInOrder: "its keys are written in their order: no split parts what comes"
-        case .readsInOrder: "its keys are read in their order: no split parts what comes"
+            "the key \(cluster.keyText(key, of: table)) alone takes \(percent) % of those: a "
+                + "split cannot spread that load"
+        case .writesInOrder: "its keys are written sequentially: a split cannot spread that load"
+        case .readsInOrder: "its keys are read sequentially: a split cannot spread that load"
         }
     }
 
@@ -150,8 +153,8 @@ struct GroupRelief {
         }
         if plan != nil, best.shard.id != shards.first?.shard.id {
             reason +=
-                "; \(cluster.title(of: best.shard)) with \(Controller.counted(best.load.operations)) is the "
-                + "one that evens it out best"
+                "; \(cluster.title(of: best.shard)) with "
+                + "\(Controller.counted(best.load.operations)) balances the load best"
         }
         return plan
     }

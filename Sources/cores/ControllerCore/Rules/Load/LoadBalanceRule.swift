@@ -197,7 +197,7 @@ struct LoadBalanceRule: Rule {
             cluster.mode(of: .hotShard) != .off || cluster.mode(of: .rebalance) != .off
                 || cluster.operations.open.contains(where: { $0.record.kind == .rebalance })
         else { return nil }
-        return allows(change, in: cluster) ? nil : "that would disturb the balance of load"
+        return allows(change, in: cluster) ? nil : "that would unbalance the load"
     }
 
     private func allows(_ change: LayoutChange, in cluster: any ClusterView) -> Bool {

@@ -89,7 +89,10 @@ extension Controller {
         guard desk.waiting.count < settings.requestsWaitingMax else {
             return effects.append(
                 .securityAnswer(
-                    request, .failure(DatabaseError(.overloaded, "too many requests wait"))))
+                    request,
+                    .failure(
+                        DatabaseError(.overloaded, "too many security requests are pending; retry"))
+                ))
         }
         desk.waiting.append((request, work, now))
         pumpSecurity(now: now, into: &effects)
@@ -173,12 +176,12 @@ extension Controller {
         guard level >= .third else {
             throw DatabaseError(
                 .unavailable,
-                "certificates need level 3 of the cluster, in force is \(level.rawValue): see kvctl upgrade "
-                    + "status")
+                "certificates need format version 3, but the cluster is at \(level.rawValue): see "
+                    + "kvctl upgrade status")
         }
         let clock = wallClock(now)
         guard clock != 0 else {
-            throw DatabaseError(.unavailable, "the controller has just started; repeat")
+            throw DatabaseError(.unavailable, "the controller has just started; retry")
         }
         switch work {
         case .certify(let request):
@@ -196,7 +199,8 @@ extension Controller {
             guard next.state.number == 0 else { return nil }
             next.adopt(state)
             decide(
-                "the cluster goes by what its daemons know: connections are \(state.mode.name)",
+                "adopted the security state reported by the daemons: the mode is "
+                    + "\(state.mode.name)",
                 event: .plain(.securityChanged),
                 now: now, into: &effects)
         case .shown(let holders):
@@ -223,7 +227,7 @@ extension Controller {
             if identity.kind != .user, before?.key != request.key || before?.isRevoked == true {
                 decide(
                     "\(identity) got a certificate: \(request.words)"
-                        + (isRival ? "; the one who had it before is out" : ""),
+                        + (isRival ? "; the previous holder's certificate is revoked" : ""),
                     event: .plain(.certificateIssued),
                     nodes: nodes.named(identity.name).map { [$0.record.id] } ?? [], now: now,
                     into: &effects)
@@ -241,7 +245,7 @@ extension Controller {
         case .controller:
             guard !otherDaemons.isEmpty else {
                 throw DatabaseError(
-                    .unavailable, "this controller has just taken over; repeat in a second")
+                    .unavailable, "this controller has just taken over; retry in a second")
             }
             return otherDaemons.contains { $0.kind == .controller && $0.name == identity.name }
         case .router, .user: return false
@@ -328,9 +332,9 @@ extension Controller {
 
     private static func words(for step: Security.Step) -> String {
         switch step {
-        case .dialSecurely: "daemons dial each other by TLS from now on: all of them take it"
-        case .sign: "the next authority signs from now on: every daemon trusts it"
-        case .drop: "the authority before is trusted no more: nobody has a certificate of it"
+        case .dialSecurely: "daemons now connect to each other over TLS: all of them accept it"
+        case .sign: "the new CA now signs certificates: every daemon trusts it"
+        case .drop: "the previous CA is no longer trusted: none of its certificates is in use"
         }
     }
 
@@ -338,20 +342,20 @@ extension Controller {
     private static func news(of request: SecurityRequest, _ state: SecurityState) -> String? {
         let byOperator = ": \(OperationRecord.operatorReason)"
         return switch request {
-        case .accept: "connections with and without proof are taken" + byOperator
-        case .require: "connections without proof are refused" + byOperator
-        case .open: "connections need no proof" + byOperator
+        case .accept: "authenticated and unauthenticated connections are accepted" + byOperator
+        case .require: "unauthenticated connections are refused" + byOperator
+        case .open: "authentication is disabled" + byOperator
         case .issue(let grant):
-            "a join token admits one \(grant.kind.rawValue)"
+            "created a join token for one \(grant.kind.rawValue)"
                 + (grant.name.map { ", \($0)" } ?? "") + byOperator
-        case .withdraw(let number): "join token \(hex(number)) admits nobody" + byOperator
-        case .revoke(let identity): "the certificates of \(identity) are void" + byOperator
+        case .withdraw(let number): "join token \(hex(number)) is revoked" + byOperator
+        case .revoke(let identity): "the certificates of \(identity) are revoked" + byOperator
         case .exchange(let authority, _):
-            "authority \(authority.number) is to take over" + byOperator
-        case .endExchange: "the authority before is trusted no more" + byOperator
+            "started the rotation to CA \(authority.number)" + byOperator
+        case .endExchange: "the previous CA is no longer trusted" + byOperator
         case .change(let name, let change):
-            "user \(name) is \(change.isNew ? "there" : "changed")" + byOperator
-        case .removeUser(let name): "user \(name) is gone" + byOperator
+            "user \(name) was \(change.isNew ? "created" : "changed")" + byOperator
+        case .removeUser(let name): "user \(name) was removed" + byOperator
         }
     }
 }
@@ -362,8 +366,8 @@ extension CertificateRequest {
         switch proof {
         case .token(let number, _): "by join token \(hex(number))"
         case .password: "by password"
-        case .renewal: "by the one before"
-        case .membership: "it belonged to the cluster before"
+        case .renewal: "by renewal"
+        case .membership: "as an existing cluster member"
         }
     }
 }

@@ -12,7 +12,7 @@ extension Security {
     ) throws(DatabaseError) -> CertificateGrant {
         guard let signing = state.signing else {
             throw DatabaseError(
-                .unavailable, "this cluster gives no certificates yet: kvctl security accept")
+                .unavailable, "certificates are not enabled; run: kvctl security accept")
         }
         guard signing.number > 0 else { throw Self.foreignAuthority }
         let identity = request.identity
@@ -51,7 +51,7 @@ extension Security {
 
     static let foreignAuthority = DatabaseError(
         .refused,
-        "the certificates of this cluster come from an authority of its operator's own, not from the cluster"
+        "this cluster uses an external CA and does not issue certificates"
     )
 
     private static func revoked(_ identity: Identity) -> DatabaseError {
@@ -62,7 +62,7 @@ extension Security {
     private static func wayBack(_ identity: Identity) -> String {
         identity.kind == .user
             ? "log in again: " + Shell.kvctl("login", identity.name)
-            : "to let it in again: kvctl join-token --role \(identity.kind.rawValue) --name "
+            : "to readmit it: kvctl join-token --role \(identity.kind.rawValue) --name "
                 + Shell.quote(identity.name)
     }
 
@@ -76,20 +76,19 @@ extension Security {
         guard var grant = grant(number), grant.secretHash == secretHash else {
             throw DatabaseError(
                 .unauthenticated,
-                "this cluster does not know the join token, or it ended long ago: make one with kvctl "
-                    + "join-token")
+                "the join token is unknown or has expired: create one with kvctl join-token")
         }
         if let use = grant.use {
             guard use.identity == identity, use.key == request.key else {
                 throw DatabaseError(
                     .refused,
-                    "the join token was used by \(use.identity) \(Self.since(use.at, clock)), and admits one "
-                        + "only: make another one with kvctl join-token")
+                    "the join token was used by \(use.identity) \(Self.since(use.at, clock)), and "
+                        + "is single-use: create another with kvctl join-token")
             }
             guard use.at > revokedThrough(identity) else {
                 throw DatabaseError(
                     .refused,
-                    "\(identity) came by this join token and was revoked since: "
+                    "\(identity) joined with this token and has since been revoked: "
                         + Self.wayBack(identity))
             }
             return
@@ -97,7 +96,8 @@ extension Security {
         guard clock < grant.end else {
             throw DatabaseError(
                 .refused,
-                "the join token ended \(Self.since(grant.end, clock)): make one with kvctl join-token"
+                "the join token expired \(Self.since(grant.end, clock)): create one with kvctl "
+                    + "join-token"
             )
         }
         guard grant.kind == identity.kind else {
@@ -116,8 +116,9 @@ extension Security {
             guard !(isTaken ?? isNamed) else {
                 throw DatabaseError(
                     .refused,
-                    "there is a \(identity) already. Choose another name; or if this machine takes its "
-                        + "place: kvctl join-token --role \(identity.kind.rawValue) --name \(Shell.quote(identity.name))"
+                    "\(identity) already exists. Choose another name; or if this machine replaces "
+                        + "it: kvctl join-token --role \(identity.kind.rawValue) --name "
+                        + "\(Shell.quote(identity.name))"
                 )
             }
         }
@@ -133,7 +134,8 @@ extension Security {
     ) throws(DatabaseError) {
         let identity = request.identity
         guard identity.kind != .user else {
-            throw DatabaseError(.refused, "users get no renewal: \(Self.wayBack(identity))")
+            throw DatabaseError(
+                .refused, "user certificates cannot be renewed: \(Self.wayBack(identity))")
         }
         guard let holder else {
             // A controller with the seal signs for itself: who has another certificate and no key that is known here may
@@ -163,17 +165,17 @@ extension Security {
         guard holder != nil || request.isPresent else {
             throw DatabaseError(
                 .refused,
-                "no \(identity) is connected from \(request.address), or another one of that name is connected "
-                    + "too: give each a name of its own; \(Self.wayBack(identity))")
+                "no \(identity) is connected from \(request.address), or another one of that name "
+                    + "is connected too: give each a unique name; \(Self.wayBack(identity))")
         }
     }
 
     private static func heldByAnother(_ identity: Identity) -> DatabaseError {
         DatabaseError(
             .refused,
-            "another machine has the certificates of \(identity). If both are to stay, give one of them another "
-                + "name; if this one takes its place: kvctl "
-                + "join-token --role \(identity.kind.rawValue) --name \(Shell.quote(identity.name))"
+            "another machine has the certificates of \(identity). If both are to stay, give one "
+                + "of them another name; if this one replaces it: kvctl join-token --role "
+                + "\(identity.kind.rawValue) --name \(Shell.quote(identity.name))"
         )
     }
 

@@ -11,7 +11,7 @@ extension Security {
         switch request {
         case .accept(let authority):
             guard let signing = state.signing ?? authority else {
-                throw DatabaseError(.unavailable, "the authority has just gone; repeat")
+                throw DatabaseError(.unavailable, "the CA has just become unavailable; retry")
             }
             try change { state in
                 state.mode = .accept
@@ -22,8 +22,8 @@ extension Security {
             guard state.mode != .require else {
                 throw DatabaseError(
                     .refused,
-                    "daemons that learn of it first would be refused by the others; first: kvctl security "
-                        + "accept")
+                    "authentication cannot be disabled in one step, because daemons would refuse "
+                        + "each other; first: kvctl security accept")
             }
             try change { ($0.mode, $0.dialsSecurely) = (.open, false) }
         case .issue(let grant): try issue(grant)
@@ -56,7 +56,7 @@ extension Security {
             let isShared = counts[member.identity, default: 0] > 1
             let reason =
                 isShared
-                ? "shares its name with another one: give each a name of its own"
+                ? "shares its name with another daemon: give each a unique name"
                 : obstacle(member, at: clock)
             return reason.map { (member.identity, $0) }
         }
@@ -67,7 +67,7 @@ extension Security {
     ) throws(DatabaseError) {
         guard state.mode != .open else {
             throw DatabaseError(
-                .refused, "nobody has a certificate before: kvctl security accept")
+                .refused, "certificates are not enabled; run: kvctl security accept")
         }
         for name in names where !members.contains(where: { $0.identity.name == name }) {
             throw DatabaseError(.refused, "there is no daemon named \(name)")
@@ -76,13 +76,14 @@ extension Security {
         guard left.isEmpty else {
             let list = left.map { "\($0.identity) (\($0.reason))" }.joined(separator: ", ")
             throw DatabaseError(
-                .refused, "these would be cut off: \(list); see: kvctl security status")
+                .refused, "these daemons would be disconnected: \(list); see: kvctl security status"
+            )
         }
         guard state.dialsSecurely else {
             throw DatabaseError(
                 .refused,
-                "not all daemons dial by TLS yet, which begins some seconds after the last one has a "
-                    + "certificate; see: kvctl security status")
+                "not all daemons connect over TLS yet; they switch a few seconds after the last "
+                    + "one gets a certificate; see: kvctl security status")
         }
         try change { $0.mode = .require }
     }
@@ -92,17 +93,17 @@ extension Security {
     private mutating func issue(_ grant: JoinGrant) throws(DatabaseError) {
         guard let signing = state.signing else {
             throw DatabaseError(
-                .refused, "this cluster gives no certificates yet: kvctl security accept")
+                .refused, "certificates are not enabled; run: kvctl security accept")
         }
         guard signing.number > 0 else { throw Self.foreignAuthority }
         guard self.grant(grant.number) == nil else {
-            throw DatabaseError(.refused, "there is a join token of this number already")
+            throw DatabaseError(.refused, "a join token with this ID already exists")
         }
         guard tokens.count < Self.grantsMax else {
             throw DatabaseError(
                 .refused,
-                "there are \(tokens.count) join tokens, which is the most: they are forgotten a week after "
-                    + "their end")
+                "the limit of \(tokens.count) join tokens is reached; tokens are deleted a week "
+                    + "after they expire")
         }
         set(grant)
     }
@@ -124,14 +125,14 @@ extension Security {
 
     private func stillMember(_ identity: Identity) -> DatabaseError {
         let steps =
-            "Take it out (\(Shell.kvctl("controller remove", identity.name)); if it is the only one, see Runbooks/stolen-key.md) "
-            + "and repeat this"
+            "Remove it (\(Shell.kvctl("controller remove", identity.name)); if it is the only "
+            + "one, see Runbooks/stolen-key.md) and retry"
         return DatabaseError(
             .refused,
             state.hasOperatorsAuthority
                 ? "\(identity) is still a member. \(steps)"
-                : "\(identity) has the seal, by which it can sign for anybody. \(steps), then exchange the seal: "
-                    + "kvctl certs rotate --new-seal")
+                : "\(identity) holds the CA root secret and can sign any certificate. "
+                    + "\(steps), then rotate the secret: kvctl certs rotate --new-seal")
     }
 
     /// All its certificates are void from now on, and nothing is renewed.
@@ -159,13 +160,13 @@ extension Security {
     public func objectionToExchange(lost: Set<UInt32>) -> DatabaseError? {
         guard let signing = state.signing else {
             return DatabaseError(
-                .refused, "there is no authority to exchange: kvctl security accept")
+                .refused, "there is no CA to rotate; run: kvctl security accept")
         }
         guard signing.number > 0 else { return Self.foreignAuthority }
         guard state.authorities.allSatisfy({ $0.phase == .signing || lost.contains($0.number) })
         else {
             return DatabaseError(
-                .refused, "an exchange is under way: kvctl certs shows who is missing")
+                .refused, "a CA rotation is in progress: kvctl certs shows what it is waiting for")
         }
         return nil
     }
@@ -175,7 +176,7 @@ extension Security {
     ) throws(DatabaseError) {
         if let objection = objectionToExchange(lost: lost) { throw objection }
         guard authority.number == nextAuthority else {
-            throw DatabaseError(.unavailable, "another exchange has just begun; repeat")
+            throw DatabaseError(.unavailable, "another CA rotation has just begun; retry")
         }
         try change { state in
             // It was lost before it signed anything.
@@ -196,8 +197,8 @@ extension Security {
             throw DatabaseError(
                 .refused,
                 state.authorities.contains { $0.phase == .coming }
-                    ? "the next authority does not sign yet: kvctl certs shows who is missing"
-                    : "no exchange is under way")
+                    ? "the new CA is not signing yet: kvctl certs shows what it is waiting for"
+                    : "no CA rotation is in progress")
         }
         try change { $0.authorities.removeAll { $0.phase == .leaving } }
     }
@@ -213,13 +214,13 @@ extension Security {
         if change.isNew {
             guard known == nil else {
                 throw DatabaseError(
-                    .refused, "there is a user \(name) already: " + Shell.kvctl("user set", name))
+                    .refused, "user \(name) already exists: " + Shell.kvctl("user set", name))
             }
             guard Identity.isValidName(name) else {
                 throw DatabaseError(
                     .refused,
-                    "a user's name has letters, digits, '-', '_', '.', '@' and '~', \(Limits.daemonNameBytesMax) "
-                        + "at most")
+                    "a user name has at most \(Limits.daemonNameBytesMax) characters: letters, "
+                        + "digits, '-', '_', '.', '@' and '~'")
             }
         }
         guard var user = known ?? (change.isNew ? User(name: name) : nil) else {

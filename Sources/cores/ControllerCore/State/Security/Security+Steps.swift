@@ -19,15 +19,15 @@ extension Security {
     public func obstacle(_ member: SecurityMember, at clock: UInt64) -> String? {
         let isProven = !member.isPlain || member.identity.kind == .node && member.takesTLS
         if member.identity.kind == .controller {
-            if !member.hasSeal { return "has no seal yet" }
+            if !member.hasSeal { return "has not received the CA root secret yet" }
         } else if !isProven, !state.hasOperatorsAuthority,
             certificate(of: member.identity)?.isValid(at: clock) != true
         {
             return "has no certificate yet"
         }
-        if member.taken < state.number { return "has not got the last change yet" }
-        if !member.takesTLS { return "does not answer by TLS yet" }
-        return state.dialsSecurely && member.isPlain ? "does not dial by TLS yet" : nil
+        if member.taken < state.number { return "has not received the latest security state yet" }
+        if !member.takesTLS { return "does not accept TLS yet" }
+        return state.dialsSecurely && member.isPlain ? "does not connect over TLS yet" : nil
     }
 
     /// A controller that runs with the seal signs for itself, and never renews the certificate that it joined with.
@@ -52,10 +52,10 @@ extension Security {
             + behind.map { holder in
                 let reason =
                     holder.identity.kind == .user
-                    ? "logged in before: that ends within 12 h"
+                    ? "has a login from the previous CA, which expires within 12 h"
                     : present.contains(holder.identity)
                         ? "renews its certificate"
-                        : "is not connected: start it; if it is gone for good: "
+                        : "is not connected: start it; if it is permanently lost: "
                             + Shell.kvctl(
                                 "certs revoke", holder.identity.kind.rawValue, holder.identity.name)
                 return (identity: holder.identity, reason: reason)

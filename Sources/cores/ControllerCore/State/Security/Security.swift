@@ -86,8 +86,8 @@ public struct Security: Sendable {
         guard count <= Self.bytesMax || count <= Self.byteCount(state) else {
             throw DatabaseError(
                 .tooLarge,
-                "users, their rules and revocations would have \(count) bytes together, and "
-                    + "\(Self.bytesMax) is the most: remove some, or give several users one with more rules"
+                "users, their rules and revocations would take \(count) bytes, above the limit of "
+                    + "\(Self.bytesMax): remove some, or combine several users into one"
             )
         }
         state = next

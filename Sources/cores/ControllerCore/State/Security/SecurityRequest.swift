@@ -138,10 +138,10 @@ extension SecurityRequest {
         case .require: "security require"
         case .open: "security open"
         case .issue(let grant): "a join token for a \(grant.kind.rawValue)"
-        case .withdraw(let number): "the end of join token \(hex(number))"
+        case .withdraw(let number): "the revocation of join token \(hex(number))"
         case .revoke(let identity): "the revocation of \(identity)"
-        case .exchange: "an exchange of the authority"
-        case .endExchange: "the end of the exchange of the authority"
+        case .exchange: "a CA rotation"
+        case .endExchange: "the completion of the CA rotation"
         case .change(let user, _): "a change of user \(user)"
         case .removeUser(let user): "the removal of user \(user)"
         }
