@@ -1,5 +1,6 @@
 // `config`: settings of the control plane that change while it runs.
 
+import ControllerCore
 import OperatorClient
 
 extension Command {
@@ -29,14 +30,16 @@ extension Command {
     }
 
     private static func getSetting(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let setting = try find(invocation.positionals[0], Cluster(invocation))
+        let name = RuntimeSettingAliases.canonicalName(invocation.positionals[0])
+        let setting = try find(name, Cluster(invocation))
         Terminal.data(
             invocation.wantsJSON ? setting.json.encoded(pretty: true) : setting.value)
         return .ok
     }
 
     private static func setSetting(_ invocation: Invocation) throws(Failure) -> ExitCode {
-        let (name, value) = (invocation.positionals[0], invocation.positionals[1])
+        let name = RuntimeSettingAliases.canonicalName(invocation.positionals[0])
+        let value = invocation.positionals[1]
         let cluster = try Cluster(invocation)
         let before = try find(name, cluster)
         try cluster.call(API.SetSetting(name: name, value: value))

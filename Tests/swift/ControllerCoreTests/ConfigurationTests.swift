@@ -136,6 +136,19 @@ import Testing
         #expect(simulation.store.violations == [])
     }
 
+    @Test func anAliasIsStoredUnderTheCanonicalName() {
+        let simulation = ClusterSimulation(seed: 22, options())
+        simulation.run(for: .seconds(4))
+        simulation.operate(1, .configure(name: "split.cooldown", value: "7m"))
+        simulation.run(for: .seconds(1))
+        #expect(value(simulation, "split.quiet")?.value == "7m")
+        let stored = simulation.store.durable.settings.map { $0.name }
+        #expect(stored.contains("split.quiet") && !stored.contains("split.cooldown"))
+        simulation.operate(2, .configure(name: "split.cooldown", value: "default"))
+        simulation.run(for: .seconds(1))
+        #expect(!simulation.store.durable.settings.contains { $0.name == "split.quiet" })
+    }
+
     @Test func refusalsSayWhatIsAllowed() {
         let simulation = ClusterSimulation(seed: 22, options())
         simulation.run(for: .seconds(4))

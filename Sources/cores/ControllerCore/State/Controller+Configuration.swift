@@ -25,6 +25,7 @@ extension Controller {
         _ name: String, _ value: String, _ request: RequestID, now: Instant,
         into effects: inout ControllerEffects
     ) throws(DatabaseError) {
+        let name = RuntimeSettingAliases.canonicalName(name)
         let setting = try RuntimeSettings.setting(named: name)
         let text = value == "default" ? nil : value
         let before = setting.write(configured[setting])
