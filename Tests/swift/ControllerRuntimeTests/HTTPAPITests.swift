@@ -57,6 +57,23 @@ struct SampleTree: Codable {
         #expect(throws: DatabaseError.self) { try Schema.anything.validate(.array([deepest])) }
     }
 
+    @Test func aTableChangeThatOutlastsItsRequestKeepsItsKey() {
+        func response(_ message: String) -> Bytes {
+            APIGateway.markingUnknownOutcome(
+                AdminJSON.encode(AdminFailure(DatabaseError(.unavailable, message))))
+        }
+        let running = response("the change " + LegacyText.stillRunningSuffix)
+        #expect(APIRoute.errorCode(in: running) == .unknownOutcome)
+        #expect(APIGateway.conclusion(of: "k", running) == nil)
+        #expect(APIGateway.conclusion(of: "k", response("no leader")) == .releaseKey("k"))
+    }
+
+    /// The core would log a refusal for a request that succeeded.
+    @Test func anOversizedResponseIsNotSubmitted() {
+        let result = String(repeating: "x", count: IdempotencyKeys.responseBytesMax)
+        #expect(APIGateway.conclusion(of: "k", AdminJSON.encode(["result": result])) == nil)
+    }
+
     @Test func aKeyIsReleasedOnlyIfItsRequestHadNoEffect() {
         func failure(_ code: ErrorCode) -> Bytes {
             AdminJSON.encode(AdminFailure(DatabaseError(code, "")))

@@ -35,8 +35,9 @@ final class APIGateway {
             let verb = route.call.endpoint.verb
             let message = AdminJSON.encode(["verb": JSONValue.string(verb), "arguments": arguments])
             let run = { [server] (respond: @escaping (Bytes) -> Void) in
-                server.dispatch(
-                    message, from: principal, tool: Self.tool, request, respond: respond)
+                server.dispatch(message, from: principal, tool: Self.tool, request) {
+                    respond(Self.markingUnknownOutcome($0))
+                }
             }
             guard let key = route.idempotencyKey, arguments["dryRun"].bool != true else {
                 return run { reply.send(route.response($0)) }
@@ -157,11 +158,22 @@ final class APIGateway {
         }
     }
 
+    /// The admin protocol reports a table change that outlasts its request as `unavailable`. Here that code means that
+    /// the request had no effect, and a repeated drop could delete a new table of the same name.
+    static func markingUnknownOutcome(_ json: Bytes) -> Bytes {
+        struct Failure: Decodable { var message: String }
+        guard let failure: Failure = try? AdminJSON.decode(json),
+            APIRoute.errorCode(in: json) == .unavailable, LegacyText.isStillRunning(failure.message)
+        else { return json }
+        return AdminJSON.encode(AdminFailure(DatabaseError(.unknownOutcome, failure.message)))
+    }
+
     /// Nil leaves the key reserved without a response.
     static func conclusion(of key: String, _ json: Bytes) -> APIChange? {
         switch APIRoute.errorCode(in: json) {
         case .unknownOutcome: nil
         case .notLeader, .unavailable, .overloaded, .deadlineExceeded: .releaseKey(key)
+        case _ where json.count > IdempotencyKeys.responseBytesMax: nil
         default: .completeKey(key, response: json)
         }
     }
