@@ -64,7 +64,7 @@ def commands(text):
 
 
 #: Of these parts of the page the first machine is enough.
-ONCE = {"Is it well?", "Users"}
+ONCE = {"Verify the cluster", "Users"}
 #: What the reader got from the command that draws one.
 SEAL = "5e" * 32
 CREDENTIALS = "/run/credentials"
@@ -222,7 +222,7 @@ def test_the_page_makes_a_cluster_whose_addresses_may_change(image, tmp_path, fa
         assert [redis(name, "PING") for name in ("m1", "m2", "m3")] == ["PONG"] * 3
         told = {}
         for heading, _, text in steps(PAGE):
-            for command in commands(text) if heading == "Is it well?" else []:
+            for command in commands(text) if heading == "Verify the cluster" else []:
                 # A reader looks again until all is well.
                 wait_for(lambda command=command: told.update({command: first.do(command)}) or True,
                          what=command)
@@ -249,14 +249,14 @@ def test_the_page_makes_a_cluster_whose_addresses_may_change(image, tmp_path, fa
 @pytest.mark.long
 def test_the_controllers_of_the_page_come_back_by_the_runbook(image, tmp_path):
     """Both ways of Runbooks/restore.md for a closed cluster, whose authority is not its first one any more."""
-    section = (REPOSITORY / "Runbooks/restore.md").read_text().partition("\n## A cluster that requires proof\n")[2]
+    section = (REPOSITORY / "Runbooks/restore.md").read_text().partition("\n## Restore controller certificates\n")[2]
     directory_is_left, seal_is_left = re.findall(r"^```\n(.*?)^```$", section, re.DOTALL | re.MULTILINE)
     into = f"{DATA}/controller"
     with machines(tmp_path / "site", ["m1", "m2", "m3"], image) as network:
         readers = install(network, "IPv4")
         first = readers[0]
         for heading, _, text in steps(PAGE):
-            for command in commands(text) if heading == "Is it well?" else []:
+            for command in commands(text) if heading == "Verify the cluster" else []:
                 if command.startswith("export "):
                     first.do(command)
 
