@@ -44,7 +44,8 @@ extension ControllerServer {
     /// Open pages of the console ask every few seconds: what would be if nodes failed they have from a forecast, which is
     /// made off the loop.
     private func examination(for call: AdminCall, _ views: ClusterViews) -> Examination {
-        views.examine(with: ownFindings(), looksAhead: !(call.caller is BrowserCall))
+        let isConsole = call.caller is HTTPCall && call.caller.name == "console"
+        return views.examine(with: ownFindings(), looksAhead: !isConsole)
     }
 
     func listNodes(_ call: APICall<API.ListNodes>) throws(DatabaseError) {
