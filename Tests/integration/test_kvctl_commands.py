@@ -149,3 +149,11 @@ def test_decommission_waits_for_an_operation_on_its_group():
         result = run("kvctl", *DECOMMISSION, *fake.flags)
     assert result.returncode == 0, result.stderr
     assert [arguments["operation"] for verb, arguments in fake.asked if verb == "ops.show"] == [6, 7]
+
+
+def test_decommission_fails_if_a_replica_returns():
+    done = {"operation": DRAIN | {"step": "done", "finished": True}}
+    with controller_with([], drain={"operation": DRAIN}, ops_show=done) as fake:
+        fake.answers["nodes"] = {"nodes": [{"name": "n", "state": "up", "weight": 0, "replicas": 1}]}
+        result = run("kvctl", *DECOMMISSION, *fake.flags)
+    assert result.returncode == 1 and "still holds replicas" in result.stderr, result

@@ -132,6 +132,11 @@ private struct Decommission {
     private func report(_ names: [String]) throws(Failure) {
         let nodes = try cluster.call(API.ListNodes()).elements(\.nodes, "nodes")
             .filter { names.contains($0.name) }
+        // An empty node is protected only by its weight, which another operator may have reset.
+        if let occupied = nodes.first(where: { ($0.replicas ?? 0) > 0 }) {
+            throw Failure(
+                .failure, "\(occupied.name) still holds replicas; run the same command to continue")
+        }
         let json: JSONValue = ["nodes": .array(nodes.map(\.json))]
         Command.print(json, invocation) { _, palette in
             StatusReport.nodes(nodes.map(\.body), palette)
