@@ -1,8 +1,8 @@
-// Versions of the forms of files.
+// File format versions.
 
-/// A program reads every version of a form up to the newest that it knows, and changes nothing where a later one
-/// wrote. All versions have their number, and the checksum over it, in the same places: so a later one is told
-/// from damage.
+/// The version of a file format. A program reads all versions up to its own and never modifies
+/// files of a newer one. The version number and its checksum are at fixed offsets, which
+/// distinguishes a newer version from corruption.
 public enum FormVersion {
     /// What a program ends with that finds the version `found` at `place` and knows those up to `known`.
     public static func newer(_ place: String, _ found: Int, known: Int) -> DatabaseError {
@@ -13,8 +13,8 @@ public enum FormVersion {
                 + " version. Nothing was changed.")
     }
 
-    /// The same where a file begins with `magic`: six letters and two digits, its version. Nil unless that is a
-    /// later version of the form whose newest one that is known begins with `known`.
+    /// The same check for a file that starts with `magic`: six letters and a two-digit version. Nil
+    /// unless it is a newer version of the format whose latest supported magic is `known`.
     public static func newer(
         _ place: String, magic: UInt64, known: UInt64
     ) -> DatabaseError? {

@@ -1,11 +1,10 @@
-// Levels: which forms of log entries, records, frames and files a cluster writes.
+// Cluster format versions for log entries, records, frames and files.
 
-/// One number for all forms. Reading never asks for it: a daemon reads every form up to the highest
-/// level that it knows. It writes those of the level in force, which rises once every daemon can read
-/// the next one's. There is a case for each release with new forms; once released, a level gets nothing
-/// more.
+/// One version number for all formats. Reads never consult it: a daemon reads every format it
+/// supports. Writes use the finalized version, which advances once all daemons support the next.
+/// Each release with new formats adds a case; released versions are frozen.
 public enum Level: UInt8, Comparable, CaseIterable, Sendable {
-    /// 0.1, whose daemons know nothing of levels.
+    /// Release 0.1, which predates format versions.
     case first = 1
     case second = 2
     case third = 3
@@ -20,7 +19,8 @@ public enum Level: UInt8, Comparable, CaseIterable, Sendable {
     public static func < (a: Level, b: Level) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// The levels that a daemon can work at. Numbers, since a newer daemon's are beyond `Level`.
+/// The format versions a daemon supports. Raw numbers, because a newer daemon's may have no case in
+/// `Level`.
 public struct LevelRange: Hashable, Sendable {
     public var lowest: UInt8
     public var highest: UInt8
@@ -33,7 +33,7 @@ public struct LevelRange: Hashable, Sendable {
         self.highest = highest
     }
 
-    /// This program in a cluster whose level is `level`: it writes forms that lower ones cannot read.
+    /// This program's range in a cluster at `level`, whose formats lower versions cannot read.
     public static func own(from level: Level = .first) -> LevelRange {
         LevelRange(lowest: level.rawValue, highest: Level.highest.rawValue)
     }
@@ -43,15 +43,14 @@ public struct LevelRange: Hashable, Sendable {
     }
 }
 
-/// Up to which level there may be forms in a store. It is written before the first of them, so that
-/// programs which do not know the level leave the store alone. The metadata's record of the level in
-/// force is one too.
+/// The highest format version a store may contain. Written before any data of that version, so that
+/// older programs refuse the store. Also records the finalized version in the metadata.
 public struct LevelMark: Hashable, Sendable {
-    /// Of that record. There is none at level 1.
+    /// The metadata key of the record, which is absent at format version 1.
     public static let key = Bytes("level".utf8)
 
     public var level: UInt8
-    /// Of the program that raised the level.
+    /// The version of the program that raised the format version.
     public var version: String
 
     public init(level: UInt8, version: String) {
@@ -74,8 +73,8 @@ public struct LevelMark: Hashable, Sendable {
         return writer.take()
     }
 
-    /// The level, for a program that is about to use `place`. Throws `.newer`, with which a daemon ends for
-    /// good, when the program does not know it.
+    /// The format version of `place`. Throws `.newer`, which stops a daemon permanently, if this
+    /// program does not support it.
     public func known(in place: String) throws(DatabaseError) -> Level {
         if let level = Level(rawValue: level) { return level }
         throw DatabaseError(

@@ -16,7 +16,7 @@ public enum Limits {
     /// Most bytes and operations of what takes effect at once.
     public static let atomicBytesMax = 4 << 20
     public static let atomicOperationsMax = 4_096
-    /// Bytes of a small hash above which it is to become a table.
+    /// Bytes of an inline hash above which it is to become a table.
     public static let smallHashBytes = 32 << 10
     /// Records in one page of a sorted list unless the client asks otherwise, and the most it may.
     public static let listPageDefault = 500

@@ -1,4 +1,4 @@
-// Moments of the wall clock, of which deadlines of records are made.
+// Wall-clock timestamps, used for record expiry times.
 
 /// Whole milliseconds since 1970.
 public struct Moment: Hashable, Comparable, Sendable {

@@ -1,4 +1,4 @@
-// What a backup holds, as its objects say of themselves.
+// The contents of a backup, as described by its objects.
 
 import KVBase
 import ShardCore
@@ -17,7 +17,7 @@ public struct TableEntry: Hashable, Sendable {
     }
 }
 
-/// A moment that stays restorable whatever its age.
+/// A recovery point that is exempt from retention.
 public struct KeptMoment: Hashable, Sendable {
     public var moment: Sequencer
     /// Why, in words of the operator.
@@ -41,7 +41,7 @@ public struct Archive: Hashable, Sendable {
 
     public init() {}
 
-    /// Something of it is of tables without a leader.
+    /// Something of it is of quorum tables.
     public var hasStreams: Bool {
         tables.contains { $0.table.quorum != nil } || pages.contains { $0.header.table.isStream }
             || sets.contains { $0.runs.contains { $0.group.isStream } }
@@ -64,7 +64,7 @@ public struct Archive: Hashable, Sendable {
         unusable.isEmpty ? [] : unusable.subtracting(names).sorted()
     }
 
-    /// These objects were deleted, because nobody needs them.
+    /// Removes objects that were deleted as obsolete.
     public mutating func forget(_ names: Set<String>) {
         guard !names.isEmpty else { return }
         pages.removeAll { names.contains($0.name) }

@@ -7,8 +7,8 @@ import ShardCore
 
 /// Takes changes in, says which are to be stored or put on disk now, and lets go of what is stored. Calls nobody.
 ///
-/// A group whose changes cannot be held any longer begins anew: what is held behind a hole leads to no moment before there are
-/// new pages.
+/// A group whose changes cannot be held any longer starts over: what is held behind a hole leads to
+/// no moment before there are new pages.
 public struct ChangeTap: Sendable {
     public struct Bounds: Sendable {
         /// In memory, of one group and of all together. What is more goes to disk.

@@ -44,7 +44,7 @@ extension Archive {
 }
 
 extension ChangeSet {
-    /// The set that takes the place of `sets`. `parts`: their changes anew.
+    /// The set that takes the place of `sets`. `parts`: their changes again.
     public init(name: String, folding sets: [ChangeSet], parts: [ChangePart]) {
         self.init(
             name: name, level: (sets.map(\.level).max() ?? 0) + 1,

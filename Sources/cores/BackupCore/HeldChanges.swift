@@ -68,7 +68,8 @@ struct HeldChanges: Sendable {
         case known
     }
 
-    /// Makes room for the changes of `run`. When it does not join, what was held has no use: the chain begins anew.
+    /// Makes room for the changes of `run`. When it does not join, what was held has no use: the
+    /// chain starts over.
     mutating func take(_ run: GroupRun, at now: Instant, pieceBytes: Int) -> Intake {
         if covers(stored, run) {
             mark = max(mark, run.mark)

@@ -1,9 +1,9 @@
-// When a leader logs an entry that changes nothing, so that a backup is known to be complete up to then.
+// Schedules no-op log entries (watermarks), which show up to when a backup is complete.
 
 import KVBase
 
-/// Each entry says of all before it that nothing older comes any more. So a group that is written to needs no marks; one
-/// that falls silent gets one, and another every minute. Asked once a second.
+/// Decides when a watermark is due; polled once a second. Every entry implies that no older one
+/// follows, so a group with writes needs none. An idle group gets one, then one a minute.
 public struct MarkPace: Sendable {
     private var last = LogIndex.none
     private var marked = LogIndex.none

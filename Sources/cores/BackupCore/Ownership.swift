@@ -1,4 +1,4 @@
-// Who held a virtual range of a table without a leader, as one of its replicas knew it.
+// Who held a virtual range of a quorum table, as one of its replicas knew it.
 
 import KVBase
 import QuorumCore

@@ -1,12 +1,12 @@
-// Which keys are to be copied to a backup anew: those that no page has, and those behind whose page much has changed.
+// Finds keys to back up: those in no page, and those whose page has many later changes.
 
 import KVBase
 import ShardCore
 
-/// The newest pages of the keys that one group has, with how much was written behind each of them.
+/// The latest backup pages of a group, with the volume of changes since each.
 ///
-/// A page is taken again once the changes behind it are larger than its object. So a backup stores at most about two bytes
-/// for each that is written, and a restore reads at most about twice the records.
+/// A page is copied again once its changes exceed its object's size. A backup therefore stores at
+/// most about two bytes per byte written, and a restore reads at most about twice the data.
 public struct PageBook: Sendable {
     /// Fewer changes are read in no time: a small shard is not copied for each of its writes.
     public static let changedBytesMin: UInt64 = 4 << 20
@@ -59,8 +59,8 @@ public struct PageBook: Sendable {
         if pieces[table]?.isEmpty == true { pieces[table] = nil }
     }
 
-    /// A page that was stored by somebody else, or earlier, counts for those keys of `range` of which no other one is known.
-    /// Precondition: newer ones were told before.
+    /// Adopts an existing page for the keys of `range` that have none yet. Precondition: pages are
+    /// passed newest first.
     public mutating func learn(_ page: StoredPage, in range: KeyRange) {
         for hole in holes(in: range, of: page.header.table) {
             let part = hole.common(with: page.header.range)

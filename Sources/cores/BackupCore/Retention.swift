@@ -1,4 +1,4 @@
-// What may be deleted: never the last way to a state that is to be had.
+// Backup retention. Never deletes the last chain that restores a retained state.
 
 import KVBase
 import ShardCore
@@ -34,7 +34,7 @@ public struct RetentionClocks: Hashable, Sendable {
     private static let differenceMax: UInt64 = 60_000_000_000
 }
 
-/// A state of some keys that stays, with the changes from there on.
+/// A retained state of some keys, with all subsequent changes.
 private struct KeptWay {
     var floor: Sequencer
     /// Nil: all changes behind it.

@@ -1,5 +1,5 @@
-// What a backup has of tables without a leader: the streams of several replicas, which a restore reads as a client reads
-// replicas.
+// What a backup has of quorum tables: the streams of several replicas, which a restore reads as a
+// client reads replicas.
 
 import KVBase
 import QuorumCore

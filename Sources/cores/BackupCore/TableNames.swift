@@ -5,8 +5,8 @@ import QuorumCore
 import ShardCore
 
 extension Archive {
-    /// Takes in which tables there are at `moment`: of those that were there before and are not any more, or have another
-    /// name, the time ends. False when nothing is new.
+    /// Records the tables that exist at `moment`, and ends the lifetime of dropped or renamed ones.
+    /// Returns false if nothing changed.
     public mutating func note(_ present: [Table], at moment: Sequencer) -> Bool {
         // What was there when the backup began was there before.
         let since = tables.isEmpty ? .zero : moment

@@ -1,8 +1,10 @@
-// The cluster as its acting controller knows it, for whoever asks what would happen if: the records that its decisions
-// rest on, and what each node told last. FleetCore goes on from there with simulated nodes.
+// The cluster as its active controller knows it, for whoever asks what would happen if: the records
+// that its decisions rest on, and what each node told last. FleetCore goes on from there with
+// simulated nodes.
 //
-// What leaves the controller is listed here by key. No password, key, certificate or token is below any of them.
-// Tables without a leader stay out of it, with their groups and shards: FleetCore simulates groups that are led.
+// What leaves the controller is listed here by key. No password, key, certificate or token is below
+// any of them. Quorum tables stay out of it, with their groups and shards: FleetCore simulates
+// groups that are led.
 
 import KVBase
 import ShardCore

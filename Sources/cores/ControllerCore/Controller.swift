@@ -1,4 +1,4 @@
-// The acting controller as a deterministic state machine: what it knows, and the one door in.
+// The active controller as a deterministic state machine: what it knows, and the one door in.
 //
 // Nothing is acted on before it is stored: a decision becomes a `store` effect with a continuation,
 // and the continuation runs when the store answers. The store answers in the order of the effects,

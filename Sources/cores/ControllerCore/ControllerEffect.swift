@@ -11,7 +11,7 @@ public enum ControllerEffect: Hashable, Sendable {
     case acting(Term)
     /// Another controller holds the lease: try again with a new snapshot once it is gone.
     case standBy(holder: String)
-    /// This controller must not act any more; start anew.
+    /// This controller must not act any more; start over.
     case resign(DatabaseError)
     /// Answers a registration.
     case admit(ConnectionID, NodeAdmission)
@@ -37,7 +37,7 @@ public enum ControllerEffect: Hashable, Sendable {
     case verifyData(OperationID)
     /// That verification is not wanted any more.
     case verifyNoMore(OperationID)
-    /// Tell every daemon anew which level is in force, and whether one is about to be.
+    /// Tell every daemon again which level is in force, and whether one is about to be.
     case levels
     /// Tell every daemon that this is the cluster's security now.
     case security(SecurityState)

@@ -71,7 +71,7 @@ public struct ControllerSettings: Hashable, Sendable {
     /// A heartbeat is due this long after the one before; a peer's report that a node is unreachable
     /// counts when it is overdue.
     public var heartbeatDue: Nanoseconds = .milliseconds(200)
-    /// Nominated anew when the nominee did not lead by then.
+    /// Nominated again when the nominee did not lead by then.
     public var nominationTimeout: Nanoseconds = .milliseconds(400)
     /// A replica with more entries left to apply is nominated only when no other can be.
     public var unappliedMax: UInt64 = 1_000

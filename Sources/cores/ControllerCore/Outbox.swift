@@ -63,7 +63,7 @@ struct Outbox: Sendable {
         case restored(OperationID, ShardID)
         /// The mark that a backup of the data waits for.
         case marked(OperationID, GroupID)
-        /// What the group holds, or a command that mends that.
+        /// What the group holds, or a command that repairs that.
         case reconciled(OperationID, GroupID)
         /// The name of a table, whose claim a revival may have lost.
         case reclaimed(OperationID, TableID)

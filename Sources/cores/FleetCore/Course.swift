@@ -1,5 +1,5 @@
-// How the loss of nodes went, as the controller's own records tell: the same of a forecast and of the real cluster, so that
-// both can be compared.
+// The timeline of a node outage, derived from the controller's records in the same way for
+// forecasts and real clusters, so that the two are comparable.
 
 import ControllerCore
 import KVBase
@@ -8,7 +8,8 @@ import ShardCore
 public struct Course: Hashable, Sendable, Codable {
     /// When the first of the nodes was missed; milliseconds since 1970. Nil: none was.
     public var missedAt: UInt64?
-    /// Milliseconds from then on until others led what they had led; nil: they led nothing, or nobody does yet.
+    /// Milliseconds until their groups had new leaders. Nil if they led none or failover is
+    /// incomplete.
     public var ledAfter: UInt64?
     /// Likewise until the last of their replicas was replaced; nil while some are not.
     public var wholeAfter: UInt64?
@@ -16,8 +17,8 @@ public struct Course: Hashable, Sendable, Codable {
     public var replaced = 0
     public var left = 0
 
-    /// Of the nodes with these names, as far as these decisions and operations tell. Below level 3 controllers do not note
-    /// who leads.
+    /// The timeline of the named nodes, from these decisions and operations. Leader changes are not
+    /// recorded below format version 3.
     init(
         of names: [String], in controller: Controller, _ decisions: [Decision],
         _ operations: [OperationRecord]

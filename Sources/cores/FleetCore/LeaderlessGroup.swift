@@ -1,5 +1,5 @@
-// Tables without a leader in a forecast. They are not simulated: what a loss does to them follows from how many owners are
-// left.
+// Quorum tables in a forecast. They are not simulated: what a loss does to them follows from how
+// many owners are left.
 
 /// A group with such tables, as the controller knows it.
 public struct LeaderlessGroup: Codable, Hashable, Sendable {

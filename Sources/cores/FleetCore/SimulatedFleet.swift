@@ -1,13 +1,13 @@
-// Simulated nodes and a metadata store around a real controller: for measuring it at scale, and for asking what it would
-// do. Here all works but for nodes that are told to die; what else may go wrong is the business of the tests.
+// Simulated nodes and a metadata store around a real controller, for scale measurements and
+// forecasts. The only simulated fault is node failure; tests cover the others.
 //
-// Time passes only by `pass`. The same calls give the same run.
+// Time advances only in `pass`. Runs are deterministic.
 
 import ControllerCore
 import KVBase
 import ShardCore
 
-/// How long things take.
+/// Durations of simulated actions.
 public struct FleetPaces: Hashable, Sendable {
     /// From the death of a leader until the next one serves.
     var election: Nanoseconds
@@ -79,7 +79,7 @@ public struct SimulatedFleet {
     /// Leader transfers that nodes have carried out.
     public internal(set) var transferCount = 0
     var shardCopies = SortedRecords<ShardID, ShardCopy>()
-    /// Requests and records; nil: nodes tell of none.
+    /// Simulated requests and records. If nil, nodes report none.
     public var traffic: (any FleetTraffic)?
 
     // MARK: Beginning

@@ -1,10 +1,10 @@
-// What clients ask of a simulated cluster and store there, as the leaders of its groups tell of it.
+// Client load and data volume in a simulated cluster, as reported by group leaders.
 
 import KVBase
 import ShardCore
 
 struct Traffic: FleetTraffic {
-    /// What the leader of a group tells.
+    /// The report of a simulated group leader.
     private struct Tale: Sendable {
         var load: GroupLoad
         /// Busiest first, as many as one report has.
@@ -19,7 +19,7 @@ struct Traffic: FleetTraffic {
     private var demands = SortedRecords<ShardID, ShardDemand>()
     /// For look-up only, as the next one.
     private var shardsOf: [GroupID: [ShardID]] = [:]
-    /// Made anew when something of a group has changed.
+    /// Recreated when something of a group has changed.
     private var tales: [GroupID: Tale] = [:]
     private let transactionalTables: Set<TableID>
     private(set) var requests = Growth()

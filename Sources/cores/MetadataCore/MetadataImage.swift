@@ -59,7 +59,7 @@ public struct MetadataImage: Sendable {
         state.encode(into: &writer)
     }
 
-    /// Leases run anew from `now`.
+    /// Leases run again from `now`.
     public init(from reader: inout ByteReader, now: Instant) throws(DatabaseError) {
         position = LogPosition(index: try reader.read(), term: try reader.read())
         membership = try Membership(from: &reader)

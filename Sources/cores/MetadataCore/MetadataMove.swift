@@ -1,10 +1,10 @@
-// The move of a cluster's metadata from one store to the other: the record that both hold afterwards.
-// See docs/internals/metadata-move.md.
+// Metadata migration between backends, and the record it leaves in both. See
+// docs/internals/metadata-move.md.
 
 import KVBase
 import ReplicationCore
 
-/// The two ways to keep metadata.
+/// The two metadata backends.
 public enum MetadataForm: UInt8, Sendable, CustomStringConvertible {
     /// Among the controllers.
     case embedded = 1
@@ -35,7 +35,7 @@ public struct MetadataMove: Hashable, Sendable {
     public static let key = Bytes("controller/home".utf8)
     private static let version: UInt8 = 1
 
-    /// Drawn for each attempt, so that what an earlier one left is not taken for this one's.
+    /// Generated per attempt, to distinguish it from the remains of earlier ones.
     public var id: UInt64
     public var to: MetadataForm
     /// Of the record itself: the last one of the old store.
@@ -149,7 +149,7 @@ extension MetadataImage {
     }
 }
 
-/// What a controller that starts does about the last move that it knows of.
+/// What a controller does at startup, given the last migration it knows of.
 public enum MetadataPlace: Hashable, Sendable {
     /// Nothing ever moved: as the settings say.
     case configured
@@ -206,8 +206,8 @@ public enum MetadataPlace: Hashable, Sendable {
         return configured == .etcd && whole(prefix) != whole(target)
     }
 
-    /// Why a controller could not follow a move to etcd: its settings name another place there, and it would
-    /// look where they say. Nil when it can. The endpoints of one etcd may be told in part, so one in common will do.
+    /// Why a controller could not follow a migration to etcd: its settings name a different
+    /// location. Nil if it can. Endpoint lists may be partial, so one common endpoint suffices.
     public static func objection(
         toMoveTo endpoints: [String], _ target: String, configured: MetadataForm,
         endpoints own: [String], prefix: String

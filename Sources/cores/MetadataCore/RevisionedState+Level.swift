@@ -1,4 +1,4 @@
-// The level in force, as any copy of the metadata has it.
+// The finalized format version, as any copy of the metadata has it.
 
 import KVBase
 

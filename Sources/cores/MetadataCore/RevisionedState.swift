@@ -33,9 +33,9 @@ public struct RevisionedState: Sendable {
 
     public init() {}
 
-    /// The state of a snapshot: no history, leases running anew from `now`. The state that a move of the
-    /// metadata brings begins with the event of its mark, so that whoever follows the old store's events to their
-    /// end can go on here.
+    /// The state of a snapshot: no history, leases running again from `now`. The state that a move
+    /// of the metadata brings begins with the event of its mark, so that whoever follows the old
+    /// store's events to their end can go on here.
     public init(
         revision: Revision, records: [MetadataRecord], leases: [(LeaseID, Nanoseconds)],
         leaseHighest: LeaseID, now: Instant

@@ -1,9 +1,10 @@
-// Answers of writes that wait until every voter has them.
+// Write responses that wait for replication to every voter.
 
 import KVBase
 import ReplicationCore
 
-/// What a leader has applied and not answered yet. Whoever waits too long is told what is certain: a majority has it.
+/// Writes that a leader has applied but not acknowledged. On timeout, the response says only that a
+/// majority has the write.
 public struct AnswersForAll: Sendable {
     public struct Answer: Sendable {
         public var waiter: Waiter
@@ -29,12 +30,12 @@ public struct AnswersForAll: Sendable {
 
     public var isEmpty: Bool { waiting.isEmpty }
 
-    /// The answer of a write whose entry stands at or below `index`, where the log is applied.
+    /// Holds the response to a write logged at or below the applied index `index`.
     public mutating func keep(_ answer: Answer, until index: LogIndex, at now: Instant) {
         waiting.append((index, now, answer))
     }
 
-    /// Every voter has the log up to `index`.
+    /// Releases responses once every voter has the log up to `index`.
     public mutating func take(through index: LogIndex) -> [Answer] {
         takeFirst { $0.index <= index }
     }
@@ -43,7 +44,7 @@ public struct AnswersForAll: Sendable {
         takeFirst { now - $0.since > Self.patience }
     }
 
-    /// Nobody here can tell any more who has the log.
+    /// Releases all responses, for when replication progress can no longer be tracked here.
     public mutating func takeAll() -> [Answer] { takeFirst { _ in true } }
 
     private mutating func takeFirst(

@@ -10,7 +10,7 @@ import ValueCore
 public struct ChangedKeys: Sendable {
     /// Routed, by the shard that has them behind the entries.
     public private(set) var keys: [ShardID: Set<Bytes>] = [:]
-    /// Shards into which small hashes may have grown: all their records may be new.
+    /// Shards into which inline hashes may have grown: all their records may be new.
     public private(set) var grown: Set<ShardID> = []
     /// The highest sequencer that the entries were logged with; `.zero` when none has one.
     public private(set) var mark = Sequencer.zero

@@ -1,12 +1,12 @@
-// Which shard takes the fields of a small hash that becomes a table.
+// Which shard takes the fields of an inline hash that becomes a table.
 
 import KVBase
 import ShardCore
 import ValueCore
 
 extension GroupState {
-    /// Throws what a claim is answered that cannot have the fields of `hash`: nothing happens then. Decides alike on
-    /// every replica.
+    /// Throws the claim's error response, changing nothing, if it cannot take over the fields of
+    /// `hash`. Deterministic across replicas.
     public func heir(
         of hash: SmallHash, by claim: RecordUpdate
     ) throws(DatabaseError) -> OwnedShard {

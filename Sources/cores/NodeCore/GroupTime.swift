@@ -38,8 +38,8 @@ public struct ReadTime: Sendable {
         value.isOver(at: group) ? .over : value.isOver(at: present) ? .ending : .there
     }
 
-    /// The same for a read that wants these fields, should it be a small hash: with those that are there. One of them
-    /// may be ending alone.
+    /// The same for a read that wants these fields, should it be an inline hash: with those that
+    /// are there. One of them may be ending alone.
     public func standing(
         of value: StoredValue, _ names: FieldNames?
     ) throws(DatabaseError) -> (Standing, HashExcerpt?) {

@@ -2,8 +2,8 @@
 
 import KVBase
 
-/// Rises in small steps while client requests are fast, and falls by a large one when they are not. Never below a floor,
-/// so that every copy ends. Rates are in bytes per second.
+/// Adapts the background I/O rate, in bytes per second: small increases while client requests are
+/// fast, a large decrease otherwise. A minimum rate ensures that every copy finishes.
 struct IOPace: Sendable {
     static let floor: UInt64 = 16 << 20
     /// Where a copy starts when there are client requests.

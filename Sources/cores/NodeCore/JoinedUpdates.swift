@@ -1,5 +1,6 @@
-// Updates of fields of small hashes within a transaction. Each alone writes its hash anew, so that a thousand of them
-// would copy it a thousand times. Those of one hash are joined, and take one pass over it.
+// Updates of fields of inline hashes within a transaction. Each alone writes its hash again, so
+// that a thousand of them would copy it a thousand times. Those of one hash are joined, and take
+// one pass over it.
 
 import KVBase
 import ShardCore

@@ -112,7 +112,7 @@ struct KeySamples: Sendable {
         return (below, all)
     }
 
-    /// Finds the figures anew. The window before counts with `part` of `whole`: as much of it as
+    /// Finds the figures again. The window before counts with `part` of `whole`: as much of it as
     /// still lies in the last ten seconds.
     mutating func figure(
         _ owned: OwnedShard, part: UInt64, whole: UInt64, spreadParts: UInt64, now: Instant

@@ -1,8 +1,9 @@
-// Whether it pays to answer reads in lanes, and on how many threads.
+// Decides whether to serve reads in parallel lanes, and on how many threads.
 
 import KVBase
 
-/// Goes by what lanes have done lately. Amounts of work are bytes of requests: about 45 for a get.
+/// Schedules lanes by their recent performance. Work is measured in request bytes: about 45 per
+/// get.
 public struct LanePace: Sendable {
     /// What a lane has done in a round.
     public struct Yield: Sendable {

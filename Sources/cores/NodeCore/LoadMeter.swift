@@ -369,7 +369,7 @@ public struct LoadMeter: Sendable {
         _ = add(upper)
     }
 
-    /// The shard took in its right neighbour, and its load with it. Samples begin anew.
+    /// The shard took in its right neighbour, and its load with it. Samples start over.
     public mutating func merge(_ shard: ShardID, with right: ShardID) {
         guard let other = places[right] else { return }
         let taken = slots[other]

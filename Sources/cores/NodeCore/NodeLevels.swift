@@ -1,13 +1,13 @@
-// A node's part in the rise of a level: no form of it is written before every disk says that it may be there.
+// A node's part in a format upgrade: new formats are written only after every disk is marked.
 
 import KVBase
 
-/// What the data directories of a node say.
+/// The format versions recorded in a node's data directories.
 public struct DiskLevels: Hashable, Sendable {
-    /// In force when the node last heard of it.
+    /// The last finalized version known to the node.
     public var inForce = Level.first
-    /// Up to which there may be forms in the directories: the level in force, or the one that is about to
-    /// be. Nil where directories differ.
+    /// The highest format version the directories may contain: finalized or about to be. Nil if
+    /// they differ.
     public var mark: Level? = .first
 
     public init() {}
@@ -22,14 +22,15 @@ public struct NodeLevels: Sendable {
 
     public init(_ onDisk: DiskLevels) { self.onDisk = onDisk }
 
-    /// The controller that acts in `term` tells which level is in force. With a `closing` other than 0 the next one
-    /// is about to be.
+    /// Records the finalized version announced by the active controller of `term`. A nonzero
+    /// `closing` means that the next version is being finalized.
     public mutating func hear(_ inForce: Level, closing: UInt64, term: Term) {
         if let heard, term < heard.term { return }
         heard = (term, inForce, closing)
     }
 
-    /// As the disks are to be. A level never falls; a mark for one that did not come into force goes.
+    /// The desired state on disk. The finalized version never decreases; the marker of an abandoned
+    /// upgrade is removed.
     public var wanted: DiskLevels {
         guard let heard else { return onDisk }
         var levels = DiskLevels()

@@ -41,7 +41,7 @@ extension OwnedShard {
 }
 
 extension WriteDecision {
-    /// Takes over what an update does to a value.
+    /// Adopts the effect of an update on a value.
     public mutating func take(
         _ outcome: ValueOutcome, of operation: Operation, in owned: OwnedShard
     ) {

@@ -1,10 +1,11 @@
-// Shards that may still wait for the fields of a small hash.
+// Shards that may still wait for the fields of an inline hash.
 
 import KVBase
 import ShardCore
 
-/// The shard for a small hash is created empty, and a later entry moves the fields into it. A stale read between the two
-/// would report fields as missing that are much older than the replica's state.
+/// The shard for an inline hash is created empty, and a later entry moves the fields into it. A
+/// stale read between the two would report fields as missing that are much older than the replica's
+/// state.
 public struct PendingConversions: Sendable {
     /// Shards that were seen with records. For look-up only.
     private var filled: Set<ShardID> = []

@@ -3,9 +3,10 @@
 import KVBase
 import QuorumCore
 
-/// It is a writer like any other, so owners may be replaced meanwhile: a page counts when enough of each set have stored it
-/// in one epoch. Nobody deletes in a table that is hidden, so no floor rises above a copy; and copies may come twice, so
-/// whoever goes on for one that was lost begins anew.
+/// It is a writer like any other, so owners may be replaced meanwhile: a page counts when enough of
+/// each set have stored it in one epoch. Nobody deletes in a table that is hidden, so no floor
+/// rises above a copy; and copies may come twice, so whoever goes on for one that was lost starts
+/// over.
 public struct RangeRefill: Sendable {
     private struct Page {
         var entries: [RecordPage.Entry]

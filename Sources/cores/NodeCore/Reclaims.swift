@@ -3,8 +3,8 @@
 import KVBase
 import ShardCore
 
-/// Ranges are gathered and given back in rounds, one round at a time: a round costs about the same for one shard of a
-/// table as for thousands, since it writes anew whatever shares files with them.
+/// Ranges are gathered and given back in rounds, one round at a time: a round costs about the same
+/// for one shard of a table as for thousands, since it rewrites whatever shares files with them.
 public struct Reclaims: Sendable {
     public typealias Work = [EngineKind: [KeyRange]]
 

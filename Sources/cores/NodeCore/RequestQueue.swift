@@ -57,7 +57,7 @@ public struct RequestQueue: Sendable {
         public fileprivate(set) var marks: [Waiter] = []
         /// Most bytes with which `reads` are answered, and updates that tell what was there.
         fileprivate var answerBytes = 0
-        /// Of records that updates read and write anew, beside what `payload` has.
+        /// Of records that updates read and rewrite, beside what `payload` has.
         fileprivate var recordBytes = 0
         /// As `count`, with a transaction for as many as it names records.
         fileprivate var recordCount = 0
@@ -141,7 +141,7 @@ public struct RequestQueue: Sendable {
 
     /// How long writes may make a record.
     private struct Reach {
-        /// Of those that write it anew the longest.
+        /// Of those that write it again the longest.
         var written: UInt32 = 0
         /// By which the others make it longer, all together.
         var growth: UInt32 = 0
@@ -207,8 +207,8 @@ public struct RequestQueue: Sendable {
 
     // MARK: Coming
 
-    /// Takes a write; `keyHash` is nil for commands, which no read waits for. False: too much waits.
-    /// `recordBytes`: of records that it reads and writes anew. `recordCount`: that it names.
+    /// Takes a write; `keyHash` is nil for commands, which no read waits for. False: too much
+    /// waits. `recordBytes`: of records that it reads and rewrites. `recordCount`: that it names.
     public mutating func write(
         _ operation: UnsafeRawBufferPointer, keyHash: UInt64?, _ waiter: Waiter,
         recordBytes: Int = 0, recordCount: Int = 1

@@ -1,4 +1,4 @@
-// Whether the log of an owner of a table without a leader is shorter than the controller has seen it.
+// Whether the log of an owner of a quorum table is shorter than the controller has seen it.
 
 import KVBase
 

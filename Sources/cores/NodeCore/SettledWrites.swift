@@ -90,15 +90,15 @@ public struct SettledWrites: Sendable {
     /// `isWhole`: the replica has applied nothing yet.
     public init(isWhole: Bool) { self.isWhole = isWhole }
 
-    /// The write took effect, or its condition did not hold. In the order of the log; what was refused so that
-    /// it may come again is left out.
+    /// Records, in log order, a write that took effect or failed its condition. Retryable
+    /// rejections are not recorded.
     public mutating func note(_ number: RequestNumber) {
         if recent.count >= Self.countMax { forgetOlder() }
         recent.append(Name(router: number.router, serial: number.serial))
     }
 
-    /// How one of these ended, which a former leader had logged. It counts as unknown where its answer is too much
-    /// to remember.
+    /// Records the outcome of a write logged by a former leader. It counts as unknown if the
+    /// response is too large to retain.
     public mutating func note(_ outcome: Outcome, of number: RequestNumber) {
         var outcome = outcome
         guard outcomeBytes + outcome.answer.count <= Self.outcomeBytesMax else { return }

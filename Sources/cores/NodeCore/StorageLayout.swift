@@ -257,7 +257,7 @@ public struct StoredRecord {
     /// Whether operations find it at that time.
     public func isThere(at time: Moment) -> Bool { !isTombstone && !value.isOver(at: time) }
 
-    /// What a read is answered, unless it wants fields of a small hash (`Operation.fieldNames`).
+    /// What a read is answered, unless it wants fields of an inline hash (`Operation.fieldNames`).
     public func answer(to operation: Operation) -> UnsafeRawBufferPointer {
         answer(
             to: operation.code,

@@ -51,8 +51,8 @@ extension HeldRange {
 }
 
 extension RecordChange {
-    /// What a restored table without a leader gets of a key; nil: no read found it. `held`: of each replica the record as its
-    /// stream has it, and its agreed floor.
+    /// What a restored quorum table gets of a key; nil: no read found it. `held`: of each replica
+    /// the record as its stream has it, and its agreed floor.
     public init?(
         restoring routedKey: Bytes, of table: TableID, _ conflicts: Conflicts,
         from held: [(record: Bytes?, floor: Sequencer)]

@@ -7,7 +7,7 @@ import ValueCore
 public struct WriteDemand: Hashable, Sendable {
     /// It may add to what is stored.
     public var needsRoom = false
-    /// About how many bytes the record has afterwards if it is written anew, whatever was there.
+    /// About how many bytes the record has afterwards if it is rewritten, whatever was there.
     public var written = 0
     /// How many more than before if what is there stays.
     public var growth = 0
@@ -51,7 +51,7 @@ extension Operation {
         }
     }
 
-    /// The fields that it wants to read of a small hash, nil for none.
+    /// The fields that it wants to read of an inline hash, nil for none.
     public func fieldNames() throws(DatabaseError) -> FieldNames? {
         guard code == .look, !value.isEmpty || !flags.contains(.withoutValue) else { return nil }
         return try FieldNames(value)

@@ -2,7 +2,7 @@
 
 import KVBase
 
-/// It mends nothing, and is no picture of one moment. Lives until it has finished.
+/// It repairs nothing, and is no picture of one moment. Lives until it has finished.
 public struct QuorumListing: Sendable {
     public enum Effect: Hashable, Sendable {
         case send(PageRequest, to: ReplicaID)

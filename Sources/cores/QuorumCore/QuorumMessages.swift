@@ -1,8 +1,8 @@
-// Requests to the replicas of shards without a leader, and their answers (docs/internals/quorum-tables.md).
+// Requests and responses for replicas of quorum tables (docs/internals/quorum-tables.md).
 
 import KVBase
 
-/// A key that a substitute keeps for the owners, with the marks that its record has.
+/// A key held for hinted handoff to its owners, with its record's marks.
 public struct KeptKey: Hashable, Sendable {
     public var key: Bytes
     public var marks: [Sequencer]
@@ -108,7 +108,7 @@ public struct QuorumAnswer: Hashable, Sendable {
     public static let keptMax = 1_024
 
     public var number: UInt64
-    /// The newest that the replica knows. Who asked with a lower one needs a newer map.
+    /// The replica's latest epoch. A requester with a lower one must refresh its map.
     public var epoch: Epoch
     /// How long requests take on the replica's node, in percent of what copies may make them take.
     public var strain: UInt8

@@ -1,4 +1,4 @@
-// The side of whoever coordinates: one read, write or mending of one key.
+// The side of whoever coordinates: one read, write or repair of one key.
 //
 // All of them are the same two steps, after Attiya, Bar-Noy and Dolev ("Sharing memory robustly in message-passing
 // systems", 1995): ask some owners what they hold, then store on enough of them what is to be held.
@@ -108,7 +108,7 @@ public struct QuorumOperation: Sendable {
     /// Of its messages.
     public var epoch: Epoch { placement.epoch }
 
-    /// Whom a mending waits for.
+    /// Whom a repair waits for.
     var missing: [ReplicaID] {
         let heard = record == nil ? answers.map(\.replica) : holders
         return targets.filter { !heard.contains($0) }

@@ -13,7 +13,7 @@ public struct QuorumValue: Hashable, Sendable {
     }
 }
 
-/// A record of a table without a leader. Without values it is a tombstone.
+/// A record of a quorum table. Without values it is a tombstone.
 ///
 /// With `CONFLICTS KEEP` these are dotted version vectors (Preguiça et al. 2010): the sequencer of a write is
 /// its dot, and its last field names the owner that issued it.

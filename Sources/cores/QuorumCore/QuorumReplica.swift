@@ -73,7 +73,8 @@ public struct QuorumReplica: Hashable, Sendable {
         return .cursor(end)
     }
 
-    /// A step of a `RangeRound`. Nil: not taken, now. `isEmpty`: it has no records.
+    /// Applies a step of a `RangeRound`. Returns nil if it cannot be applied now. `isEmpty`: the
+    /// replica has no records.
     public mutating func take(
         _ step: RangeRound.Step, epoch: Epoch, isEmpty: Bool
     ) -> Floors? {

@@ -1,4 +1,4 @@
-// What a table without a leader promises, and who holds the copies of one of its virtual ranges.
+// The guarantees of a quorum table, and the replica set of each virtual range.
 
 import KVBase
 
@@ -10,7 +10,7 @@ public enum Conflicts: UInt8, Sendable {
     case keep = 2
 }
 
-/// The terms of a table: how many copies there are, and how many of them a write and a read need.
+/// A table's replication factor and its write and read quorums.
 public struct QuorumTerms: Hashable, Sendable {
     public var copies: Int
     /// Copies on disk when a write is answered.
@@ -90,8 +90,8 @@ extension QuorumTerms {
     }
 }
 
-/// Who holds one virtual range, as the map says it. Each change has a higher epoch, and replicas answer
-/// only to their own. While an owner is replaced or added there are two sets, which differ in one replica:
+/// The replica set of a virtual range. Each change raises the epoch, and replicas serve only
+/// requests with their own epoch.
 ///
 ///     settled --fill--> filling --switch--> switched --finish--> settled
 public struct QuorumPlacement: Hashable, Sendable {
@@ -100,7 +100,7 @@ public struct QuorumPlacement: Hashable, Sendable {
     public var readers: [ReplicaID]
     /// A write needs enough copies in each.
     public private(set) var sets: [[ReplicaID]]
-    /// Who keeps what owners could not take: at most two.
+    /// The replicas that store hints for unavailable owners; at most two.
     public private(set) var substitutes: [ReplicaID]
 
     public init(epoch: Epoch, owners: [ReplicaID], substitutes: [ReplicaID]) {
@@ -110,17 +110,17 @@ public struct QuorumPlacement: Hashable, Sendable {
         self.substitutes = substitutes
     }
 
-    /// Everybody who takes writes, each once.
+    /// All replicas that accept writes, without duplicates.
     public var owners: [ReplicaID] {
         sets[0] + sets.dropFirst().joined().filter { !sets[0].contains($0) }
     }
 
-    /// Everybody who has something of the range.
+    /// All replicas that hold data of the range.
     public var members: [ReplicaID] { owners + substitutes }
 
     public var isSettled: Bool { sets.count == 1 }
 
-    /// Who is filled, and does not count for reads yet.
+    /// The owner being populated, which does not count for reads yet.
     public var newcomer: ReplicaID? {
         guard sets.count == 2 else { return nil }
         return sets[1].first { !sets[0].contains($0) && !readers.contains($0) }
@@ -160,8 +160,8 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// Goes on without owners that are lost for good, because an operator says so: what only they had is lost. Who is
-    /// being filled stays so. Precondition: another owner is left.
+    /// Drops permanently lost owners on an operator's request, losing data that only they held. A
+    /// copy to a new owner continues. Precondition: another owner remains.
     public func without(_ lost: [ReplicaID]) -> QuorumPlacement {
         var next = following()
         // Once switched, the old and the new owner may each have a write that no other one has: both are asked.
@@ -180,7 +180,7 @@ public struct QuorumPlacement: Hashable, Sendable {
         return next
     }
 
-    /// Whether nobody can read from the former set alone any more, given who has stored this epoch.
+    /// Whether enough replicas have stored this epoch to rule out reads from the old set alone.
     public func mayFinish(stored: [ReplicaID], _ terms: QuorumTerms) -> Bool {
         let terms = terms.among(sets[0].count)
         return sets[0].count { stored.contains($0) } >= terms.copies - terms.reads + 1

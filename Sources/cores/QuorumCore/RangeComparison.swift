@@ -2,12 +2,13 @@
 
 import KVBase
 
-/// Asks all members for the sums of the same ranges, looks closer where they differ, and has each key mended that does.
-/// A range that once was alike, and a key that was mended, are not looked at again: so it ends under any load.
+/// Asks all members for the sums of the same ranges, looks closer where they differ, and has each
+/// key repaired that does. A range that once was alike, and a key that was repaired, are not looked
+/// at again: so it ends under any load.
 ///
-/// At the end each member holds everything that any of them held when the comparison began, or what replaced it.
-/// That rests on one placement and on answers to this comparison: when an owner refuses the epoch, or whoever compares
-/// dies, it begins anew.
+/// At the end each member holds everything that any of them held when the comparison began, or what
+/// replaced it. That rests on one placement and on answers to this comparison: when an owner
+/// refuses the epoch, or whoever compares dies, it starts over.
 public struct RangeComparison: Sendable {
     /// Below this many records in a range every key is told.
     static let listedMax = 64
@@ -16,7 +17,7 @@ public struct RangeComparison: Sendable {
     /// The last one is looked at.
     private var ranges: [ComparedRange]
     private var answers: [(replica: ReplicaID, parts: [KeyPart])] = []
-    /// Keys of the last range to be mended (`QuorumOperation.Goal.mend` with the members).
+    /// Keys of the last range to be repaired (`QuorumOperation.Goal.mend` with the members).
     public private(set) var mending: [Bytes] = []
 
     public init(of range: KeyRange, members: [ReplicaID]) {
@@ -27,7 +28,7 @@ public struct RangeComparison: Sendable {
 
     public var isOver: Bool { ranges.isEmpty && mending.isEmpty }
 
-    /// What to ask those that have not answered yet. Nil while keys are mended.
+    /// What to ask those that have not answered yet. Nil while keys are repaired.
     public var question: ComparedRange? { mending.isEmpty ? ranges.last : nil }
 
     public var waiting: [ReplicaID] {

@@ -2,8 +2,9 @@
 
 import KVBase
 
-/// By the rules of mending: the newcomer gets what its sources hold together. It proves nothing, and the sources are not
-/// mended: the comparison that follows finds what was written meanwhile, and whatever else differs.
+/// By the rules of repairing: the newcomer gets what its sources hold together. It proves nothing,
+/// and the sources are not repaired: the comparison that follows finds what was written meanwhile,
+/// and whatever else differs.
 struct RangeCopy {
     let sources: [ReplicaID]
     /// What the newcomer has yet to get.

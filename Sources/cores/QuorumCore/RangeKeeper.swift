@@ -1,10 +1,11 @@
-// Who looks after the copies of one shard: fills new owners, delivers what substitutes keep, finds what owners hold
-// differently, and lets tombstones go.
+// Anti-entropy for one shard: populates new owners, delivers hints, finds differences between
+// owners and purges tombstones.
 
 import KVBase
 
-/// One job after the other, each made of questions that are asked until they are answered. Any number of keepers may look
-/// after the same shard. The next keeper restarts the job of a lost one, but resumes the copy to a new owner.
+/// Runs one job at a time and retries each request until it gets a response. Several workers may
+/// safely serve one shard. A successor restarts an interrupted job, but resumes a copy to a new
+/// owner.
 public struct RangeKeeper: Sendable {
     public struct Tuning: Sendable {
         /// Between two questions to a replica that does not answer.
@@ -21,7 +22,7 @@ public struct RangeKeeper: Sendable {
         public var returnTime = Nanoseconds.seconds(3)
         /// Deletes are let go when they are as old as this: writes that are under way are younger.
         public var deleteAge = Nanoseconds.seconds(60)
-        /// Keys that are mended at a time.
+        /// Keys that are repaired at a time.
         public var mendingMax = 64
 
         public init() {}
@@ -52,7 +53,7 @@ public struct RangeKeeper: Sendable {
         var replica: ReplicaID
         var content: QuorumRequest.Content
         var askedAt: Instant
-        /// Of the key that is being mended.
+        /// Of the key that is being repaired.
         var mending: Bytes?
     }
 
@@ -69,7 +70,7 @@ public struct RangeKeeper: Sendable {
         var copy: RangeCopy?
         var comparison: RangeComparison?
         var questions: [Question] = []
-        /// To be mended, with the marks that a substitute keeps of them.
+        /// To be repaired, with the marks that a substitute keeps of them.
         var due: [KeptKey] = []
         var mending: [Mending] = []
         /// The last key that the substitute looked at; nil: it has not been asked yet, or has told all.
@@ -107,8 +108,8 @@ public struct RangeKeeper: Sendable {
     /// New owners store the progress of their copy. Requires level 6.
     public var resumesCopies = false
 
-    // The pace, which whoever runs it sets before each event.
-    /// Until then nothing is copied, mended or compared.
+    // The rate limit, set by the caller before each event. Nothing is copied, repaired or compared
+    // before this time.
     public var restsUntil = Instant.origin
     /// Of a page of copies, about.
     public var pageBytes = 64 << 10
@@ -131,7 +132,7 @@ public struct RangeKeeper: Sendable {
     }
 
     public var epoch: Epoch { placement.epoch }
-    /// Who is away or does not answer, or was so and has not been compared since.
+    /// Replicas that are down or unresponsive, or were and have not been compared since.
     public var silent: [ReplicaID] { rounds.awaited }
 
     // MARK: Events
@@ -188,7 +189,7 @@ public struct RangeKeeper: Sendable {
         proceed(now: now, into: &effects)
     }
 
-    /// An answer to what `send` asked. Whoever could not send it answers `.notTaken`.
+    /// Handles the response to a `send`. Pass `.notTaken` if the request could not be sent.
     public mutating func receive(
         _ answer: QuorumAnswer, now: Instant, into effects: inout [Effect]
     ) {
@@ -304,7 +305,7 @@ public struct RangeKeeper: Sendable {
         }
     }
 
-    /// Asks what is to be known next, and mends what is due.
+    /// Asks what is to be known next, and repairs what is due.
     private mutating func proceed(now: Instant, into effects: inout [Effect]) {
         endRest(now: now)
         while let job {
@@ -380,7 +381,7 @@ public struct RangeKeeper: Sendable {
                     content: content)))
     }
 
-    // MARK: Mending
+    // MARK: Repairing
 
     private mutating func mend(now: Instant, into effects: inout [Effect]) {
         while job?.mending.count ?? .max < tuning.mendingMax, job?.due.isEmpty == false,
@@ -417,7 +418,7 @@ public struct RangeKeeper: Sendable {
         ) -> Void
     ) {
         guard let place = job?.mending.firstIndex(where: { $0.kept.key == key }) else { return }
-        // Who mends gives no sequencers.
+        // Who repairs gives no sequencers.
         var clock = QuorumOperation.Clock(number: .none)
         var wanted: [QuorumOperation.Effect] = []
         body(&job!.mending[place].operation, &clock, &wanted)

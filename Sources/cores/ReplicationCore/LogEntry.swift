@@ -104,7 +104,7 @@ public struct RestoredState: Sendable {
 public enum Restart: Hashable, Sendable {
     /// The log goes on where the engine stands.
     case whole
-    /// The engine took a snapshot over that the log has not heard of: the log begins anew there.
+    /// The engine took a snapshot over that the log has not heard of: the log starts over there.
     case snapshotTaken
     /// Entries that the log has let go are not in the engine: it was put back from an older copy.
     case engineBehind

@@ -1,9 +1,9 @@
-// What a leader may do for requests, in a form that each of them can ask for.
+// The leadership state that each request checks.
 
 import KVBase
 
-/// As the last step of its replica has left it. Small: whoever asked the replica itself for it would copy all of
-/// that, for every request.
+/// A summary as of the replica's last step. Querying the replica itself would copy its whole state
+/// for every request.
 public struct Mandate: Sendable {
     /// Whether a proposal made now would be taken and its reads-before-writes are sound.
     public let canPropose: Bool

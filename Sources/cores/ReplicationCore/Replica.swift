@@ -81,7 +81,7 @@ public struct Replica: Sendable {
         log = EntryLog(compacted: restored.compacted)
         for entry in restored.entries { log.append(entry) }
         let applied = restored.applied
-        // The log begins anew where the engine stands when the two do not meet (`Restart`).
+        // The log starts over where the engine stands when the two do not meet (`Restart`).
         let needsReset = log.term(at: applied.index) != applied.term
         if needsReset { log.reset(to: applied) }
         commit = applied.index

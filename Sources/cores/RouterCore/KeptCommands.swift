@@ -1,7 +1,7 @@
-// Commands of one client on small hashes, and DEL, while they are under way.
+// A client's in-flight inline hash commands and DELs.
 //
-// A hash that outgrows its record becomes a table. What met that is executed again, on the table, and what the client
-// sends meanwhile for the same name must not get ahead of it.
+// A hash that outgrows its record becomes a table. Affected commands are retried on the table, and
+// later commands for the same Redis key must not overtake them.
 
 import KVBase
 import ShardCore
@@ -37,7 +37,7 @@ public struct KeptCommands: Sendable {
 
     public var isEmpty: Bool { entries.isEmpty && multiKey.isEmpty }
 
-    /// Keeps the command of the youngest slot of `ring`.
+    /// Tracks the command in the newest slot of `ring`.
     public mutating func keep(
         _ command: Bytes, for slot: UInt32, at revision: Revision, in ring: ReplyRing
     ) {
@@ -97,7 +97,7 @@ public struct KeptCommands: Sendable {
         return Refused(slot: first.slot, command: first.command, table: first.table)
     }
 
-    /// Forgets what `nextRefused` told: it is executed again.
+    /// Removes the command returned by `nextRefused`, which is being retried.
     public mutating func removeFirst() { byteCount -= entries.removeFirst().command.count }
 
     /// Those in front of the first that is not: for what is asked with each command.

@@ -71,7 +71,7 @@ public struct ListWalk: Sendable {
     /// Raised by `restart`, so that pages of an older plan can be told apart.
     public private(set) var plan: UInt32 = 0
 
-    /// Plans made anew before the walk gives up: shards do not change that often.
+    /// Plans recreated before the walk gives up: shards do not change that often.
     private static let restartsMax = 200
 
     private var restarts = 0
@@ -104,8 +104,8 @@ public struct ListWalk: Sendable {
         return askSources()
     }
 
-    /// Plans anew after the shards changed, with pages of the old plan ignored. Nil: it changes too
-    /// often.
+    /// Plans again after the shards changed, with pages of the old plan ignored. Nil: it changes
+    /// too often.
     public mutating func restart(_ map: ClusterMap) -> [Request]? {
         guard restarts < Self.restartsMax else { return nil }
         restarts += 1

@@ -1,4 +1,4 @@
-// Lists over all names: plain keys, and tables by the claims on their names.
+// Listings of all Redis keys: plain keys, and tables through the claims on their names.
 
 import KVBase
 import ShardCore
@@ -15,7 +15,7 @@ extension ListedRecord {
         }
     }
 
-    /// The name is that of a table or small hash. A record without any value was made of the map.
+    /// The name is that of a table or inline hash. A record without any value was made of the map.
     public var isHash: Bool { value.first.map { $0 & StoredValue.kindBits != 0 } ?? true }
 }
 
@@ -44,7 +44,7 @@ extension ClusterMap {
     }
 }
 
-/// All names that match a pattern, found page by page.
+/// A paginated search for Redis keys that match a pattern.
 public struct NameSearch: Sendable {
     /// Most bytes of a page: names only, so that few have as many.
     private static let pageBytesMax = 8 << 20
@@ -60,7 +60,7 @@ public struct NameSearch: Sendable {
     /// The next page.
     public private(set) var query: ListWalk.Query
 
-    /// `beginning`: of all names that may be told.
+    /// `beginning`: the common prefix of all visible keys.
     public init(_ pattern: GlobPattern, within beginning: Bytes = [], isCountOnly: Bool = false) {
         self.pattern = pattern
         self.isCountOnly = isCountOnly
@@ -73,7 +73,7 @@ public struct NameSearch: Sendable {
         query.hasValues = false
     }
 
-    /// Takes the page that `query` asked for, but for names that are not to be told. False at the end.
+    /// Consumes the page requested by `query`, omitting hidden keys. Returns false at the end.
     public mutating func receive(
         _ records: [ListedRecord], hasMore: Bool, without isGone: (ListedRecord) -> Bool
     ) -> Bool {

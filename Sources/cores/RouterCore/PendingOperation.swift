@@ -20,7 +20,7 @@ extension OperationCode {
     /// Answers what its keys have, as of its place between the writes of the same client.
     var isRead: Bool { self == .get || self == .look || self == .lookMany }
     /// Names several keys, with their shards. So it is bound to its group: when
-    /// shards moved on, its owner plans it anew.
+    /// shards moved on, its owner plans it again.
     var isPlanned: Bool { self == .list || self == .transact || self == .lookMany }
 }
 

@@ -1,4 +1,4 @@
-// Operations on tables without a leader: whom the router asks, when it asks others, and in which order.
+// Operations on quorum tables: whom the router asks, when it asks others, and in which order.
 //
 // What becomes of one key is decided by `QuorumOperation`. Here are all that are under way, with the nodes that they need.
 
@@ -60,7 +60,7 @@ public struct QuorumCounters: Sendable {
     public init() {}
 }
 
-/// All operations of one event loop on tables without a leader.
+/// All operations of one event loop on quorum tables.
 ///
 /// Invariants: operations of one client for one key follow each other, or are joined in their order; a replica has the same
 /// request of an operation only once, for an open connection loses nothing.

@@ -1,4 +1,4 @@
-// One operation of a client on a table without a leader, whatever its kind.
+// One operation of a client on a quorum table, whatever its kind.
 
 import KVBase
 import QuorumCore

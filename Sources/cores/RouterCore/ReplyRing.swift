@@ -69,21 +69,21 @@ public struct ReplyRing: Sendable {
         serial &- head < UInt32(count) && !slots[place(serial)].isStashed
     }
 
-    /// An operation of the slot's command goes there.
+    /// Records the destination of an operation of the slot's command.
     public mutating func note(_ table: TableID, _ shard: ShardID, in serial: UInt32) {
         let place = place(serial)
         slots[place].table = table
         slots[place].shard = shard
     }
 
-    /// A node has answered an operation with so many bytes; returns its table.
+    /// Records the size of a node's response to an operation, and returns its table.
     public mutating func take(_ byteCount: Int, in serial: UInt32) -> TableID {
         let place = place(serial)
         slots[place].answeredBytes += byteCount
         return slots[place].table
     }
 
-    /// Has a slot wait for so many operations anew.
+    /// Has a slot wait for so many operations again.
     public mutating func reopen(_ serial: UInt32, remaining: Int) {
         let place = place(serial)
         slots[place].remaining = UInt32(remaining)

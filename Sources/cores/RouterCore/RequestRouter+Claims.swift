@@ -52,8 +52,9 @@ extension RequestRouter {
         formerNames[table].map { Bytes($0.utf8) }
     }
 
-    /// Holds an update that was refused since `table` claims the name. False: it is that table's, and the client
-    /// hears of it. So does one whose transaction wants a small hash that `table` was made of.
+    /// Holds an update that was refused since `table` claims the name. False: it is that table's,
+    /// and the client hears of it. So does one whose transaction wants an inline hash that `table`
+    /// was made of.
     ///
     /// Also a read that found the claim, when an update in front of it is under way. That one will be refused, though
     /// a node answers it later: it answers the reads between the writes of an entry before those.

@@ -1,19 +1,20 @@
-// Writes that the leader they were sent to does not answer: the next one tells what became of them.
+// Resolves in-doubt writes by asking the next leader for their outcome.
 //
-// A write can be logged in one term only (`RequestNumber`). So once a later leader serves, its log says whether
-// the write took effect, and what is not there can safely be sent again.
+// A write can be logged in one term only (`RequestNumber`). Once a later leader serves, its log
+// shows whether the write took effect, and a missing write is safe to retry.
 
 import KVBase
 import ShardCore
 
-/// What the leader of a group says of a write.
+/// The outcome of an in-doubt write, as reported by the group's leader.
 public struct WriteFate: Sendable {
     /// Those of the `WriteInquiry`.
     public var token: UInt32
     public var serial: UInt32
-    /// `.unavailable`: it never took effect, nor will it. `.unknownOutcome`: nobody knows. Else it ended so.
+    /// `.unavailable`: the write did not and will not take effect. `.unknownOutcome`: undetermined.
+    /// Any other value is the write's result.
     public var error: ErrorCode?
-    /// The record before it is told too.
+    /// Whether the previous record is included.
     public var hasPrevious: Bool
 
     public init(token: UInt32, serial: UInt32, error: ErrorCode?, hasPrevious: Bool) {
@@ -24,8 +25,8 @@ public struct WriteFate: Sendable {
     }
 }
 
-/// Whom a fate answers: nobody, or the client of the write; and the reads of its key in front of it, with the
-/// record before it.
+/// The replies that a resolution yields, if any: to the write, and to earlier reads of its key,
+/// which get the previous record.
 public struct FateVerdict: Equatable, Sendable {
     public var write: ResponseVerdict
     public var reads: [ResponseVerdict] = []
@@ -219,7 +220,7 @@ extension RequestRouter {
     }
 }
 
-/// What one client has not been answered for one key.
+/// One client's outstanding requests for one key.
 private struct Twins {
     /// In order, each with its serial.
     var operations: [(UInt32, UInt64)] = []

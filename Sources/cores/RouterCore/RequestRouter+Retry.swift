@@ -154,7 +154,7 @@ extension RequestRouter {
         return twins
     }
 
-    /// Routes a held operation anew and sends it. False when it stays held or has ended.
+    /// Routes a held operation again and sends it. False when it stays held or has ended.
     private mutating func redirect(_ index: UInt32, into effects: inout RouterEffects) -> Bool {
         let operation = operations[Int(index)]
         var location = ShardLocation(shard: .none, epoch: .none, group: operation.group)

@@ -17,7 +17,7 @@ public struct TransactionPlan: Sendable {
         case apart(Place, Place)
         /// More operations than take effect at once, or more bytes.
         case tooLarge
-        /// A record of a table without a leader.
+        /// A record of a quorum table.
         case leaderless(Place)
     }
 

@@ -1,17 +1,17 @@
-// How somebody gets a certificate: what is asked, and what comes back.
+// Certificate enrollment requests and responses.
 
 import KVBase
 
-/// Asks for a certificate. It goes to a controller that was told apart by its certificate before.
+/// A certificate request, sent only to a controller whose certificate has been verified.
 public struct AdmissionRequest: Hashable, Sendable {
-    /// What entitles the asker. Raw values are on the wire.
+    /// The requester's kind of credential. Raw values are part of the wire format.
     public enum Proof: Hashable, Sendable {
         /// A new daemon: number and secret of a `JoinToken`.
         case token(number: UInt64, secret: Bytes)
         /// A user.
         case password(Bytes)
-        /// Whoever has a certificate of the same key, which may have ended: DER. Who repeats what others asked
-        /// for gets nothing that is of use without the key.
+        /// A possibly expired certificate for the same key, in DER. Replaying the request is
+        /// useless without the private key.
         case renewal(certificate: Bytes)
         /// A daemon that the cluster knew before it had certificates, on its open connection, while the cluster
         /// goes from `open` to `accept`.
@@ -67,11 +67,11 @@ public struct AdmissionRequest: Hashable, Sendable {
     }
 }
 
-/// What who was admitted keeps.
+/// The result of enrollment, which the requester stores.
 public struct Admission: Hashable, Sendable {
     /// DER.
     public var certificate: Bytes
-    /// For clients, who look for a host name: DER. Of routers only.
+    /// Routers only: the DER certificate for clients that verify host names.
     public var hostCertificate: Bytes?
     public var state: SecurityState
 

@@ -1,4 +1,4 @@
-// The rights of a user, made ready to be asked for with each command.
+// A user's permissions, compiled for the check on each command.
 
 import KVBase
 
@@ -26,7 +26,7 @@ public struct CompiledRights: Sendable {
         case pattern(GlobPattern)
     }
 
-    /// On every name there is: who has all that a command wants needs no look at its names.
+    /// Permissions on all keys. If they cover a command, its keys need no check.
     public let everywhere: TableRights
     private let rules: [Rule]
 
@@ -67,7 +67,7 @@ public struct CompiledRights: Sendable {
         return rules.filter { !$0.rights.isDisjoint(with: rights) }.map(\.beginning)
     }
 
-    /// What all names begin with on which there may be one of `rights`. Nil when there is no such name.
+    /// The common prefix of all keys that may have one of `rights`. Nil if there are none.
     public func commonBeginning(of rights: TableRights) -> Bytes? {
         let beginnings = prefixes(of: rights)
         guard let first = beginnings.first else { return nil }

@@ -1,13 +1,13 @@
-// Who tries passwords in a row waits ever longer, and nobody else does.
+// Increasing delays after repeated failed logins.
 
 import KVBase
 
-/// Counts wrong passwords by user and address. Nobody is locked out: a stranger slows himself only, and who knows the
-/// password waits for at most what the wrong ones from his own address have cost.
+/// Counts failed logins by user and address. There is no lockout: a client is delayed only by
+/// failures from its own address.
 public struct GuessBrake: Sendable {
     private static let delayMin = Nanoseconds.milliseconds(100)
     private static let delayMax = Nanoseconds.seconds(10)
-    /// Without a wrong one for so long it begins anew.
+    /// Without a wrong one for so long it starts over.
     private static let memory = Nanoseconds.seconds(600)
     private static let sourcesMax = 10_000
 

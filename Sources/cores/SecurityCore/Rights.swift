@@ -1,4 +1,4 @@
-// What users may do: with the cluster by their role, with tables by their rules.
+// User permissions: roles for the cluster, rules for tables.
 
 import KVBase
 
@@ -21,7 +21,7 @@ public enum OperatorRole: UInt8, Comparable, CaseIterable, Sendable {
     public static func < (a: OperatorRole, b: OperatorRole) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// What may be done with a table, or with a name that has none. Bits are stored.
+/// Permissions on a table, or on a Redis key without one. The bit values are persisted.
 public struct TableRights: OptionSet, Hashable, Sendable {
     public let rawValue: UInt8
     public init(rawValue: UInt8) { self.rawValue = rawValue }
@@ -58,7 +58,7 @@ public struct TableRights: OptionSet, Hashable, Sendable {
     }
 }
 
-/// Rights on all names that match a pattern.
+/// Permissions on all names that match a pattern.
 public struct AccessRule: Hashable, Sendable {
     public var pattern: GlobPattern
     public var rights: TableRights
@@ -74,7 +74,7 @@ public struct User: Hashable, Sendable {
     /// Two at once, so that one can be exchanged while clients still say the other.
     public static let passwordsMax = 2
     public static let rulesMax = 128
-    /// What clients are who name no user.
+    /// The user of clients that name none.
     public static let defaultName = "default"
 
     public var name: String
@@ -83,7 +83,7 @@ public struct User: Hashable, Sendable {
     public var passwords: [Bytes]
     /// Nil: nothing but tables.
     public var role: OperatorRole?
-    /// Their rights add up.
+    /// Permissions from these rules are additive.
     public var rules: [AccessRule]
 
     public init(

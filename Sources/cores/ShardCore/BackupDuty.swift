@@ -1,4 +1,5 @@
-// Who sends the changes of a group to the backup of the data: one node for each group, named by the acting controller.
+// Who sends the changes of a group to the backup of the data: one node for each group, named by the
+// active controller.
 
 import KVBase
 
@@ -10,7 +11,7 @@ public struct BackupDuty: Hashable, Sendable {
     /// Stored up to this entry, as far as the controller has heard; `.none` for nothing. What is known to be stored
     /// beyond that counts as well.
     public var stored: LogIndex
-    /// Of that entry: a group that was formed anew may have another one at the same index.
+    /// Of that entry: a group that was re-formed may have another one at the same index.
     public var storedTerm: Term
 
     public init(group: GroupID, number: UInt64, stored: LogIndex, storedTerm: Term) {

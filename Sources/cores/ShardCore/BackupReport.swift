@@ -59,9 +59,10 @@ public struct DutyReport: Hashable, Sendable {
     public var mark: Sequencer
     /// For how long the oldest change that is not stored has been applied.
     public var lag: Nanoseconds
-    /// Changes up to here were lost before they were stored: only pages behind it mend that. Zero for none.
+    /// Changes up to here were lost before they were stored: only pages behind it repair that. Zero
+    /// for none.
     public var gap: LogIndex
-    /// Ranges that are to be copied anew.
+    /// Ranges that are to be copied again.
     public var pagesDue: UInt32
 
     public init(

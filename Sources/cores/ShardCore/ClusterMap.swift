@@ -19,7 +19,7 @@ public struct ClusterMap: Sendable {
     public private(set) var groups = SortedRecords<GroupID, Group>()
     public private(set) var nodes = SortedRecords<NodeID, Node>()
     public private(set) var leaders = SortedRecords<GroupID, GroupLeader>()
-    /// Who holds the shards of tables without a leader.
+    /// Who holds the shards of quorum tables.
     public private(set) var owners = SortedRecords<ShardID, QuorumPlacement>()
     /// In byte order of their names.
     public private(set) var activeTables: [NamedTable] = []

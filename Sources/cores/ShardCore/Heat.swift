@@ -28,7 +28,7 @@ public struct Heat: Hashable, Sendable {
 
     public var isNothing: Bool { self == Heat() }
 
-    // What is told may be wrong: a sum that is too large begins anew, and ends nobody.
+    // What is told may be wrong: a sum that is too large starts over, and ends nobody.
 
     public static func += (left: inout Heat, right: Heat) {
         left.reads &+= right.reads

@@ -14,7 +14,7 @@ public enum MapChange: Hashable, Sendable {
     case node(Node)
     case nodeRemoved(NodeID)
     case leader(GroupLeader)
-    /// Who holds a shard of a table without a leader. It goes with the shard.
+    /// Who holds a shard of a quorum table. It goes with the shard.
     case owners(ShardID, QuorumPlacement)
 
     public func encode(into writer: inout ByteWriter) {

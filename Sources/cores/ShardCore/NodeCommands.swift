@@ -42,8 +42,8 @@ public struct NodeCommand: Hashable, Sendable {
         /// To the group's leader: log an empty batch, so that a backup is complete up to now as soon as that is stored.
         /// Answered when it is committed. Nodes of level 3 do not know it.
         case mark(GroupID)
-        /// To the node with the group's duty: what the backup has of these keys does not lead to the present any more, so
-        /// copy them anew. Not durable. Nodes of level 3 do not know it.
+        /// To the node with the group's duty: what the backup has of these keys does not lead to
+        /// the present any more, so copy them again. Not durable. Nodes of level 3 do not know it.
         case renewPages(GroupID, TableID, KeyRange)
         /// To each replica that a placement names, or a former one named: hold this shard as it says. Who is not named any
         /// more deletes it. `isFirst`: the replica was made with the table, so that it lacks nothing. Nodes of level 4 do

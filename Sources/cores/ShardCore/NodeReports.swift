@@ -265,7 +265,7 @@ public struct ReplicaReport: Hashable, Sendable {
     }
 }
 
-/// A shard of a table without a leader, as one of its replicas sees it.
+/// A shard of a quorum table, as one of its replicas sees it.
 public struct RangeReport: Hashable, Sendable {
     public var shard: ShardID
     /// Of the placement that it has on disk.

@@ -1,5 +1,5 @@
-// Client operations as bytes: the same form from router to node and in the log, so that a leader
-// copies a write once, from the receive buffer into the log entry.
+// The encoding of client operations. It is the same on the wire and in the log, so a leader copies
+// a write only once, from the receive buffer into the log entry.
 
 import KVBase
 
@@ -13,8 +13,9 @@ public enum OperationCode: UInt8, Sendable {
     case update = 5
     /// The same for the record of a name; an encoded `RecordUpdate`.
     case updateName = 6
-    /// Reads a record with its kind and deadline: the flags byte, and what lies behind it. The value may name fields
-    /// of a small hash (`FieldNames` in ValueCore): then only those, and of any other record no content.
+    /// Reads a record with its kind and deadline: the flags byte, and what lies behind it. The
+    /// value may name fields of an inline hash (`FieldNames` in ValueCore): then only those, and of
+    /// any other record no content.
     case look = 7
     /// Several operations that take effect at once, or none; an encoded `Transaction`.
     case transact = 8
@@ -61,14 +62,14 @@ public struct OperationFlags: OptionSet, Hashable, Sendable {
     /// Any replica may answer with what it has, if that is not older than the value says (get). The answer then tells
     /// how old it may be.
     public static let stale = OperationFlags(rawValue: 256)
-    /// Who has to have a write before it is answered, when that is not a majority (`WriteAcks`).
+    /// The acknowledgements a write needs, if not a majority (`WriteAcks`).
     public static let acksLeader = OperationFlags(rawValue: 512)
     public static let acksAll = OperationFlags(rawValue: 1_024)
     /// The look of a WATCH: for a missing key, the answer has a token of `AbsenceWatches` as its sequencer.
     public static let watches = OperationFlags(rawValue: 2_048)
     /// Within a transaction: if this write fails, the whole transaction fails with its error.
     public static let abortsOnError = OperationFlags(rawValue: 4_096)
-    /// A claim that converts a small hash: the new records keep the sequencer of the hash.
+    /// A claim that converts an inline hash: the new records keep the sequencer of the hash.
     public static let keepsSequencer = OperationFlags(rawValue: 8_192)
 
     /// Those in the byte at `Operation.flagsOffset`.
@@ -84,7 +85,7 @@ public struct RequestNumber: Hashable, Sendable {
 
     /// The router, as long as its process lives; drawn at random.
     public var router: UInt64
-    /// Rises with each operation of the router, and wraps around.
+    /// Increases with each operation of the router, and wraps around.
     public var serial: UInt32
     /// The low half of the term in which the write may be logged. A leader of another one refuses it: once
     /// there is a later term, it is known of each write whether it will ever take effect.
@@ -101,8 +102,8 @@ public struct RequestNumber: Hashable, Sendable {
     }
 }
 
-/// The form that operations of clients and all else in a group's log have in common, where it lies.
-/// Says nothing about the code, and checks no length but against the bytes that are there.
+/// A zero-copy view of the encoding shared by client operations and all other commands in a group's
+/// log. Does not validate the code, and checks lengths only against the buffer.
 ///
 /// Layout, little-endian: group 4, shard 4, epoch 4, code 1, flags 1, flags of a record on its way 1, more flags 1,
 /// key length 4, value length 4, request number 16 (router 8, serial 4, leader's term 4; when numbered), expected
@@ -149,7 +150,7 @@ public struct OperationForm {
     }
 }
 
-/// One operation of a client where it lies in a frame or a log entry. Valid as long as those bytes.
+/// A view of a client operation in a frame or log entry. Must not outlive that buffer.
 public struct Operation {
     public static let headerByteCount = OperationForm.headerByteCount
     /// Where the low byte of the flags lies in an operation's bytes.

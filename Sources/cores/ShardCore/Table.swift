@@ -92,8 +92,8 @@ public struct Table: Hashable, Sendable {
         case restoring = 4
     }
 
-    /// Of the table with a record for each plain key and small hash, and one for each name that a table claims. A
-    /// controller makes it when a router asks for it first; clients cannot name it.
+    /// Of the table with a record for each plain key and inline hash, and one for each name that a
+    /// table claims. A controller makes it when a router asks for it first; clients cannot name it.
     public static let ofNames = "_keys"
 
     public var id: TableID
@@ -105,10 +105,11 @@ public struct Table: Hashable, Sendable {
     public var state: State
     /// Of writes that do not say it themselves.
     public var acks: WriteAcks
-    /// Of a table without a leader, for `replicas` copies; it lives on groups that are not led. Nil: a leader orders
-    /// the writes of each group.
+    /// Of a quorum table, for `replicas` copies; it lives on groups that are not led. Nil: a leader
+    /// orders the writes of each group.
     public var quorum: QuorumTerms?
-    /// It was a small hash, so DEL needs only the permission to write. Recorded from format version 6 on.
+    /// It was an inline hash, so DEL needs only the permission to write. Recorded from format
+    /// version 6 on.
     public var isConvertedHash = false
 
     /// In the byte of the state: options that the first tables do not have stand behind it.

@@ -1,9 +1,9 @@
-// Creating and dropping tables: what routers and kvctl ask of the acting controller.
+// Requests from routers and kvctl to the active controller to create and drop tables.
 
 import KVBase
 import QuorumCore
 
-/// What is asked of a new table without a leader. What is not said follows from the number of its copies.
+/// Options for a new quorum table. Defaults derive from the replication factor.
 public struct QuorumWish: Hashable, Sendable {
     public var writes: Int?
     public var reads: Int?
@@ -58,13 +58,15 @@ public enum TableRequest: Hashable, Sendable {
         splitPoints: [Bytes], ifMissing: Bool, acks: WriteAcks = .majority,
         quorum: QuorumWish? = nil)
     case drop(name: String)
-    /// Make a table of the small hash of that name, which has outgrown its record or is to be used as a table.
+    /// Make a table of the inline hash of that name, which has outgrown its record or is to be used
+    /// as a table.
     case grow(name: String)
     /// Nothing but an answer: when it comes, the asker's map is at least as new as when it asked.
     /// A router asks before it says that a table does not exist.
     case confirmMap
-    /// A number that no other process ever gets, for the sequencers of a router's writes to tables without a leader
-    /// (`QuorumOperation.Clock`). It stands behind the error of the answer, a `NodeID`, when there is none.
+    /// A number that no other process ever gets, for the sequencers of a router's writes to quorum
+    /// tables (`QuorumOperation.Clock`). It stands behind the error of the answer, a `NodeID`, when
+    /// there is none.
     case number
 
     public func encode(into writer: inout ByteWriter) {
@@ -72,7 +74,7 @@ public enum TableRequest: Hashable, Sendable {
         case .create(
             let name, let partitioning, let engine, let replicas, let splits, let ifMissing,
             let acks, let quorum):
-            // The second form is that of tables with options, the third that of tables without a leader.
+            // The second form is that of tables with options, the third that of quorum tables.
             writer.write(UInt8(quorum != nil ? 6 : acks == .majority ? 1 : 5))
             writer.write(name)
             partitioning.encode(into: &writer)

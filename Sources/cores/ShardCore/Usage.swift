@@ -1,4 +1,4 @@
-// What requests take up, by table and by client: counted where they pass, told busiest first.
+// Resource usage by table and client, reported busiest first.
 
 import KVBase
 
@@ -55,7 +55,7 @@ public struct Usage: Hashable, Sendable {
     }
 }
 
-/// Sums by key, and what was added of late.
+/// Usage totals by key, with recent increments.
 public struct UsageBook<Key: Hashable & Comparable & Sendable>: Sendable {
     /// One row of a report.
     public struct Line: Hashable, Sendable {
@@ -99,7 +99,7 @@ public struct UsageBook<Key: Hashable & Comparable & Sendable>: Sendable {
         accounts[key, default: Account()].sum += usage
     }
 
-    /// The half that takes up least gives way: who comes last may be the one that everybody is looking for.
+    /// Evicts the least busy half, because a new entry may turn out to be the busiest.
     private mutating func makeRoom() {
         for line in lines(\.recent).dropFirst(countMax / 2) {
             if let account = accounts.removeValue(forKey: line.key) { others.take(account) }
@@ -137,8 +137,8 @@ public struct UsageBook<Key: Hashable & Comparable & Sendable>: Sendable {
     }
 }
 
-/// What somebody uses who stays with one table at a time: its figures are gathered here, and go to the book when
-/// another table follows, or when somebody wants to know.
+/// Accumulates usage for one table at a time. Flushed to the totals when the table changes or on
+/// demand.
 public struct TableUsage: Sendable {
     public private(set) var table = TableID.none
     private var usage = Usage()
@@ -158,7 +158,7 @@ public struct TableUsage: Sendable {
     }
 }
 
-/// Since when usage is told: a minute or two, and how long the loop was at work in it.
+/// The reporting window of a minute or two, and the event loop's busy time in it.
 public struct UsageSpan: Sendable {
     private static let shortest = Nanoseconds.seconds(60)
 

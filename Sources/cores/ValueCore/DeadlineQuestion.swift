@@ -1,8 +1,8 @@
-// Deadlines as TTL and its like tell them.
+// Expiry times as reported by TTL and related commands.
 
 import KVBase
 
-/// What TTL and its seven relatives ask.
+/// A query by TTL or one of the seven related commands.
 public struct DeadlineQuestion: Hashable, Sendable {
     /// When, not how long (EXPIRETIME).
     public var asksMoment: Bool

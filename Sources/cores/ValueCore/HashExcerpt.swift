@@ -1,4 +1,5 @@
-// What readers are told of a small hash: the fields that they ask for, and of those the ones that are there.
+// What readers are told of an inline hash: the fields that they ask for, and of those the ones that
+// are there.
 
 import KVBase
 
@@ -44,7 +45,7 @@ public struct FieldNames {
     }
 }
 
-/// Some fields of a small hash.
+/// Some fields of an inline hash.
 public struct HashExcerpt: Hashable, Sendable {
     /// The record as it would be with these fields alone, and perhaps with none: its flags byte and what lies behind
     /// that. The deadlines are those of the whole hash.

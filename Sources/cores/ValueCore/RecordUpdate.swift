@@ -10,9 +10,9 @@ public struct RecordUpdate {
         /// Of fields of a hash, which comes into being with its first field and goes with its last. `ifAbsent` and
         /// `ifPresent` must hold for each of them, else all stay as they are.
         case fields([FieldUpdate], UpdateOptions = [])
-        /// The name becomes that of a table, unless it has a value or a newer table has it. `into`: only if it is that
-        /// of a small hash, whose fields go to this shard (`ReplicaStore.grow`). It has all keys of the table, and is in
-        /// the same group.
+        /// The name becomes that of a table, unless it has a value or a newer table has it. `into`:
+        /// only if it is that of an inline hash, whose fields go to this shard
+        /// (`ReplicaStore.grow`). It has all keys of the table, and is in the same group.
         case claim(TableID, into: ShardID = .none)
         /// Does nothing unless the name is that of this table.
         case release(TableID)

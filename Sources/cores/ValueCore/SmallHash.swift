@@ -10,7 +10,7 @@
 
 import KVBase
 
-/// The fields of a hash where they lie. Valid as long as those bytes.
+/// A view of an inline hash's fields. Must not outlive the underlying buffer.
 public struct SmallHash {
     public struct Field {
         public var name: UnsafeRawBufferPointer

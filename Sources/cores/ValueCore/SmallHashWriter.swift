@@ -1,8 +1,8 @@
-// Writing of small hashes, in the layout that stands in SmallHash.swift.
+// Encodes inline hashes. SmallHash.swift describes the layout.
 
 import KVBase
 
-/// Puts a hash together, in order of names.
+/// Builds an inline hash in field name order.
 struct SmallHashWriter {
     private var writer: ByteWriter
     /// Fields that stay as they are and lie side by side: copied together.

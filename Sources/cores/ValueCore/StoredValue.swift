@@ -1,4 +1,5 @@
-// A value as it lies in an engine: that of a name, of a field of a table, of a field of a small hash.
+// A value as it lies in an engine: that of a name, of a field of a table, of a field of an inline
+// hash.
 //
 // Layout, little-endian, behind the flags byte of its record: [deadline 8], content. Content of a string is its
 // bytes, of a claim the id of the table (4), of a hash see `SmallHash`.

@@ -1,4 +1,4 @@
-// One change to one value: of a name, of a field of a table, of a field of a small hash.
+// One change to one value: of a name, of a field of a table, of a field of an inline hash.
 
 import KVBase
 

@@ -3,8 +3,8 @@
 import Checksum
 import KVBase
 
-/// What the tree holds under a name: the content, then 4 bytes, the CRC32C of the name and the content behind
-/// it, little-endian. A value under the name of another does not pass.
+/// A stored B-tree value: the content, then the CRC32C of the key and content (4 bytes,
+/// little-endian). A value stored under the wrong key fails verification.
 enum SealedValue {
     static let checksumBytes = 4
 

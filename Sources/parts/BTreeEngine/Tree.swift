@@ -148,9 +148,9 @@ final class Tree: @unchecked Sendable {
                     + " \(Product.version) uses: install the version that wrote it. The disk is not"
                     + " at fault.")
         }
-        // What LMDB says of a write that a full disk cut short is what a broken one says too. To write
-        // everything anew is sound after either: the root is changed last, and once that failed LMDB
-        // takes no more.
+        // What LMDB says of a write that a full disk cut short is what a broken one says too. To
+        // write everything again is sound after either: the root is changed last, and once that
+        // failed LMDB takes no more.
         let code = code == EIO && FileSystemSize.lacks(nearlyFullBytes, at: path) ? ENOSPC : code
         let text = "\(what) \(path): \(String(cString: mdb_strerror(code)))"
         guard code != MDB_MAP_FULL else { return DatabaseError(StorageFault.full, text) }

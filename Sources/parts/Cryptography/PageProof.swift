@@ -1,7 +1,8 @@
-// Who asks the admin server of a daemon for what is not for everybody.
+// Authentication for a daemon's restricted admin HTTP routes.
 //
-// A signature over method, path and time, beside the certificate of who made it, in the field `Authorization` of HTTP. So
-// it needs no TLS and no session, and curl can send it. Whoever overhears it may ask for the same page for a minute.
+// The `Authorization` header holds a signature over method, path and time, and the signer's
+// certificate. It needs no TLS or session and works with curl. An eavesdropper can replay the
+// request for a minute.
 
 import KVBase
 import SecurityCore
@@ -26,8 +27,9 @@ public enum PageProof {
         return scheme + String(decoding: text, as: UTF8.self)
     }
 
-    /// Who asks. Throws `.unauthenticated`, with the cause, unless that one has asked for this page, just now, and has a
-    /// certificate by one of `issuers` that holds in `state`.
+    /// Authenticates the requester. Throws `.unauthenticated` with the cause unless the signature
+    /// is recent and covers this page, and the certificate is from one of `issuers` and valid in
+    /// `state`.
     public static func read(
         _ field: String, _ method: String, _ path: String, _ state: SecurityState,
         issuers: Issuers, now: UInt64

@@ -1,16 +1,16 @@
-// What the keys of the cluster's authorities follow from: every controller has it, and nothing else does.
+// The root secret from which CA keys are derived. Only controllers hold it.
 
 import KVBase
 import SecurityCore
 
-/// A seal is one or more secrets, one behind the other, the newest last: more than one while an authority is exchanged
-/// for one that follows from a new secret.
+/// One or more concatenated secrets, newest last. There are several during rotation to a CA derived
+/// from a new secret.
 public enum Seal {
     public static let secretByteCount = 32
 
     public static func draw() -> Bytes { SecureRandom.bytes(secretByteCount) }
 
-    /// The authority with its key; nil when it follows from none of the secrets.
+    /// The CA and its key, or nil if no secret derives it.
     public static func signer(for authority: Authority, seal: Bytes) -> Signer? {
         guard authority.number > 0, let known = Certificate(der: authority.certificate) else {
             return nil
@@ -20,8 +20,8 @@ public enum Seal {
             .first { $0.certificate.publicKey == known.publicKey }
     }
 
-    /// The authority that signs now, with its key; nil when it follows from none of the secrets. While the one before is
-    /// still trusted it is shown with that one's word, for those who have heard of no other yet.
+    /// The signing CA and its key, or nil if no secret derives it. While the previous CA is
+    /// trusted, it is cross-signed by that one, for peers that know only the previous CA.
     public static func signing(in state: SecurityState, seal: Bytes) -> Signer? {
         guard let signing = state.signing, let signer = signer(for: signing, seal: seal) else {
             return nil
@@ -31,12 +31,12 @@ public enum Seal {
         return former.map { signer.vouched(by: $0) } ?? signer
     }
 
-    /// The authority of this number that follows from the newest secret. Nil: the seal is none.
+    /// Derives the CA with this number from the newest secret. Nil if the root secret is invalid.
     public static func newest(_ seal: Bytes, number: UInt32) -> Signer? {
         secrets(of: seal).last.map { Signer(seal: $0, number: number) }
     }
 
-    /// Without the secrets that none of the authorities follows from, but for the newest.
+    /// Drops the secrets from which no CA is derived, except the newest.
     public static func trimmed(_ seal: Bytes, to authorities: [Authority]) -> Bytes {
         let all = secrets(of: seal)
         return all.enumerated().filter { place, secret in
@@ -45,8 +45,8 @@ public enum Seal {
         }.flatMap(\.element)
     }
 
-    /// `own` with those secrets of `offered` that an authority follows from. That of the newest authority stands behind the
-    /// others, and behind it only one that was drawn and not used yet.
+    /// Merges into `own` the secrets of `offered` from which a CA is derived. The newest CA's
+    /// secret comes last, followed only by a generated but unused one.
     public static func joined(
         _ own: Bytes, with offered: Bytes, for authorities: [Authority]
     ) -> Bytes {

@@ -1,4 +1,4 @@
-// The records of a table without a leader, put together from the streams of its replicas.
+// The records of a quorum table, put together from the streams of its replicas.
 
 import BackupCore
 import KVBase

@@ -1,4 +1,4 @@
-// The backup of a cluster's data in one place: a directory or a bucket.
+// A cluster's data backup at one destination: a directory or a bucket.
 
 import BackupCore
 import Compression
@@ -7,7 +7,7 @@ import ObjectStore
 import ShardCore
 import Synchronization
 
-/// Where data is backed up to, with the keys that it is encrypted with.
+/// A data backup destination and its encryption keys.
 public final class DataBackupPlace: Sendable {
     public let store: any ObjectStore
     private let keys: ArchiveKeys

@@ -1,4 +1,5 @@
-// How an object lies: blocks of rows, then what they are, then a trailer of fixed length by which the rest is found.
+// Backup object format: blocks of rows, a table of contents, and a fixed-length trailer that
+// locates the rest.
 //
 // Object:   magic 8 | blocks | contents | trailer
 // Block:    rows, one zstd frame, encrypted when there is a key
@@ -14,7 +15,7 @@ import Compression
 import Cryptography
 import KVBase
 
-/// Whose objects they are, and how they are sealed.
+/// The owner and encryption parameters of backup objects.
 struct ObjectSeal: Sendable {
     var cluster: UInt64
     var keys: ArchiveKeys
@@ -22,7 +23,8 @@ struct ObjectSeal: Sendable {
 
 struct Trailer: Hashable {
     static let magic: UInt64 = 0x3130_4154_4144_4B52  // "RKDATA01"
-    /// The same where something is of a table without a leader: who does not know of streams must not take them for tables.
+    /// The same where something is of a quorum table: who does not know of streams must not take
+    /// them for tables.
     static let streamMagic: UInt64 = 0x3230_4154_4144_4B52  // "RKDATA02"
     static let byteCount = 109
     static let saltByteCount = 32
@@ -132,7 +134,7 @@ struct Trailer: Hashable {
     private static let contentsBytesMax: UInt64 = 4 << 30
 }
 
-/// Where a block of rows lies, and what it begins with.
+/// The location and first key of a block of rows.
 struct BlockPlace: Hashable, Sendable {
     var table: TableID
     var firstKey: Bytes

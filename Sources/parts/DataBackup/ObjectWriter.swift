@@ -24,7 +24,8 @@ struct ObjectWriter {
     private var blockRows: UInt32 = 0
     private var lastKey: Bytes = []
 
-    /// `hasStreams`: what is in it or described by it is of tables without a leader, or some of it. `level`: of compression.
+    /// `hasStreams`: what is in it or described by it is of quorum tables, or some of it. `level`:
+    /// of compression.
     init(
         _ id: ObjectID, _ seal: ObjectSeal, hasStreams: Bool, level: Int32 = Zstd.levelDefault
     ) {

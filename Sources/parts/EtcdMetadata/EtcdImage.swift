@@ -34,7 +34,7 @@ struct EtcdImageReader {
     private static let pageRecordsMax = 2_000
     private static let pageBytesWanted = 8 << 20
 
-    /// A failure of the code `outOfRange`: etcd was compacted while it was read; begin anew.
+    /// A failure of the code `outOfRange`: etcd was compacted while it was read; start over.
     func read() throws(EtcdFailure) -> EtcdImage {
         do throws(DatabaseError) {
             return try readImage()

@@ -89,8 +89,8 @@ struct EtcdLayout: Hashable, Sendable {
     }
 }
 
-/// Where the store stands. Every mutation compares the etcd revision of this key and writes it anew, so
-/// mutations follow each other one by one.
+/// Where the store stands. Every mutation compares the etcd revision of this key and writes it
+/// again, so mutations follow each other one by one.
 struct EtcdHead: Hashable, Sendable {
     private static let version: UInt8 = 1
     /// With a `LevelMark` behind the rest, by which programs that know level 1 only cannot read it.
@@ -147,7 +147,7 @@ struct EtcdHead: Hashable, Sendable {
     /// The newest mutation is a large one whose parts are not all in their places yet: how many there
     /// are, and which is next.
     var staged: Staged?
-    /// Of the level in force, since the mutation that brought it; nil at level 1.
+    /// The marker of the finalized format version. Nil at version 1.
     var mark: LevelMark?
 
     struct Staged: Hashable, Sendable {
@@ -329,10 +329,9 @@ enum EtcdPart {
     }
 }
 
-/// A controller as the others see it: incarnation 8, name, addresses for controllers' clients and for
-/// admin HTTP.
+/// A controller's entry in etcd: incarnation (8 bytes), name, client and admin HTTP addresses.
 public struct EtcdPlace: Hashable, Sendable {
-    /// Drawn at each start.
+    /// Generated at each start.
     public var incarnation: UInt64
     public var name: String
     public var address: String

@@ -8,9 +8,9 @@ import MetadataCore
 import MetadataStore
 import Threads
 
-/// Every mutation is one etcd transaction that compares the revision of the head (`EtcdHead`) and writes
-/// it anew, so mutations of all stores on a prefix follow each other one by one, each under the next
-/// revision of the store's own, and every store's copy applies the same ones.
+/// Every mutation is one etcd transaction that compares the revision of the head (`EtcdHead`) and
+/// writes it again, so mutations of all stores on a prefix follow each other one by one, each under
+/// the next revision of the store's own, and every store's copy applies the same ones.
 ///
 /// A failure `.unavailable` was surely not carried out; `.unknownOutcome` may have been. Neither is
 /// final: the store answers again when etcd does.
@@ -73,7 +73,7 @@ public final class EtcdMetadataStore: MetadataStore {
     private var needsLoad = false
     /// Somebody saw an older head than this copy has.
     var isDoubted = false
-    /// Not before then is etcd asked anew on nobody's behalf.
+    /// Not before then is etcd asked again on nobody's behalf.
     private(set) var retryAt = Instant.origin
     private var following: UInt64 = 0
     /// Leases whose end is on its way.
@@ -289,7 +289,7 @@ public final class EtcdMetadataStore: MetadataStore {
             }
             if case .image(let image) = answer { install(image) } else { answered(call, answer) }
         case .failure(.refused(let code, let message)):
-            // A compaction overtook the reading: it begins anew.
+            // A compaction overtook the reading: it starts over.
             if case .load = call, code == EtcdFailure.outOfRange { return }
             if case .load = call { return unreachable(message) }
             if code == EtcdFailure.full {
@@ -333,7 +333,7 @@ public final class EtcdMetadataStore: MetadataStore {
             return abandon(
                 "etcd's cluster id has changed, or the endpoints belong to different clusters")
         }
-        // The watch was faster: it is read anew.
+        // The watch was faster: it is read again.
         guard isFirst || image.head.sequence >= mirror.head.sequence else { return }
         cluster = image.cluster
         needsLoad = false

@@ -146,8 +146,8 @@ struct EtcdMirror {
 
     // MARK: The watch
 
-    /// Takes the events of whole etcd revisions in order; those of mutations that are known already change
-    /// nothing. Throws when the copy must be read anew.
+    /// Takes the events of whole etcd revisions in order; those of mutations that are known already
+    /// change nothing. Throws when the copy must be read again.
     mutating func take(_ events: [EtcdEvent]) throws(DatabaseError) -> [MetadataEvent] {
         var made: [MetadataEvent] = []
         var index = 0

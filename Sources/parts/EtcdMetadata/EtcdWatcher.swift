@@ -1,4 +1,4 @@
-// Follows all keys of a prefix on a thread of its own, over broken connections and failing members.
+// Watches a key prefix on a dedicated thread, surviving disconnects and member failures.
 
 import Glibc
 import HTTPClient
@@ -6,7 +6,7 @@ import KVBase
 import Synchronization
 import Threads
 
-/// What a watcher has to say.
+/// An update from an etcd watcher.
 enum EtcdWatchNews: Sendable {
     case following
     /// All events of one or more whole revisions, in order.

@@ -26,12 +26,13 @@ public final class LSMCache: @unchecked Sendable {
     deinit { rocksdb_cache_destroy(handle) }
 }
 
-/// A compaction writes all anew that its files overlap, so the more files it waits for, the less is written. Meanwhile
-/// they take space, and reads have to look into each. So it waits longer only while all of this holds.
+/// A compaction writes all again that its files overlap, so the more files it waits for, the less
+/// is written. Meanwhile they take space, and reads have to look into each. So it waits longer only
+/// while all of this holds.
 struct CompactionDeferral: Sendable {
     /// Of keys and values in the last checkpoint: there is much to gain.
     var checkpointBytesMin = 16 << 20
-    /// A smaller store is cheap to write anew.
+    /// A smaller store is cheap to rewrite.
     var storeBytesMin: UInt64 = 512 << 20
     /// For the files that wait, and for the larger compaction.
     var freeBytesMin: UInt64 = 4 << 30

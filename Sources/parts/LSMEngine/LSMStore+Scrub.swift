@@ -53,7 +53,7 @@ extension LSMStore {
     }
 }
 
-/// Carries the pace through C.
+/// Passes the rate limiter through a C callback.
 private final class PaceHolder {
     let pace: any ScrubPace
     init(_ pace: any ScrubPace) { self.pace = pace }

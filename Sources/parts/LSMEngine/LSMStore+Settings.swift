@@ -55,8 +55,8 @@ extension LSMStore {
         defer { rocksdb_block_based_options_destroy(table) }
         rocksdb_block_based_options_set_block_cache(table, cache.handle)
         rocksdb_block_based_options_set_block_size(table, 8 << 10)
-        // Index and filter of a file in blocks of 4 KiB. Whole they have about 1 MB, which each look-up reads anew
-        // once those of all files are more than the cache.
+        // Index and filter of a file in blocks of 4 KiB. Whole they have about 1 MB, which each
+        // look-up reads again once those of all files are more than the cache.
         rocksdb_block_based_options_set_index_type(
             table, Int32(rocksdb_block_based_table_index_type_two_level_index_search))
         rocksdb_block_based_options_set_partition_filters(table, 1)

@@ -10,7 +10,7 @@ import Synchronization
 extension LSMStore {
     /// The size of the files that compactions write: RocksDB's default.
     private static let compactedFileBytes: UInt64 = 64 << 20
-    /// RocksDB's `kForceOptimized`: files of the last level are written anew too, but not twice.
+    /// RocksDB's `kForceOptimized`: files of the last level are rewritten too, but not twice.
     private static let lastLevelOnce: UInt8 = 3
 
     /// Drops files that hold nothing else. Those of level 0 stay, and those that are being compacted.
@@ -65,8 +65,8 @@ extension LSMStore {
         }
     }
 
-    /// Drops what was deleted. That writes each file anew that reaches into a range, so ranges that may share a file
-    /// are compacted together.
+    /// Drops what was deleted. That writes each file again that reaches into a range, so ranges
+    /// that may share a file are compacted together.
     func compact(_ ranges: [KeyRange]) {
         let options: OpaquePointer = rocksdb_compactoptions_create()
         defer { rocksdb_compactoptions_destroy(options) }

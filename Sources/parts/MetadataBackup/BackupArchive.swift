@@ -26,7 +26,7 @@ public enum BackupProgress: Hashable, Sendable {
 
 public struct BackupArchive: Sendable {
     public let destination: any ObjectStore
-    /// Objects may go while they are read: how often to begin anew.
+    /// Objects may go while they are read: how often to start over.
     static let attemptsMax = 3
     /// Milliseconds between the clocks of two machines that are in order.
     private static let clockDifferenceMax: UInt64 = 60_000
@@ -137,7 +137,7 @@ public struct BackupArchive: Sendable {
 
     /// The state at the revision that `target` finds in the catalog. In the place of what is
     /// damaged others are taken, if they lead there too. Objects may be put together or go while
-    /// they are read; then it begins anew with what is there now.
+    /// they are read; then it starts over with what is there now.
     private func state(
         _ progress: (_ done: Int, _ total: Int) -> Void,
         at target: (BackupCatalog) throws(DatabaseError) -> Revision

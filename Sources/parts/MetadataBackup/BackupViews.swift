@@ -1,4 +1,4 @@
-// What operators are shown of a backup, by a controller or by a tool that reads it itself.
+// Operator views of a backup, used by controllers and by tools that read it directly.
 
 import AdminAPI
 import ControllerCore
@@ -64,7 +64,7 @@ extension BackupVerificationView {
     }
 }
 
-/// Which state of a backup is meant.
+/// Selects a recovery point in a backup.
 public enum BackupMoment: Hashable, Sendable {
     case newest
     case revision(Revision)

@@ -19,7 +19,7 @@ struct FormerStore {
     private static let snapshotMagic: UInt64 = 0x3130_5041_4E53_4B52  // "RKSNAP01"
     private static let headerByteCount = 21
 
-    /// Leases run anew from `now`.
+    /// Leases run again from `now`.
     private(set) var state = RevisionedState()
     /// Of the last mutation in `state`.
     private var sequence: UInt64 = 0

@@ -33,7 +33,8 @@ public struct MoveFiles: Sendable {
         }
     }
 
-    /// Durable when it returns. `move` must be done: nothing may happen in the store that it left.
+    /// Durably records a migration. `move` must be complete: its source store must not change
+    /// again.
     public func note(_ move: MetadataMove) throws(DatabaseError) {
         var writer = ByteWriter()
         writer.write(Self.magic)
@@ -42,7 +43,7 @@ public struct MoveFiles: Sendable {
         try DurableFile.replace(home, with: writer.take())
     }
 
-    /// Puts the note aside, for metadata that is made anew in this directory.
+    /// Puts the note aside, for metadata that is recreated in this directory.
     public func forget() throws(DatabaseError) {
         if access(home, F_OK) == 0 { try rename(home, aside(home + ".old")) }
     }

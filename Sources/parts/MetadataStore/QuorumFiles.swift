@@ -12,14 +12,14 @@ import ReplicatedLog
 import ReplicationCore
 import Threads
 
-/// Which replica of which cluster's metadata group this directory is.
+/// Identifies the cluster and metadata replica that own a directory.
 public struct QuorumIdentity: Hashable, Sendable {
     /// The cluster's id.
     public var cluster: UInt64
     public var replica: ReplicaID
     /// The controller's name when it was made.
     public var name: String
-    /// Nil at level 1.
+    /// Nil at format version 1.
     public var mark: LevelMark?
 
     public init(cluster: UInt64, replica: ReplicaID, name: String, mark: LevelMark? = nil) {
@@ -30,7 +30,7 @@ public struct QuorumIdentity: Hashable, Sendable {
     }
 }
 
-/// A directory that was read back.
+/// The state recovered from a metadata directory.
 public struct OpenedQuorum {
     public var identity: QuorumIdentity
     public var image: MetadataImage
@@ -40,7 +40,7 @@ public struct OpenedQuorum {
     public var snapshotBytes: Int
 }
 
-/// One process owns it, by the lock. Its functions block.
+/// A metadata replica's directory, locked by one process. All methods block.
 public final class QuorumFiles: Sendable {
     public let directory: String
     private let lock: DirectoryLock
@@ -136,7 +136,7 @@ public final class QuorumFiles: Sendable {
 
     // MARK: Opening
 
-    /// Reads the replica back. Leases run anew from `now`.
+    /// Reads the replica back. Leases run again from `now`.
     ///
     /// Throws `.storageFailed` that names the file when something is damaged or missing.
     public func open(

@@ -1,11 +1,11 @@
-// The replicated form of the metadata store: one replica of the controllers' group behind the same
-// protocol. No I/O of its own: disk and network are the outlet's.
+// The Raft-backed metadata store: one replica of the controllers' group. It delegates all disk and
+// network I/O to its outlet.
 
 import KVBase
 import MetadataCore
 import ReplicationCore
 
-/// Where a replicated store's effects go. Called on the thread that owns the store.
+/// Performs a replicated store's I/O. Called on the thread that owns the store.
 public protocol QuorumOutlet: AnyObject {
     /// To the disk; `QuorumMetadataStore.handle(.replication(.persisted(...)))` answers.
     func persist(_ persist: Persist)
@@ -20,12 +20,11 @@ public protocol QuorumOutlet: AnyObject {
     func storeFailed(_ error: DatabaseError)
 }
 
-/// Answers what the leader may answer. On any other replica every request fails as unavailable, but
-/// watches go on: they show what this copy has applied.
+/// Serves requests on the leader. On other replicas requests fail as unavailable, while watches
+/// continue to report locally applied changes.
 ///
-/// A request that was under way when the leadership ended fails with the code `.unknownOutcome`: it may
-/// or may not have been carried out. Unlike a failed disk that is not final: the store answers again
-/// once this replica leads again.
+/// A request in flight when leadership is lost fails with `.unknownOutcome`. Unlike a disk failure,
+/// this is temporary: the store serves again when the replica regains leadership.
 public final class QuorumMetadataStore: MetadataStore {
     public private(set) var replica: MetadataReplica
     public private(set) var failure: DatabaseError?
@@ -55,7 +54,7 @@ public final class QuorumMetadataStore: MetadataStore {
 
     // MARK: Events
 
-    /// Feeds what happened to the replica and answers whoever can be answered.
+    /// Passes an event to the replica and responds to completed requests.
     public func handle(_ event: MetadataReplicaEvent) {
         guard failure == nil else { return }
         step(event)

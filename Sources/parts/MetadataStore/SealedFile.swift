@@ -1,4 +1,5 @@
-// Files of a magic 8, what they hold, and the CRC32C 4 of both. The magic ends in the version of the form.
+// Checksummed files: an 8-byte magic that ends in the format version, the payload, and a 4-byte
+// CRC32C of both.
 
 import Checksum
 import Glibc

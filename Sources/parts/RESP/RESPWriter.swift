@@ -20,7 +20,7 @@ public struct RESPWriter: Sendable {
     public var count: Int { bytes.count }
     public var isEmpty: Bool { bytes.isEmpty }
 
-    /// Hands the bytes out and starts anew.
+    /// Hands the bytes out and starts over.
     public mutating func take() -> [UInt8] {
         var out: [UInt8] = []
         swap(&out, &bytes)

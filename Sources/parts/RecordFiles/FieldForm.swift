@@ -1,4 +1,4 @@
-// How the bytes of a key or value stand in a text.
+// Text encodings of keys and values.
 
 import KVBase
 

@@ -1,8 +1,8 @@
-// How far a file was read, so that another reading can go on there; and what tells of wrong keys.
+// Checkpoints for resuming a file read, and detection of wrong keys.
 
 import KVBase
 
-/// The records up to a place in a file.
+/// Summarizes the records up to a file position.
 public struct ReadingMark: Codable, Hashable, Sendable {
     public private(set) var records = 0
     /// On which the last one begins.

@@ -1,4 +1,4 @@
-// What the writer thread tells of itself.
+// Statistics of the log writer thread.
 
 import KVBase
 
@@ -21,7 +21,7 @@ public struct LogStatistics: Hashable, Sendable {
     public var queuedBytes = 0
 }
 
-/// How fast the disk takes writes, each with its sync.
+/// The latency of log writes, including sync.
 public struct LogPace: Hashable, Sendable {
     /// How long the newest one took that has ended.
     public var newest = Nanoseconds.zero

@@ -1,7 +1,8 @@
-// The directory in which a daemon keeps what it proves itself with, and what it knows of the cluster's security.
+// The directory for a daemon's credentials and its copy of the cluster's security state.
 //
-// `key.pem`, `certificate.pem` (its own certificate, then its authority's), `host.pem` (the same for clients, who look
-// for a host name), `state`, and of controllers `seal`. Each file is replaced whole, and readable by its owner alone.
+// Holds `key.pem`, `certificate.pem` (own certificate, then the CA's), `host.pem` (the same for
+// clients that verify host names), `state` and, on controllers, `seal` (the CA root secret). Each
+// file is replaced as a whole and is readable only by its owner.
 
 import Cryptography
 import Glibc
@@ -10,7 +11,7 @@ import ReplicatedLog
 import SecurityCore
 import StorageAPI
 
-/// A node has the same files in each of its data directories: who lost a disk is who it was.
+/// A node keeps these files in every data directory, so its identity survives the loss of a disk.
 public struct SecurityDirectory: Sendable {
     public enum File: String, CaseIterable, Sendable {
         case state
@@ -111,7 +112,8 @@ public struct SecurityDirectory: Sendable {
                     .damaged,
                     "\(directory) has \(File.certificate.rawValue) without its key: \(anew)")
             }
-            // Another key: this daemon was about to join anew, and the certificate is void.
+            // A different key means that the daemon was about to rejoin, and the certificate is
+            // stale.
             if own.publicKey == key.publicKey { content.chain = chain }
         }
         if let bytes = try bytes(of: .host, in: directory),
@@ -206,8 +208,7 @@ extension SecurityDirectory.Content {
     }
 }
 
-/// The seal as people and programs hand it on: 64 hexadecimal digits for each of its secrets, as
-/// `openssl rand -hex 32` writes them.
+/// The CA root secret as text: 64 hexadecimal digits per secret, as from `openssl rand -hex 32`.
 public enum SealText {
     public static func encode(_ seal: Bytes) -> Bytes {
         var text = ""

@@ -26,7 +26,7 @@ public struct EmptySpans: Sendable {
         return spans[place].end
     }
 
-    /// A scan found nothing in the range, but `deleted` deleted records.
+    /// Records that a scan of the range found only tombstones, `deleted` in number.
     public mutating func note(_ range: KeyRange, deleted: Int) {
         guard !range.isEmpty, let end = range.end,
             max(range.start.count, end.count) <= Self.keyBytesMax

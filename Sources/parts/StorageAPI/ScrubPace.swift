@@ -1,8 +1,8 @@
-// How a check of data at rest shares the disk with everybody else.
+// Rate limiting of scrub I/O.
 
 import KVBase
 
-/// Asked before each read of a check, and told after it; on the checking thread.
+/// Called before and after each scrub read, on the scrubbing thread.
 public protocol ScrubPace: AnyObject, Sendable {
     /// Waits as long as it takes. False: the check is to end.
     func willRead(_ bytes: Int) -> Bool

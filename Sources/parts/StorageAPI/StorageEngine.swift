@@ -172,7 +172,7 @@ public struct EngineStatistics: Hashable, Sendable {
 
     public init() {}
 
-    /// The rest of its files is what was deleted or written anew since, or free.
+    /// The rest of its files is what was deleted or rewritten since, or free.
     public var liveBytesOnDisk: UInt64 {
         min(diskBytes, liveBytes - min(liveBytes, unflushedBytes))
     }

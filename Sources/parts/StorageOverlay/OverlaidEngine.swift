@@ -1,8 +1,9 @@
 // An engine that keeps what was written lately in memory, above a store on disk.
 //
-// The replicated log has made everything durable before it is applied, so a batch goes to memory alone. Now and
-// then what is there is closed, and the next batch begins anew; a checkpoint writes what was closed into the store,
-// the oldest first, all of it or nothing each time. So the store always holds the state between two batches.
+// The replicated log has made everything durable before it is applied, so a batch goes to memory
+// alone. Now and then what is there is closed, and the next batch starts over; a checkpoint writes
+// what was closed into the store, the oldest first, all of it or nothing each time. So the store
+// always holds the state between two batches.
 
 import Glibc
 import KVBase

@@ -1,8 +1,8 @@
-// Whether it pays to look keys up together, and on how many threads.
+// Decides whether to batch key lookups, and on how many threads.
 
 import KVBase
 
-/// Goes by how long look-ups in the store have taken lately, and so needs to know neither disk nor caches.
+/// Adapts to recent lookup latency, so it needs no knowledge of the disk or caches.
 struct ReadAheadPace {
     /// A look-up that takes longer has waited behind too many others.
     static let lookUpMax = Nanoseconds.milliseconds(20)

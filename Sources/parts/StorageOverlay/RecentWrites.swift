@@ -31,7 +31,7 @@ public struct RecentSize: Hashable, Sendable {
 /// A key with its place in any `RecentWrites`.
 struct HashedKey {
     let bytes: UnsafeRawBufferPointer
-    /// Seeded anew by each process, so that nobody can choose keys that meet.
+    /// Reseeded by each process, so that nobody can choose keys that meet.
     let hash: Int
 
     init(_ bytes: UnsafeRawBufferPointer) {

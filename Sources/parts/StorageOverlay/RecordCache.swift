@@ -29,7 +29,8 @@ final class RecordCache {
     /// The index has an eighth of the memory.
     private static let bytesPerBucket = 8 * bucketSlots * MemoryLayout<Slot>.stride
 
-    /// So many deleted ranges are remembered, and so many bytes of them; with more the cache begins anew.
+    /// So many deleted ranges are remembered, and so many bytes of them; with more the cache starts
+    /// over.
     static let deletionsMax = 4_096
     private static let deletedBytesMax = 1 << 20
 

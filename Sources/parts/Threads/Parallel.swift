@@ -1,4 +1,4 @@
-// The same call for many things at once, for calls that wait for others.
+// Runs a blocking call concurrently for many inputs.
 
 import Synchronization
 

@@ -1,10 +1,10 @@
-// A new certificate, shown on connections that stand.
+// Presents a renewed certificate on established connections.
 
 import KVBase
 
-/// So no connection outlives the certificate that its sides go by, and none is made anew for it.
+/// Lets a connection outlast its original certificate without reconnecting.
 public struct CertificateNews: Hashable, Sendable {
-    /// DER: its own first, then those between it and its authority.
+    /// DER certificates: the leaf, then any intermediates.
     public var chain: [Bytes]
     /// By the key of the certificate, of what only the two sides of the connection know.
     public var signature: Bytes

@@ -209,7 +209,7 @@ public struct Hello: Hashable, Sendable {
     public var addresses: [String]
     /// Of the speaker's program, for people; empty for the first release.
     public var version: String
-    /// What the speaker can do, and from where on: the level in force in its cluster.
+    /// What the speaker can do, and from where on: the finalized format version in its cluster.
     public var levels: LevelRange
 
     private static let addressesMax = 2

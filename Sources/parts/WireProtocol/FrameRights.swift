@@ -1,4 +1,4 @@
-// What a connection may be used for by who has proven who it is.
+// Authorization of frames on authenticated connections.
 
 import SecurityCore
 
@@ -44,8 +44,8 @@ public enum FrameRights {
 }
 
 extension Hello {
-    /// Whether the hello claims no more than a certificate of `identity` proves. The node's number is not in it: who
-    /// knows the map compares that.
+    /// Whether the hello is consistent with a certificate of `identity`. Certificates have no node
+    /// number; callers check that against the map.
     public func isProven(by identity: Identity) -> Bool {
         switch role {
         case .node: identity == Identity(.node, name)

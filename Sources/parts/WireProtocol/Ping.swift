@@ -6,8 +6,8 @@ import KVBase
 public struct Ping: Hashable, Sendable {
     /// The sender's monotonic clock.
     public var sentAt: Instant
-    /// What the sender knows of its wall clock, in nanoseconds ahead of the acting controller's; nil
-    /// when it knows nothing.
+    /// What the sender knows of its wall clock, in nanoseconds ahead of the active controller's;
+    /// nil when it knows nothing.
     public var clockOffset: Int64?
 
     public init(sentAt: Instant, clockOffset: Int64?) {

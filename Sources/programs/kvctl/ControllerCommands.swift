@@ -132,7 +132,7 @@ extension Command {
                         + (isInterrupted ? " yet" : " after 30 s")
                         + (problem.map { ": \($0)" } ?? "") + "\n" + advice())
             }
-            // The acting one may be the one that leaves.
+            // The active one may be the one that leaves.
             if let answer = try? cluster.call(API.Status()) {
                 controllers = answer.elements(\.controllers, "controllers")
             }

@@ -7,8 +7,8 @@ import KVBase
 import OperatorClient
 import Threads
 
-/// Asks the acting controller and every daemon, and keeps what they say. What does not answer is part
-/// of the picture: it is named, with the reason, and the rest is collected all the same.
+/// Asks the active controller and every daemon, and keeps what they say. What does not answer is
+/// part of the picture: it is named, with the reason, and the rest is collected all the same.
 struct DebugBundle {
     struct File: Sendable {
         /// Its path in the bundle.

@@ -1,4 +1,4 @@
-// What the nodes of a cluster hold, asked of each of them: no controller is needed.
+// Queries each node directly for what it stores. Needs no controller.
 
 import Glibc
 import KVBase
@@ -11,7 +11,7 @@ struct NodeCensus {
     private(set) var holdings: [NodeHoldings] = []
     /// Addresses that did not, and why.
     private(set) var failures: [(address: String, reason: String)] = []
-    /// Some did not answer because of the proof, theirs or that of who asks.
+    /// Some nodes did not respond because authentication failed on either side.
     private(set) var lacksProof = false
     /// Alike for two censuses that heard the same of all that matters.
     private var fingerprint = 0

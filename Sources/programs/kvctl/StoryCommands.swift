@@ -151,7 +151,7 @@ extension Command {
     }
 }
 
-/// The story as lines: each day with its time zone, then what happened on it.
+/// Formats the event log by day, each headed by its date and time zone.
 enum StoryReport {
     static func lines(
         _ entries: [StoryEntryView], _ palette: Palette, ifNone: String = "nothing happened"

@@ -176,8 +176,8 @@ enum UpgradeReport {
         return lines
     }
 
-    /// The daemon to upgrade next: they are listed in that order, but the acting controller is the last of its
-    /// kind.
+    /// The daemon to upgrade next: they are listed in that order, but the active controller is the
+    /// last of its kind.
     private static func next(_ daemons: [UpgradeView.Daemon], _ level: UInt8) -> UpgradeView.Daemon?
     {
         let old = daemons.filter { $0.highest.value ?? level < level }

@@ -1,4 +1,4 @@
-// kvsim compare: what it costs three owners of many records to find and mend the few that differ.
+// kvsim compare: what it costs three owners of many records to find and repair the few that differ.
 
 import SimulationKit
 

@@ -1,4 +1,4 @@
-// kvsim controller: what a large cluster costs the acting controller, step by step.
+// kvsim controller: what a large cluster costs the active controller, step by step.
 
 import ControllerCore
 import FleetCore

@@ -1,4 +1,4 @@
-// kvsim quorum: tables without a leader under faults, one run per seed, until one breaks an invariant.
+// kvsim quorum: quorum tables under faults, one run per seed, until one breaks an invariant.
 
 import SimulationKit
 

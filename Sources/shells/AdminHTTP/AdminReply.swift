@@ -1,4 +1,5 @@
-// Answers that another thread gives: the connection rests until then, and the server goes on with others.
+// Deferred responses from other threads. The connection is suspended while the server handles
+// others.
 
 import CMicroHTTPD
 import KVBase
@@ -38,7 +39,7 @@ public final class AdminReply: Sendable {
     fileprivate var isOpen: Bool { state.withLock { $0.connection != nil } }
 }
 
-/// The requests of all servers that wait for such an answer. None may wait when its server ends.
+/// The suspended requests of all servers. A server must have none when it stops.
 final class RestingRequests: Sendable {
     private struct State {
         var replies: [AdminReply] = []
@@ -60,7 +61,7 @@ final class RestingRequests: Sendable {
         }
     }
 
-    /// Ends a server after everybody who waits there has an answer.
+    /// Stops a server once all its suspended requests have a response.
     func end(_ server: OpaquePointer) {
         let ending = Handle(pointer: server)
         let replies = state.withLock { state in

@@ -1,7 +1,7 @@
 // How the first release read settings files.
 
-/// What it took for values: only `;` began a remark behind one, quotes were letters, and every indented line
-/// was more of the value above. Nodes may be known and data may be stored under such values.
+/// The legacy value syntax: only `;` starts a trailing comment, quotes are literal, and an indented
+/// line continues the previous value. Existing node names and data paths may depend on it.
 struct FormerReading {
     /// By `section.key`, in order.
     private(set) var values: [String: [String]] = [:]

@@ -1,5 +1,5 @@
-// Wall clocks: a controller that stands by compares its own with the acting one's, and the acting one
-// knows what every daemon that is connected found.
+// Wall clocks: a controller that stands by compares its own with the active one's, and the active
+// one knows what every daemon that is connected found.
 
 import ControllerCore
 import EventLoop
@@ -9,8 +9,8 @@ import ShardCore
 import Trust
 import WireProtocol
 
-/// A connection of a controller that stands by to the acting one; used for nothing else, so that it is
-/// the same whatever keeps the metadata.
+/// A connection of a controller that stands by to the active one; used for nothing else, so that it
+/// is the same whatever keeps the metadata.
 final class ClockLink: RPCConnectionDelegate {
     let address: String
     private var client: RPCClient?

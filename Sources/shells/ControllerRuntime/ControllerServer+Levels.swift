@@ -1,5 +1,5 @@
-// Levels: what the programs of all daemons can do, the mark on this controller's copy of the metadata, and the
-// verbs `upgrade.*`.
+// Format versions: daemon support, the marker on this controller's metadata, and the `upgrade.*`
+// calls.
 
 import AdminAPI
 import BuildInfo
@@ -12,7 +12,7 @@ import RPC
 import ShardCore
 import WireProtocol
 
-/// What the acting controller knows of others' programs beside the cluster's records.
+/// What the active controller knows of daemon versions beyond the stored metadata.
 struct LevelState {
     /// Routers by name and address, as they said hello last, and when they were last connected.
     var routers: [String: (hello: Hello, seenAt: Instant)] = [:]
@@ -44,7 +44,7 @@ extension ControllerServer {
         return (try? LevelRise { state.get($0)?.value }) ?? LevelRise(level: .highest)
     }
 
-    /// Twice a second, at least.
+    /// Must be called at least twice a second.
     func lookAtLevels() {
         let rise = self.rise
         metrics.level.set(Int64(rise.level.rawValue))
@@ -112,7 +112,7 @@ extension ControllerServer {
         }
     }
 
-    /// Controllers dial each other, and those that stand by the acting one.
+    /// Controllers dial each other, and those that stand by the active one.
     private func word(ofController name: String) -> Hello? {
         sessions.values.filter {
             $0.connection.peer?.role == .controller && $0.connection.peer?.name == name

@@ -35,8 +35,8 @@ extension ControllerServer {
         step(.register(session.id, registration))
     }
 
-    /// As the first daemon from another machine reaches this one, so do others: the nodes here are told of anew.
-    /// An operator's tool may come by a way that no daemon has.
+    /// As the first daemon from another machine reaches this one, so do others: the nodes here are
+    /// told of again. An operator's tool may come by a way that no daemon has.
     func lookAround(_ connection: RPCConnection) {
         guard ownHost == nil, let role = connection.peer?.role, role != .operatorTool,
             !sighting(of: connection).machine.isEmpty,

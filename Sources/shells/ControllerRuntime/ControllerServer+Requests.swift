@@ -1,4 +1,4 @@
-// Requests to the acting controller: who asked is kept until its core has answered.
+// Requests to the active controller: who asked is kept until its core has answered.
 
 import ControllerCore
 import KVBase

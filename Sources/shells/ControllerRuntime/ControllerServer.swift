@@ -28,7 +28,7 @@ final class ControllerServer: LoopService {
 
     /// Before a controller that resigned, though it still leads the metadata group, acts again.
     static let retryInterval = Nanoseconds.milliseconds(500)
-    /// Before one that failed for lack of room, descriptors or threads begins anew.
+    /// Before one that failed for lack of room, descriptors or threads starts over.
     private static let lackInterval = Nanoseconds.seconds(2)
 
     let settings: ControllerServerSettings
@@ -38,7 +38,7 @@ final class ControllerServer: LoopService {
     let metrics: ControllerMetrics
     let pages: ControllerPages
     private let onFailure: (DatabaseError) -> Void
-    /// Begins this program anew; told why.
+    /// Begins this program again; told why.
     let beginAnew: (String) -> Void
     let home: any MetadataHome
     /// The same, when the metadata is replicated among the controllers.
@@ -59,7 +59,7 @@ final class ControllerServer: LoopService {
     let keyring: Keyring
     /// Nil when the metadata is not in etcd.
     private let certificates: CertificateWatch?
-    /// To the acting controller, while this one stands by.
+    /// To the active controller, while this one stands by.
     var clockLink: ClockLink?
     private var listener: RPCServer?
     private(set) var controller: Controller?
@@ -334,8 +334,8 @@ final class ControllerServer: LoopService {
         for session in sessions.values { session.stands(standing) }
     }
 
-    /// The core gave up. While this replica leads the metadata group nobody else can act, so it begins
-    /// anew in a moment.
+    /// The core gave up. While this replica leads the metadata group nobody else can act, so it
+    /// starts over in a moment.
     private func resigned(_ error: DatabaseError) {
         guard attemptTerm != nil, !isStopping else { return }
         log.warning("resigns", [LogField("reason", error.message)])

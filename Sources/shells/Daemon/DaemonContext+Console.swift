@@ -4,8 +4,8 @@ import AdminHTTP
 import KVBase
 
 extension DaemonContext {
-    /// `page` for those who may see `/debug`. Only the acting controller can check a password, so where proof is required a
-    /// browser gets what `/readyz` would tell it, and no more.
+    /// `page` for those who may see `/debug`. Only the active controller can check a password, so
+    /// where proof is required a browser gets what `/readyz` would tell it, and no more.
     public func inPlaceOfConsole(_ request: AdminRequest, _ page: () -> PlainPage) -> AdminResponse
     {
         guard refusal(of: request, showing: "/debug") != nil else { return page().response }

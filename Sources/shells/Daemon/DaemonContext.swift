@@ -134,7 +134,7 @@ public final class DaemonContext: Sendable {
         // A name server that does not answer costs a second of each look-up then, not five: whoever wants to
         // connect does not wait that long.
         setenv("RES_OPTIONS", "timeout:1", 0)
-        // One that began anew would be called `exe`.
+        // One that started over would be called `exe`.
         NamedThread.nameThisThread(loader.program)
         name = loader.program
         self.loader = loader
@@ -238,8 +238,8 @@ public final class DaemonContext: Sendable {
             exitCode: isFinal ? StartupExitCode.configuration.rawValue : 1)
     }
 
-    /// As `requestStop`, but the same program then begins anew in this process, with the same arguments: to
-    /// the service manager it goes on.
+    /// As `requestStop`, but the same program then starts over in this process, with the same
+    /// arguments: to the service manager it goes on.
     public func requestRestart(reason: String) {
         stopRequest.open(StopRequest(reason: reason, exitCode: 1, restarts: true))
     }
@@ -269,7 +269,7 @@ public final class DaemonContext: Sendable {
         _exit(request.exitCode)
     }
 
-    /// Returns only when it cannot be done.
+    /// Re-executes the program. Returns only on failure.
     private func beginAnew(_ log: ComponentLog) {
         log.notice("restarts")
         ServiceManager.handBack()
@@ -284,9 +284,10 @@ public final class DaemonContext: Sendable {
             "cannot restart", [LogField("reason", String(cString: strerror(errno)))])
     }
 
-    /// Ends a process whose start-up cannot go on: code 65 (`StartupExitCode.storage`) when a disk is the
-    /// reason and 78 when it is a setting, so that a service manager does not start the daemon again and
-    /// again, else 1. What only lacks room, descriptors, memory or a thread begins anew until it has them.
+    /// Ends a process whose start-up cannot go on: code 65 (`StartupExitCode.storage`) when a disk
+    /// is the reason and 78 when it is a setting, so that a service manager does not start the
+    /// daemon again and again, else 1. What only lacks room, descriptors, memory or a thread starts
+    /// over until it has them.
     public func fail(_ error: DatabaseError) -> Never {
         if error.fault?.isPassing == true { wait(for: error) }
         let exitCode: Int32 =

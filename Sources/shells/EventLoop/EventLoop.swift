@@ -98,8 +98,9 @@ public final class EventLoop {
 
     // MARK: Time
 
-    /// The monotonic clock, read anew at each call (a few tens of nanoseconds). It counts the time for
-    /// which the machine was suspended too: leases, promises and deadlines are agreed on with others.
+    /// The monotonic clock, read again at each call (a few tens of nanoseconds). It counts the time
+    /// for which the machine was suspended too: leases, promises and deadlines are agreed on with
+    /// others.
     public var now: Instant { Self.monotonicNow() }
 
     /// The same clock, for threads that have no loop.

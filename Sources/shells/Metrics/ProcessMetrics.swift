@@ -3,7 +3,7 @@
 import Glibc
 import KVBase
 
-/// Readings of the running process. Each reads /proc anew; nil where it cannot be read.
+/// Readings of the running process. Each reads /proc again; nil where it cannot be read.
 public enum ProcessMetrics {
     /// Registers the usual `process_*` families.
     public static func register(in registry: MetricsRegistry) {

@@ -41,7 +41,7 @@ struct NodeMetrics: Sendable {
     let backupFailures: Counter
     let backupPages: Counter
     let backupPageBytes: Counter
-    /// Of shards without a leader.
+    /// Of quorum shards.
     let rangeReads: Counter
     let rangeWrites: Counter
     let rangesMended: Counter

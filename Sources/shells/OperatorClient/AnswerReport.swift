@@ -1,4 +1,4 @@
-// How clients are answered: what routers count, added up.
+// Client response statistics, aggregated over routers.
 
 import AdminAPI
 

@@ -1,4 +1,4 @@
-// How a tool begins to speak with a daemon, and how it reads frames.
+// The handshake and frame reading of command-line clients.
 
 import Cryptography
 import Glibc

@@ -1,6 +1,6 @@
-// How far a daemon's wall clock is from the acting controller's, in the manner of NTP (RFC 5905, section
-// 8): half a round trip is added to what the other side said, and of some samples the one with the
-// shortest round trip counts, for it can be wrong by half of that at most.
+// How far a daemon's wall clock is from the active controller's, in the manner of NTP (RFC 5905,
+// section 8): half a round trip is added to what the other side said, and of some samples the one
+// with the shortest round trip counts, for it can be wrong by half of that at most.
 
 import KVBase
 import Synchronization
@@ -64,8 +64,8 @@ public final class ClockOffset: Sendable {
 
     public init() {}
 
-    /// Takes in a round trip to the acting controller, called `reference`. `now` and `wallClock` are
-    /// this side's clocks when the answer came.
+    /// Records a round trip to the active controller, named `reference`. `now` and `wallClock` are
+    /// the local clocks when the response arrived.
     public func take(
         _ trip: RoundTrip, from reference: String, now: Instant, wallClock: UInt64
     ) {
@@ -83,7 +83,7 @@ public final class ClockOffset: Sendable {
         }
     }
 
-    /// This daemon is the acting controller: its clock is the one to go by.
+    /// This daemon is the active controller: its clock is the one to go by.
     public func takeOwn(now: Instant) {
         take(RoundTrip(duration: .zero, peerWallClock: 0), from: "", now: now, wallClock: 0)
     }
@@ -93,9 +93,10 @@ public final class ClockOffset: Sendable {
         state.withLock { $0.isFresh(at: now) ? $0.best?.offset : nil }
     }
 
-    /// What the acting controller's clock says when this daemon's says `wallClock`; `wallClock` when that was never
-    /// known. Fresh samples are carried on by the monotonic clock, since the wall clock may have been set behind them.
-    /// Old ones are not: that clock misses the pauses of a virtual machine, and no answer comes to show one.
+    /// What the active controller's clock says when this daemon's says `wallClock`; `wallClock`
+    /// when that was never known. Fresh samples are carried on by the monotonic clock, since the
+    /// wall clock may have been set behind them. Old ones are not: that clock misses the pauses of
+    /// a virtual machine, and no answer comes to show one.
     public func reference(_ wallClock: UInt64, at now: Instant) -> UInt64 {
         state.withLock { state in
             guard let best = state.best else { return wallClock }
@@ -108,7 +109,7 @@ public final class ClockOffset: Sendable {
         }
     }
 
-    /// `wallClock`, but at most `warningBound` ahead of the acting controller's.
+    /// `wallClock`, but at most `warningBound` ahead of the active controller's.
     public func bounded(_ wallClock: UInt64, at now: Instant) -> UInt64 {
         // What the controller said of its clock may be absurd.
         let latest = Instant(nanoseconds: reference(wallClock, at: now)) + Self.warningBound

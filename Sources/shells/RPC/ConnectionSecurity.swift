@@ -1,11 +1,11 @@
-// What the framed connections of a process go by, and who speaks on them.
+// Security settings and peer identities of a process's framed connections.
 
 import Cryptography
 import KVBase
 import SecurityCore
 import WireProtocol
 
-/// Asked anew for each connection, on the loop's thread: what changes counts from the next one on.
+/// Asked again for each connection, on the loop's thread: what changes counts from the next one on.
 public protocol ConnectionSecurity: AnyObject {
     /// For a connection that this side dials; nil: plain text.
     var dialling: TLSContext? { get }
@@ -24,7 +24,7 @@ extension ConnectionSecurity {
     public var own: (chain: [Certificate], key: PrivateKey)? { nil }
 }
 
-/// Who is on the other side of a framed connection.
+/// The peer of a framed connection.
 public enum Speaker: Hashable, Sendable {
     /// Has proven nothing, where nothing needs to be proven: may what its hello claims, as it always might.
     case nobody

@@ -39,7 +39,7 @@ public final class RPCClient {
         self.init(transport: transport, addresses: [address], hello: hello, delegate: delegate)
     }
 
-    /// Starts to dial. `hello` is asked anew for each attempt. `delegate` is not retained.
+    /// Starts to dial. `hello` is asked again for each attempt. `delegate` is not retained.
     public init(
         transport: RPCTransport, addresses: [SocketAddress], hello: @escaping () -> Hello,
         delegate: any RPCConnectionDelegate

@@ -30,7 +30,7 @@ public final class RPCConnection {
     public var localAddress: SocketAddress? { tcp.localAddress }
     /// Free for the owner: which session this connection belongs to.
     public var tag: UInt64 = 0
-    /// What the other side said last of its wall clock, in nanoseconds ahead of the acting
+    /// What the other side said last of its wall clock, in nanoseconds ahead of the active
     /// controller's; nil when it knows nothing.
     public private(set) var peerClockOffset: Int64?
     /// Hears of every ping of this side that was answered.

@@ -8,7 +8,7 @@ import WireProtocol
 public final class RPCServer {
     private let listener: TCPListener
 
-    /// Listens at `address`. `hello` is asked anew for each connection, since a node may learn its
+    /// Listens at `address`. `hello` is asked again for each connection, since a node may learn its
     /// identity late. `accept` names the connection's delegate, which the caller keeps alive.
     public init(
         transport: RPCTransport, address: SocketAddress, hello: @escaping () -> Hello,

@@ -99,7 +99,7 @@ final class ControllerLink {
         }
     }
 
-    /// Compares clocks with the acting controller.
+    /// Compares clocks with the active controller.
     func ping() {
         guard let acting else { return }
         ends[acting].connection?.ping(clockOffset: router.status.clockOffset.value(at: router.now))
@@ -196,8 +196,9 @@ final class ControllerLink {
 
     // MARK: Tables
 
-    /// Asks the acting controller; `completion` gets its answer, or an error of the router's own. Never before this
-    /// returns: whoever asks has a command at hand, and goes on with the next ones when that is done.
+    /// Asks the active controller; `completion` gets its answer, or an error of the router's own.
+    /// Never before this returns: whoever asks has a command at hand, and goes on with the next
+    /// ones when that is done.
     func request(
         _ request: TableRequest, for origin: RequestOrigin? = nil,
         _ completion: @escaping (DatabaseError?) -> Void
@@ -217,8 +218,8 @@ final class ControllerLink {
         router.wakeForControllers()
     }
 
-    /// Has a table of that name created as the defaults say, or of the small hash that has it, once for all who ask
-    /// meanwhile.
+    /// Has a table of that name created as the defaults say, or of the inline hash that has it,
+    /// once for all who ask meanwhile.
     func ensureTable(
         _ name: Bytes, isHash: Bool = false, _ completion: @escaping (DatabaseError?) -> Void
     ) {
@@ -263,7 +264,7 @@ final class ControllerLink {
             return
         }
         if let error, error.code == .notLeader || error.code == .unavailable {
-            // Not the acting one, or it has just begun: `advance` asks again.
+            // Not the active one, or it has just begun: `advance` asks again.
             requests[id]!.end = nil
             preferNext()
             return

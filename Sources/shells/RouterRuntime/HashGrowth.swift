@@ -1,4 +1,4 @@
-// Small hashes that have outgrown their records, and become tables if they stay so.
+// Inline hashes that have outgrown their records, and become tables if they stay so.
 
 import EventLoop
 import KVBase
@@ -93,7 +93,8 @@ struct HashGrowth {
 }
 
 extension RouterLoop {
-    /// An update has left a small hash large, or made it so: it becomes a table if it stays large. Nobody waits for that.
+    /// An update has left an inline hash large, or made it so: it becomes a table if it stays
+    /// large. Nobody waits for that.
     func noteLarge(_ name: Bytes, isNew: Bool) {
         // One that is a table by now had answered before.
         let canGrow = name.withUnsafeBytes {
@@ -102,7 +103,7 @@ extension RouterLoop {
         if canGrow, growth.note(name, isNew: isNew, now: now) { grow(name) {} }
     }
 
-    /// Has a table made of a small hash. `then`: there is one, or it stays as it is.
+    /// Has a table made of an inline hash. `then`: there is one, or it stays as it is.
     func grow(_ name: Bytes, _ then: @escaping () -> Void) {
         controllers.ensureTable(name, isHash: true) { [unowned self] error in
             // One that was deleted meanwhile is like others when it comes again.

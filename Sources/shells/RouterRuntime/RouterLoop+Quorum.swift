@@ -1,4 +1,4 @@
-// The way of operations on tables without a leader between clients, the core that decides, and nodes.
+// The way of operations on quorum tables between clients, the core that decides, and nodes.
 
 import EventLoop
 import KVBase
@@ -8,7 +8,7 @@ import ShardCore
 import WireProtocol
 
 extension RouterLoop {
-    /// Tables without a leader are there.
+    /// Quorum tables are there.
     var knowsQuorumTables: Bool { level >= .fifth }
 
     /// Takes over an operation on one key; the error, if any, is the answer.

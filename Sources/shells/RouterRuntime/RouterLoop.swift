@@ -48,7 +48,7 @@ final class RouterLoop: LoopService {
     let keyring: Keyring
     private(set) var controllers: ControllerLink!
     var core: RequestRouter
-    /// Operations on tables without a leader, and what they want done.
+    /// Operations on quorum tables, and what they want done.
     var quorum: QuorumRouter
     var quorumEffects = QuorumEffects()
     var isDrawingNumber = false
@@ -101,7 +101,7 @@ final class RouterLoop: LoopService {
     var isFullOfReplies = false
     /// Who answered the operation at hand, and when it was taken over; nil when no node did.
     @exclusivity(unchecked) private(set) var answering: (node: NodeID, submitted: Instant)?
-    /// The same of a table without a leader: the routed key that is being answered.
+    /// The same of a quorum table: the routed key that is being answered.
     var answeredKey: Bytes = []
     /// When KV.READY was asked for last.
     var checkedAt: Instant?

@@ -69,7 +69,7 @@ public struct LogEvent: Sendable {
     /// This controller acts no more.
     public static let controllerStandsBy = LogEvent(
         name: "controller_stands_by", id: "8e9879b356e346309ab17eb568e158a9")
-    /// The acting controller decided something.
+    /// The active controller decided something.
     public static let decision = LogEvent(
         name: "decision", id: "f3155033de7348c4a12112d388d3590f")
 

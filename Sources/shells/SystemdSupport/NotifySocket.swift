@@ -29,8 +29,8 @@ struct NotifySocket: Sendable {
         address = name
     }
 
-    /// Sends one message. Waits while the service manager's queue is full, as it is for a moment when
-    /// it starts itself anew; a message that cannot be sent is lost.
+    /// Sends one message. Waits while the service manager's queue is full, as it is for a moment
+    /// when it starts itself again; a message that cannot be sent is lost.
     func send(_ message: String) {
         var target = sockaddr_un()
         target.sun_family = sa_family_t(AF_UNIX)

@@ -14,8 +14,8 @@ public enum ServiceManager {
     /// any thread exists.
     public static func adopt() { _ = handed }
 
-    /// Puts back into the environment what `adopt` took, but for sockets: for the same program that begins
-    /// anew in this process.
+    /// Puts back into the environment what `adopt` took, but for sockets: for the same program that
+    /// starts over in this process.
     public static func handBack() {
         if let path = handed.socketPath { setenv("NOTIFY_SOCKET", path, 1) }
         if let interval = handed.watchdogInterval {
@@ -64,7 +64,7 @@ public enum ServiceManager {
         public let name: String
     }
 
-    /// The sockets handed over, which the one who takes them then owns; empty when there are none.
+    /// The sockets passed by systemd, if any. The caller takes ownership.
     public static var listeningSockets: [ListeningSocket] { handed.sockets }
 
     private static func notify(_ state: String) { handed.socket?.send(state) }
@@ -74,7 +74,7 @@ public enum ServiceManager {
     }
 }
 
-/// What stood in the environment.
+/// The values that systemd passed in the environment.
 struct Handed: Sendable {
     var socket: NotifySocket?
     var socketPath: String?

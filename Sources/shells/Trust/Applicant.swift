@@ -7,8 +7,8 @@ import RPC
 import SecurityCore
 import WireProtocol
 
-/// Asks one after the other until one answers for the cluster. On connections of its own: it shows no certificate, and
-/// takes none but those of controllers.
+/// Tries each controller until one responds for the cluster. Uses separate connections, which
+/// present no certificate and accept only controller certificates.
 final class Applicant {
     enum Outcome {
         case admitted(Admission)
@@ -129,7 +129,7 @@ extension Applicant: RPCConnectionDelegate {
         guard let reason, let application else { return }
         let error = DatabaseError(reason.code, "\(connection.remoteAddress): \(reason.message)")
         lastError = error
-        // Who is not there now may come back soon, and whoever is asked next may be another one.
+        // An unavailable controller may return soon, and the next attempt may reach another.
         guard reason.code != .unavailable else { return }
         refusals += 1
         if refusals >= application.controllers.count { end(.unanswered(error)) }

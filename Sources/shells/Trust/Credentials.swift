@@ -59,7 +59,7 @@ public struct Credentials: Sendable {
         noteIssuers()
     }
 
-    /// A daemon with a new name is another one to everybody: it joins anew, with a key of its own.
+    /// A daemon with a new name is another one to everybody: it joins again, with a key of its own.
     private mutating func forgetFormerName() {
         guard let former = certificate?.identity, former != identity else { return }
         remarks.append(

@@ -1,9 +1,9 @@
-// Who is refused comes again each second, for as long as nobody mends it: a machine whose clock is wrong, say, meets all
-// others so. The log has that once a minute.
+// Logs repeated connection refusals once a minute. A refused peer, such as one with a wrong clock,
+// retries every second until the cause is fixed.
 
 import KVBase
 
-/// What the log was told of refused connections.
+/// The connection refusals already logged.
 struct RefusalNotes {
     private struct Subject: Hashable {
         var host: String

@@ -5,7 +5,7 @@ import KVBase
 import ShardCore
 
 extension Controller {
-    /// How often duties are looked at, and told anew to nodes that may have missed them.
+    /// How often duties are looked at, and told again to nodes that may have missed them.
     private static let dutyInterval = Nanoseconds.milliseconds(250)
     private static let dutyRepeat = Nanoseconds.seconds(5)
 
@@ -128,7 +128,8 @@ extension Controller {
         return now - max(lateSince, backup.since) >= patience
     }
 
-    /// Has keys copied anew where what the backup has of them does not lead to the present, though their group is stored.
+    /// Has keys copied again where what the backup has of them does not lead to the present, though
+    /// their group is stored.
     mutating func renewPages(of holes: [BackupHole]) {
         guard isActing, level >= .fourth else { return }
         for hole in holes where hole.table.isStream {

@@ -1,11 +1,11 @@
-// How much is lost or ill at once, and what has to wait for that. One node that is gone is replaced. When
-// many are, the cause is rarely theirs (a rack, a switch, this controller's own network), they come back
-// together, and copies would take from the others what they need to serve.
+// Limits automatic repair when many nodes are down or degraded. A single failed node is replaced.
+// Mass failures usually have a shared cause (a rack, a switch, this controller's network) and end
+// together, and copying would starve the nodes that still serve.
 
 import KVBase
 import ShardCore
 
-/// For automatic acts that take replicas or leaders away.
+/// Limits on automatic actions that remove replicas or move leaders.
 struct Brakes: Sendable {
     enum Pace: Sendable { case full, oneAtATime, stopped }
 

@@ -70,8 +70,8 @@ extension Controller {
         return nil
     }
 
-    /// How many replicas of the next `count` groups behind `last` no other node could take over now, and the group
-    /// behind which to go on; `.none` when all were looked at. Each group costs a look at every node.
+    /// Counts the replicas that no other node could take over, in the `count` groups after `last`.
+    /// Also returns the group to resume after, or `.none` at the end. Scans all nodes per group.
     public func replicasWithoutHeir(
         after last: GroupID, count: Int, now: Instant
     ) -> (replicas: Int, last: GroupID) {

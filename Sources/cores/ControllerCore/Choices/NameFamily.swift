@@ -1,10 +1,10 @@
-// Where the table of names may be cut.
+// Valid split points in the table of Redis keys.
 
 import KVBase
 import ShardCore
 
-/// Names that are alike up to their first `}`, as `{cart:7}:items` and `{cart:7}:total`. They stay in one shard, so that a
-/// transaction can always have several of them.
+/// Redis keys with the same prefix up to the first `}`, such as `{cart:7}:items` and
+/// `{cart:7}:total`. They stay in one shard, so that a transaction can always span them.
 enum NameFamily {
     private static let end = UInt8(ascii: "}")
 

@@ -1,8 +1,9 @@
 // What makes groups and map agree on the shards again, when a revival has lost commands to them
 // (docs/internals/repair.md).
 //
-// It rests on two things: the epoch of a key only rises, and a group is never behind the map unless it was revived. Each
-// plan is made anew from what the groups hold, and takes every shard one step further.
+// It rests on two things: the epoch of a key only rises, and a group is never behind the map unless
+// it was revived. Each plan is recreated from what the groups hold, and takes every shard one step
+// further.
 
 import KVBase
 import ShardCore

@@ -76,9 +76,9 @@ extension Controller {
         return places
     }
 
-    /// Chooses the node for the place of `old`; `.nowhere` adds a replica. When no other node can take it,
-    /// one that is gone or has stopped is made anew where it was. `heir`: the spare that takes over from the
-    /// same node, where that is known already; likewise `bytes`, of the group.
+    /// Chooses the node for the place of `old`; `.nowhere` adds a replica. When no other node can
+    /// take it, one that is gone or has stopped is recreated where it was. `heir`: the spare that
+    /// takes over from the same node, where that is known already; likewise `bytes`, of the group.
     func choose(
         _ id: GroupID, replacing old: Placement, _ preference: ReplicaPlaces.Preference,
         with only: NodeID = .none, _ room: ReplicaPlaces.Room = .beyondReserve,

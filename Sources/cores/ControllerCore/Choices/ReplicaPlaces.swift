@@ -1,17 +1,17 @@
-// Where a replica may go, and where best: the one answer for repair, drains, the balance, new groups,
-// shards that need room, and the plans of all these. Who asks says what is wanted, not how to weigh it.
+// Replica placement, shared by repair, drains, rebalancing, new groups, shards that need space, and
+// their plans. Callers state requirements; candidates are ranked here.
 
 import KVBase
 import ShardCore
 
-/// Every node as a place for replicas. A copy can be changed to see what follows from a choice.
+/// All nodes as placement candidates. Mutate a copy to evaluate a choice.
 struct ReplicaPlaces: Sendable {
     /// Who is taken of those that spread a group over zones and hosts equally well.
     enum Preference: Sendable {
         /// For a node that is gone: the former spare that took over from it before, then a spare, so that one
         /// spare stands in for one node.
         case standIn
-        /// For replicas that move or are added: a spare only where nobody else can.
+        /// For moved or added replicas: a spare is the last resort.
         case share
         /// For a new group: spares are as good as others, but so many of them stay free.
         case newGroup(sparesKept: Int)
@@ -21,7 +21,7 @@ struct ReplicaPlaces: Sendable {
     enum Room: Sendable {
         /// Enough for the copy, and `disks.reserved` after it.
         case beyondReserve
-        /// Enough for the copy: somebody named the place.
+        /// Just enough for the copy: the target was chosen explicitly.
         case enough
         /// Nothing, though one with room comes first: else a cluster could not begin on full disks.
         case any
@@ -62,7 +62,8 @@ struct ReplicaPlaces: Sendable {
         var objection: String?
         /// The objection is waived for a replica that would otherwise be missing, or share a failure domain.
         var isLastResort = false
-        /// It is ill or has a lagging replica. A copy to it may never finish, so any other node comes first.
+        /// The node is degraded or has a lagging replica. A copy to it may never finish, so it
+        /// ranks last.
         var isSlow = false
         /// Repair would move a new replica away again.
         var isReplacementDue = false
@@ -238,8 +239,8 @@ struct ReplicaPlaces: Sendable {
         sites.elements.filter { $0.isSpare && $0.objection == nil }.map(\.node)
     }
 
-    /// The same places for moves that nobody waits for: spares stay spares, and no node gets more than its share by
-    /// weight and one. (With less, groups that crowd each other's zones could not change places.)
+    /// The candidates for non-urgent moves: spares stay unused, and no node exceeds its weighted
+    /// share plus one. The extra one lets groups swap nodes to resolve zone conflicts.
     func withinShares() -> ReplicaPlaces {
         let usual = sites.elements.filter { !$0.isSpare && $0.objection == nil }
         let replicas = usual.reduce(0) { $0 + $1.replicas }

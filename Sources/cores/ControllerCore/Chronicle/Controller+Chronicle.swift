@@ -1,10 +1,10 @@
-// What happens without a decision of the controller, told in the same log: who leads, which daemons come and go, and
-// what wants an operator's eye.
+// Logs observed events alongside decisions: leader changes, daemons joining and leaving, and
+// conditions that need an operator's attention.
 
 import KVBase
 import ShardCore
 
-/// What is to be told of once it has settled.
+/// Events that are logged only once they are stable.
 struct Chronicle: Sendable {
     var leaders = LeaderChanges()
     var daemons = DaemonChanges()

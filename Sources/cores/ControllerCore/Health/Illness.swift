@@ -1,16 +1,16 @@
-// Nodes that are heard but not well: a disk that answers late, an event loop that stands still.
+// Degraded nodes: reachable, but with a slow disk or a stalled event loop.
 //
-// An ill node is not a lost one. It votes, its replicas follow, and it may lead when nobody else can;
-// but leaders are moved off, nobody is nominated on it while others can do it, and it is the last
-// choice for a replica. It is well again after a while of good reports, a longer one with each relapse; ill for
-// long, its replicas are replaced. Illness belongs to a disk, or, for the loop, to the whole node.
+// A degraded node still votes and replicates, but its leaders are moved away and it is the last
+// choice for leadership and new replicas. It recovers after a period of healthy reports, which
+// grows with each relapse. If it stays degraded, its replicas are replaced. Degradation applies to
+// one disk or, for the event loop, to the whole node.
 
 import KVBase
 import ShardCore
 
-/// Why a node or one of its disks is ill.
+/// Why a node or one of its disks is degraded.
 public struct Illness: Hashable, Sendable {
-    /// Ill since then, without good reports for so long that it was well again.
+    /// The start of the current period of degradation.
     public var since: Instant
     /// The newest report that showed it, and the newest one of all.
     var shownAt: Instant
@@ -85,8 +85,8 @@ extension NodeStatus {
         Int(disk) < disks.count && disks[Int(disk)].state == .slow
     }
 
-    /// Slow disks that an operator should know of: the ill ones, and those that have been slow for `patience` together
-    /// with the rest of the cluster.
+    /// Slow disks to report: degraded ones, and those that have been slow for `patience` along with
+    /// the rest of the cluster.
     public func slowDisks(patience: Nanoseconds) -> [(path: String, isIll: Bool)] {
         disks.indices.compactMap { index in
             let isIll = index < diskIllnesses.count && diskIllnesses[index] != nil

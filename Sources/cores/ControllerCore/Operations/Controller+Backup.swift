@@ -1,10 +1,10 @@
-// Backups that an operator asks for, of the metadata and of the data, and their verification. The shell does it; the operation
-// makes sure that it is done though the controller changes, and keeps how it ended.
+// On-demand metadata and data backups, and their verification. The shell does the work; the
+// operation carries it across controller failovers and records the outcome.
 
 import KVBase
 import ShardCore
 
-/// How far the changes of a group must be stored for a backup that was asked for.
+/// How far a group's changes must be stored to complete an on-demand backup.
 struct GroupMark: Sendable {
     var sendAgainAt = Instant.origin
     /// When it had committed one: what it reports from then on includes it, and all that was acknowledged before.
@@ -126,7 +126,7 @@ extension Controller {
         /// As the backup knows it.
         var id: GroupID
         var group: GroupID
-        /// Who logs entries; nil: nobody at present.
+        /// The node that appends log entries, if any.
         var writer: NodeID?
         /// How far it is committed, and when that was heard.
         var told: (commit: GroupBackup.Entry, at: Instant)?

@@ -80,7 +80,7 @@ extension Controller {
         }
     }
 
-    /// A node that is to hold nothing cannot take its own replica anew.
+    /// A node that is to hold nothing cannot take its own replica again.
     private func checkLeaves(_ plan: Replacement) throws(DatabaseError) {
         guard plan.node == plan.old.node else { return }
         let name = name(plan.node)

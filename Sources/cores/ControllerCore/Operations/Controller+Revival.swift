@@ -1,10 +1,10 @@
-// The way out for a group that lost its majority for good: it goes on with the replicas that are left,
-// because an operator says so. What only the lost ones had is lost with them.
+// Unsafe quorum recovery: on an operator's request, a group that permanently lost its majority
+// continues with the surviving replicas. Writes held only by the lost replicas are lost.
 
 import KVBase
 import ShardCore
 
-/// What forming a group anew would do.
+/// The planned effect of an unsafe quorum recovery.
 public struct Revival: Sendable {
     public struct Replica: Sendable {
         public var place: Placement
@@ -47,7 +47,7 @@ extension Controller {
     /// Above every term that the lost replicas can have seen unheard.
     private static let termJump: UInt64 = 1_000
 
-    /// What reviving a group would do, or why it is refused.
+    /// Plans an unsafe quorum recovery of a group, or reports why it is refused.
     public func planRevival(
         of id: GroupID, from wanted: String?, now: Instant
     ) throws(DatabaseError) -> Revival {
@@ -195,7 +195,7 @@ extension Controller {
         if let node = awaitedNode(of: group) {
             return operations.note("\(name(node)) may come back", of: record.id)
         }
-        // Formed anew later, when that leader dies, it would lose what the majority took meanwhile.
+        // Re-formed later, when that leader dies, it would lose what the majority took meanwhile.
         if let (follower, leader) = unheardLeader(of: group), leader != record.new.node {
             return finish(
                 OperationChange(record: record), as: .failed,

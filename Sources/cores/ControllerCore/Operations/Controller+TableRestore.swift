@@ -470,7 +470,7 @@ extension Controller {
         case (.verifying, .refused) where status.record.step == .copying,
             (.finishing, .refused):
             enter(.copying, shard, of: id, now: now)
-        // The group was formed anew without what it had of the shard.
+        // The group was re-formed without what it had of the shard.
         case (.finishing, .fenced): enter(.taking, shard, of: id, now: now)
         case (.taking, .refused), (.taking, .fenced), (.taking, .tooLarge):
             guard !status.isStoring else { return }

@@ -3,8 +3,8 @@
 import KVBase
 import ShardCore
 
-/// Never goes back: a snapshot that is sent again, or a leader that counts anew, shows nothing before it
-/// has come further.
+/// Never goes back: a snapshot that is sent again, or a leader that counts again, shows nothing
+/// before it has come further.
 ///
 /// Bytes arrive in slices, so time is measured from one arrival to another. Pauses and outages are left out.
 public struct CopyProgress: Sendable {

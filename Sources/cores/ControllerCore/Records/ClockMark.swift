@@ -1,9 +1,9 @@
-// What the acting controller's wall clock showed lately, for the one that takes over.
+// A recent wall-clock reading of the active controller, for its successor.
 
 import KVBase
 
-/// Stored every few seconds while a node is in maintenance. Who takes over tells a clock that was set from time
-/// that has passed by it.
+/// Stored every few seconds while a node is in maintenance, so that the next active controller can
+/// distinguish a clock change from elapsed time.
 struct ClockMark: Hashable, Sendable {
     /// Among the settings, where controllers of the first release read past it.
     static let key = Bytes("setting/clock.shown".utf8)

@@ -3,8 +3,8 @@
 import KVBase
 import ShardCore
 
-/// Two shards at a seam that are cold. Stored every few minutes, so that another controller counts
-/// on. Wall clock in milliseconds since 1970.
+/// The boundary between two cold shards. Stored every few minutes, so that the timer survives a
+/// failover. Times are wall-clock milliseconds since 1970.
 struct ColdSeam: Hashable, Sendable {
     /// In the key, not in the value.
     var upper: ShardID

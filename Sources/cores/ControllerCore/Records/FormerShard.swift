@@ -58,7 +58,7 @@ public struct FormerShard: Hashable, Sendable {
     }
 }
 
-/// A former shard as the acting controller deals with it; all but the record is lost with it.
+/// A former shard as the active controller deals with it; all but the record is lost with it.
 public struct FormerShardStatus: Sendable {
     public let record: FormerShard
     /// Why it is there although its time has come; empty before.
@@ -95,7 +95,7 @@ public struct FormerShardStatus: Sendable {
         return owners[provenCount].id
     }
 
-    /// The proof, or what is left of it, begins anew.
+    /// The proof, or what is left of it, starts over.
     mutating func restart() {
         owners = nil
         provenCount = 0

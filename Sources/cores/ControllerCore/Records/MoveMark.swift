@@ -1,9 +1,9 @@
-// The last transaction of a store that the metadata leaves.
+// The last transaction in the source store of a metadata migration.
 
 import KVBase
 
-/// The mark of a move and the audit log's word on it, as one revision: whoever finds one finds the other, in
-/// both stores.
+/// The migration marker and its audit entry. They share one revision, so each store has both or
+/// neither.
 public enum MoveMark {
     /// What the audit log says of the request to move.
     public struct Request: Hashable, Sendable {

@@ -61,7 +61,7 @@ public struct OperationRecord: Hashable, Sendable {
         case backup = 10
         /// Every object of that backup is read.
         case verifyBackup = 11
-        /// The metadata was made anew from a backup or from the nodes: ended from the beginning.
+        /// The metadata was recreated from a backup or from the nodes: ended from the beginning.
         case restore = 12
         /// A group that lost its majority for good goes on with the replicas that are left. Not stored
         /// below level 2.

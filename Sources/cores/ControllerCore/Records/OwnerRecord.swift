@@ -1,4 +1,4 @@
-// Who holds a shard of a table without a leader, as the metadata store has it.
+// Who holds a shard of a quorum table, as the metadata store has it.
 
 import KVBase
 import QuorumCore

@@ -4,13 +4,16 @@
 // controller/term      controller term 8, name of the holder
 // controller/acting    name of the holder; attached to its lease
 // controller/ids       next node, group, replica, table, shard id, 4 each
-// controller/restored  after a restore: the node id below which an unknown node may come back, 4; the wall
+// controller/restored  after a restore: the node id below which an unknown node may come back, 4;
+// the wall
 //                      clock of the restore in milliseconds since 1970, 8
 // controller/home      where the metadata moved last: a `MetadataMove`, which the shell reads
-// node/ID group/ID table/ID shard/ID   the record; ID is 4 bytes, big-endian, so that keys sort by id
-// owners/ID            an `OwnerRecord`, by shard id: of tables without a leader
+// node/ID group/ID table/ID shard/ID   the record; ID is 4 bytes, big-endian, so that keys sort by
+// id
+// owners/ID            an `OwnerRecord`, by shard id: of quorum tables
 // controller/operations   next operation id 4
-// level                the level in force, a `LevelMark`; none at level 1. With `setting/upgrade.since` and
+// level                the finalized format version, a `LevelMark`; none at level 1. With
+// `setting/upgrade.since` and
 //                      `setting/upgrade.closing`: see `LevelRise`
 // operation/ID         an `OperationRecord`
 // retired/ID           a `RetiredReplica`, by replica id
@@ -22,7 +25,8 @@
 // history/ID           a `ShardHistory`, by shard id
 // cold/ID              a `ColdSeam`, by the upper shard's id
 // weight/ID            of node ID: 1 byte
-// maintenance/ID       of node ID: the wall clock at which it ends, 8 bytes; with `setting/clock.shown`, a
+// maintenance/ID       of node ID: the wall clock at which it ends, 8 bytes; with
+// `setting/clock.shown`, a
 //                      `ClockMark`
 // probation/ID         of node ID: a `Probation.Record`
 // nomination/ID        of group ID: term 8, nominee 4

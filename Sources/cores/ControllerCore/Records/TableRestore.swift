@@ -1,9 +1,9 @@
-// Tables that are taken out of the backup of the data: as they are asked for, and as an operation works on them.
+// Table restores from a data backup: requests and operation state.
 
 import KVBase
 import ShardCore
 
-/// A table as it is to be restored beside those that there are. Made of what the backup has, by who can read that.
+/// A table to restore alongside the existing ones, built from the backup's contents.
 public struct RestoreRequest: Hashable, Sendable {
     public var records: ArchivedRecords
     /// The table as it was then: its id is that of the cluster that stored the records.
@@ -37,8 +37,8 @@ public struct RestoreRequest: Hashable, Sendable {
     }
 }
 
-/// The moment at which a shard is taken out of the backup. Of a drill also what the live shard held then: the backup must
-/// have the same.
+/// The point in time to which a shard is restored. For a drill, also describes the live shard's
+/// contents at that time, which the backup must match.
 struct ShardProof: Hashable, Sendable {
     var floor: Sequencer
     var digest: UInt64
@@ -68,7 +68,7 @@ struct ShardProof: Hashable, Sendable {
 /// The work of an operation that takes a table out of the backup. The table is hidden until all its records are there:
 /// no map shows it. A shard of it is `active` once it is whole, and `creating` before.
 public struct TableRestore: Hashable, Sendable {
-    /// Where there are proofs each shard has the moment of its own.
+    /// If shards have restore points, each uses its own point in time.
     public var records: ArchivedRecords
     /// How the table was called that has them.
     public var source: String

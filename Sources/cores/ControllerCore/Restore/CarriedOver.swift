@@ -1,4 +1,4 @@
-// What a new cluster takes over from the metadata of one that was lost, beside its tables.
+// Metadata other than tables that a new cluster inherits from a lost one.
 
 import KVBase
 import SecurityCore

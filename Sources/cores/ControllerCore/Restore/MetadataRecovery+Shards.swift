@@ -100,7 +100,8 @@ extension MetadataRecovery {
         }
         let missing = KeyRange.all.without(own.map(\.shard.range))
         if table.state == .creating {
-            // As the newest map has it, the name may not be the table's yet, but that of a small hash.
+            // As the newest map has it, the name may not be the table's yet, but that of an inline
+            // hash.
             let isOnItsWay = isBookNewer && book?.tables.contains { $0.id == table.id } == true
             guard missing.isEmpty, !isOnItsWay else {
                 // The controller goes on with the creation.

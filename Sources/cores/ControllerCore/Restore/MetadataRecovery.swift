@@ -241,8 +241,8 @@ public struct MetadataRecovery {
         }
     }
 
-    /// Nodes do not tell who owns the shards of tables without a leader, and the older state may name replicas that were
-    /// replaced since. Returns the groups of such tables.
+    /// Nodes do not tell who owns the shards of quorum tables, and the older state may name
+    /// replicas that were replaced since. Returns the groups of such tables.
     private mutating func leaveOutUnled() -> Set<GroupID> {
         let tables = base.tables + (book?.tables ?? [])
         let names = Set(tables.filter { $0.quorum != nil }.map(\.name)).sorted()

@@ -17,7 +17,7 @@ public struct StandbyShards: Sendable {
     /// Before its records are taken, each by `take`.
     public init(revision: Revision) { self.revision = revision }
 
-    /// A record of the state at `revision`.
+    /// Loads a record of the state at `revision`.
     public mutating func take(_ record: MetadataRecord) throws(DatabaseError) {
         try set(record.value)
     }

@@ -137,8 +137,8 @@ extension Controller {
         store(transaction, then: .nodeChanged(.maintenance, request), into: &effects)
     }
 
-    /// Whether the group goes on while the node is away: with a majority of replicas that lack nothing, and as
-    /// many as its tables without a leader ask for.
+    /// Whether the group goes on while the node is away: with a majority of replicas that lack
+    /// nothing, and as many as its quorum tables ask for.
     private func checkStands(
         _ id: GroupID, without node: NodeID, unreached: [NodeID]
     ) throws(DatabaseError) {

@@ -1,4 +1,4 @@
-// Names of tables, which plain keys and small hashes have too.
+// Names of tables, which plain keys and inline hashes have too.
 //
 // A name is that of a table or of a value, never of both: the group that holds its record in the table of names is
 // the judge. So a table claims its name there before it appears, and gives it back when it is gone. The table of names
@@ -171,9 +171,10 @@ extension Controller {
         tables.wake(id)
     }
 
-    // MARK: Small hashes
+    // MARK: Inline hashes
 
-    /// Makes a table of a small hash, in the group that has it: there the records change hands in one step.
+    /// Makes a table of an inline hash, in the group that has it: there the records change hands in
+    /// one step.
     mutating func grow(
         _ waiter: TableProcedure.Waiter, _ name: String, into effects: inout ControllerEffects
     ) {

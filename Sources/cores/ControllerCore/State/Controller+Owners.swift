@@ -1,5 +1,5 @@
-// Telling replicas which shards without a leader they hold, until they have it on disk: after a table was made or dropped,
-// and with each step in which owners change.
+// Telling replicas which quorum shards they hold, until they have it on disk: after a table was
+// made or dropped, and with each step in which owners change.
 
 import KVBase
 import QuorumCore
@@ -122,8 +122,8 @@ extension Controller {
         }
     }
 
-    /// Takes the next steps of a table without a leader: it is there once its shards take reads and writes, and gone once
-    /// nobody has them.
+    /// Takes the next steps of a quorum table: it is there once its shards take reads and writes,
+    /// and gone once nobody has them.
     mutating func pumpOwners(
         _ procedure: TableProcedure, now: Instant, into effects: inout ControllerEffects
     ) {

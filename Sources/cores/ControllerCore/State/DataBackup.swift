@@ -1,5 +1,6 @@
-// What the acting controller knows of the backup of the data: who sends the changes of which group, and how far that is.
-// Nothing of it is stored: a controller that takes over hears it from the nodes.
+// What the active controller knows of the backup of the data: who sends the changes of which group,
+// and how far that is. Nothing of it is stored: a controller that takes over hears it from the
+// nodes.
 
 import KVBase
 import ShardCore
@@ -30,8 +31,9 @@ public struct GroupBackup: Sendable {
     /// The furthest that any report had stored.
     public internal(set) var stored = LogIndex.none
     var storedTerm = Term.none
-    /// Changes were lost before they were stored, and not everything is copied anew yet, as far as is known. A node that gets the
-    /// duty meanwhile knows nothing of it, and says soon that it has nothing to copy: then somebody has to look.
+    /// Changes were lost before they were stored, and not everything is copied again yet, as far as
+    /// is known. A node that gets the duty meanwhile knows nothing of it, and says soon that it has
+    /// nothing to copy: then somebody has to look.
     public internal(set) var isTorn = false
     /// The last one that was reported. The keys that it is about may have left the group, which has nothing to copy then.
     public internal(set) var gap = LogIndex.none

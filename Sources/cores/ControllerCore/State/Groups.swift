@@ -9,7 +9,7 @@ public struct GroupStatus: Sendable {
     struct Attempt: Sendable {
         let nomination: Nomination
         var startedAt: Instant
-        /// Nominate anew when it did not lead by then.
+        /// Nominate again when it did not lead by then.
         var deadline: Instant
         /// Durable, so the nominee was told.
         var isStored = false

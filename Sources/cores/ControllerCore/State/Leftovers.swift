@@ -1,4 +1,4 @@
-// What is to be deleted: replicas that were replaced, and what groups hold of shards that moved away.
+// Pending deletions: replaced replicas, and the data of shards that moved to another group.
 
 import KVBase
 import ShardCore

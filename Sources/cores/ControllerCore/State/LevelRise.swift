@@ -1,16 +1,16 @@
-// How a cluster comes from one level to the next. See docs/internals/levels.md.
+// Upgrades of the cluster's format version. See docs/internals/levels.md.
 
 import KVBase
 
-/// What is stored of it, and what follows from what is known of the daemons. Each step is stored before it counts.
+/// The state of a format upgrade. Each step is persisted before it takes effect.
 ///
-/// First all daemons must know the next level, for a while. Then it closes: daemons that cannot are
-/// admitted no more, and the others mark their disks, so that no older program opens them. When all have, the
-/// level rises. Until then `hold` turns round.
+/// First, all daemons must support the next version for a waiting period. Then older daemons are no
+/// longer admitted, and the others mark their disks so that older programs refuse them. Once all
+/// have, the version is finalized. Until then, `hold` reverses the upgrade.
 ///
-/// A new cluster has nothing to go back with: there the while is over from the start.
+/// A new cluster has nothing to roll back to and skips the waiting period.
 public struct LevelRise: Hashable, Sendable {
-    /// A daemon as the acting controller knows it.
+    /// A daemon as the active controller knows it.
     public struct Daemon: Hashable, Sendable {
         /// In the order in which they are upgraded.
         public enum Kind: UInt8, Sendable { case controller, node, router }
@@ -25,7 +25,7 @@ public struct LevelRise: Hashable, Sendable {
         /// The closing for which its disks are marked; nil for one that keeps nothing.
         public var marked: UInt64?
         public var replicas: Int
-        /// All groups of its replicas have lost their majority: nobody can replace these.
+        /// All groups of its replicas have lost their majority, so the replicas cannot be replaced.
         public var isIrreplaceable: Bool
 
         public init(
@@ -61,24 +61,24 @@ public struct LevelRise: Hashable, Sendable {
 
     public enum Phase: String, Sendable { case mixed, waiting, held, closing, done }
 
-    /// In force.
+    /// The finalized format version.
     public private(set) var level = Level.first
     private var watch: Watch?
     public private(set) var closing: Closing?
 
     public init(level: Level = .first) { self.level = level }
 
-    /// Since when all daemons can do the next level, without a break; wall clock in milliseconds since 1970. Nil
-    /// where no time is waited for.
+    /// Since when all daemons have continuously supported the next version, in wall-clock
+    /// milliseconds since 1970. Nil if no waiting period is running.
     public var since: UInt64? { watch?.since }
 
-    /// The cluster was founded a moment ago, and has not come to the highest level yet.
+    /// The cluster is new and has not reached the highest format version yet.
     public var isFounding: Bool { watch != nil && since == nil }
 
-    /// The next level; nil when this program knows none.
+    /// The next format version, if this program supports one.
     public var target: Level? { Level(rawValue: level.rawValue + 1) }
 
-    /// The lowest level that a daemon must be able to do from now on.
+    /// The format version that a daemon must support to be admitted.
     public var admitted: Level { closing == nil ? level : target ?? level }
 
     public func phase(isHeld: Bool) -> Phase {
@@ -89,7 +89,7 @@ public struct LevelRise: Hashable, Sendable {
 
     // MARK: Who is in the way
 
-    /// Why `daemon` keeps the level from rising, and what to do; nil when it does not.
+    /// Why `daemon` blocks the upgrade, and the remedy. Nil if it does not.
     public func obstacle(_ daemon: Daemon) -> String? {
         if target == nil || !daemon.isUp && closing?.without.contains(daemon.name) == true {
             return nil
@@ -132,7 +132,7 @@ public struct LevelRise: Hashable, Sendable {
         _ daemons: [Daemon], after wait: Nanoseconds, isHeld: Bool, clock: UInt64,
         revision: Revision, term: Term
     ) -> LevelRise {
-        // Metadata that were restored from before a rise: nodes tell at which level they write.
+        // Restored metadata may predate an upgrade; nodes report the format version they write.
         let written = daemons.compactMap { $0.kind == .node ? $0.levels?.lowest : nil }.max()
         if let written = written.flatMap({ Level(rawValue: $0) }), written > level {
             return LevelRise(level: written)
@@ -160,7 +160,7 @@ public struct LevelRise: Hashable, Sendable {
         return next
     }
 
-    /// The time in which all daemons were able to begins anew, where it counts.
+    /// The time in which all daemons were able to starts over, where it counts.
     func interrupted() -> LevelRise {
         var next = self
         if since != nil { next.watch = nil }

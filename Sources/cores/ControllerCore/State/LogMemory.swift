@@ -32,8 +32,8 @@ struct LogMemory: Sendable {
         }
     }
 
-    /// An owner of a table without a leader has a log of its own. Its node compares the reminder before its first
-    /// report and records a rollback itself, so the latest report always counts.
+    /// An owner of a quorum table has a log of its own. Its node compares the reminder before its
+    /// first report and records a rollback itself, so the latest report always counts.
     mutating func hear(owner: ReplicaReport, among placements: [Placement]) {
         reminders.removeAll { known in
             known.replica == owner.replica || !placements.contains { $0.replica == known.replica }

@@ -3,7 +3,7 @@
 import KVBase
 import ShardCore
 
-/// An operation as the acting controller drives it.
+/// An operation as the active controller drives it.
 public struct OperationStatus: Sendable {
     public fileprivate(set) var record: OperationRecord
     /// A newer record is on its way to the store: nothing is done before it is there.

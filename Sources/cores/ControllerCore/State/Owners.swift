@@ -1,4 +1,4 @@
-// Who holds the shards of tables without a leader, and who of them has done what the newest placement asks.
+// Who holds the shards of quorum tables, and who of them has done what the newest placement asks.
 
 import KVBase
 import QuorumCore

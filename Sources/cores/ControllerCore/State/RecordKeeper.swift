@@ -1,9 +1,9 @@
-// What the parts of the state have in common.
+// The common interface of the controller's state components.
 
 import KVBase
 import ShardCore
 
-/// A part of the state that keeps records by id: everybody reads them, and it alone changes them.
+/// A state component that holds records by id and is their only writer.
 public protocol RecordKeeper<ID, Record> {
     associatedtype ID: IntegerIdentity
     associatedtype Record

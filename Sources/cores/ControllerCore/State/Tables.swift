@@ -46,7 +46,7 @@ struct TableProcedure: Sendable {
 
     var table: Table
     var isDrop: Bool
-    /// It takes in the small hash of its name, so its shard is in the group that has the hash.
+    /// It takes in the inline hash of its name, so its shard is in the group that has the hash.
     var takesHash = false
     var phase: Phase
     /// In order of shard id.
@@ -59,7 +59,7 @@ struct TableProcedure: Sendable {
     var operation = OperationID.none
     /// Groups formed for this table, stored with it.
     var newGroups: [GroupRecord] = []
-    /// Who holds the shards of a new table without a leader.
+    /// Who holds the shards of a new quorum table.
     var owners: [OwnerRecord] = []
     /// Who waits for a creation.
     var waiters: [Waiter] = []

@@ -1,9 +1,9 @@
-// Kinds and steps of operations in words for people; programs get the names of the cases.
+// Display names of operation kinds and steps. Machine-readable output uses the case names.
 
 import KVBase
 import ShardCore
 
-/// Cases with a name for programs, their own, and words for people.
+/// An enum whose cases have a display name as well as a machine-readable one.
 public protocol Worded: CaseIterable {
     var words: String { get }
 }

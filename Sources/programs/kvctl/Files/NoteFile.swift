@@ -1,10 +1,10 @@
-// How far a file is on its way into or out of a table, for another run to go on from there.
+// Checkpoints for resuming imports and exports.
 
 import FoundationEssentials
 import KVBase
 import RecordFiles
 
-/// Of an import.
+/// The progress of an import.
 struct ImportNote: Codable {
     var cluster: String
     /// Its number.
@@ -13,7 +13,7 @@ struct ImportNote: Codable {
     var mark: ReadingMark
 }
 
-/// Of an export.
+/// The progress of an export.
 struct ExportNote: Codable {
     var cluster: String
     /// Its number.
@@ -27,7 +27,7 @@ struct ExportNote: Codable {
     var cursor: Data
 }
 
-/// A note as JSON.
+/// A checkpoint stored as JSON.
 struct NoteFile<Note: Codable> {
     let path: String
 

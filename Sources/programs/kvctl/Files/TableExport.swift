@@ -249,7 +249,7 @@ struct TableExport {
         guard let note else { return }
         try file.settle()
         noted.bytes = file.bytes
-        // Without a note the next export begins anew.
+        // Without a note the next export starts over.
         _ = note.write(noted)
     }
 

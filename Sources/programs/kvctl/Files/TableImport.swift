@@ -53,7 +53,7 @@ private struct RecordSource {
         ]
     }
 
-    /// Begins anew. Precondition: the file can be read again.
+    /// Starts over. Precondition: the file can be read again.
     mutating func rewind() {
         file.rewind()
         self = RecordSource(file, options)

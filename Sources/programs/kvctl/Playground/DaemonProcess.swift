@@ -67,8 +67,8 @@ struct DaemonProcess: Codable, Hashable {
     func isRunning(_ plan: DaemonPlan) -> Bool {
         ProcessTable.reap(pid)
         guard let ticks = ProcessTable.startTicks(pid), ticks == startTicks else { return false }
-        // The program's path is left out: a rebuilt tree may have been moved. A daemon that begins anew in
-        // its process has no command line for a moment.
+        // The program's path is left out: a rebuilt tree may have been moved. A daemon that starts
+        // over in its process has no command line for a moment.
         return ProcessTable.commandLine(pid).map { $0.dropFirst().elementsEqual(plan.arguments) }
             ?? true
     }

@@ -1,4 +1,5 @@
-// Certificates of a playground: kvctl signs them itself, since the authority's seal lies in the same directory.
+// Playground certificates. kvctl signs them itself, since the CA root secret is in the same
+// directory.
 
 import Cryptography
 import FoundationEssentials
@@ -9,9 +10,9 @@ import SecurityFiles
 
 /// How the daemons of a playground know each other. Raw values are in its state.
 enum PlaygroundSecurity: String, Codable {
-    /// They prove who they are to each other, and take whoever proves nothing as well.
+    /// Daemons use mTLS but also accept unauthenticated peers.
     case accept
-    /// Nobody is heard who proves nothing, clients included.
+    /// All peers and clients must authenticate.
     case require
 
     fileprivate var mode: SecurityMode {
@@ -22,7 +23,7 @@ enum PlaygroundSecurity: String, Codable {
     }
 }
 
-/// Whoever can read the controllers' directories can sign.
+/// Signs certificates. Requires only read access to the controllers' directories.
 struct PlaygroundAuthority {
     private let seal: Bytes
     private let state: SecurityState

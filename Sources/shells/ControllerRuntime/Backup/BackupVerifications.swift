@@ -39,7 +39,7 @@ final class BackupVerifications<View: Encodable & Sendable> {
             case .success(let found):
                 note(found.view)
                 if operation == id { result = found.view }
-            // Cancelled, or the next controller to act asks for it anew; that may be this one.
+            // Cancelled, or the next controller to act asks for it again; that may be this one.
             case .failure(let error): guard error.code != .notLeader else { return }
             }
             ended(found.flatMap(\.outcome))

@@ -1,4 +1,4 @@
-// The backup of the metadata as the acting controller feeds it, and as operators see it.
+// Metadata backup on the active controller, and its status for operators.
 
 import AdminAPI
 import Configuration
@@ -10,7 +10,7 @@ import MetadataCore
 import MetadataStore
 import ObjectStore
 
-/// Everything about the backup that lives on the loop's thread.
+/// Metadata backup state, confined to the event loop thread.
 final class BackupKeeper {
     let service: BackupService
     let jobs = BackupJobs()
@@ -80,7 +80,7 @@ extension ControllerServer {
         case .forced(let job, let error):
             let id = OperationID(UInt32(job))
             if let error {
-                // The next controller to act asks for it anew; that may be this one.
+                // The next controller to act asks for it again; that may be this one.
                 guard error.code != .notLeader else { return }
                 step(.backupEnded(id, .failure(error)))
             } else {

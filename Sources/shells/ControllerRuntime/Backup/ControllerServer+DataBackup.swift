@@ -1,4 +1,4 @@
-// The backup of the data as operators ask for it, and as the acting controller looks after it.
+// The backup of the data as operators ask for it, and as the active controller looks after it.
 
 import AdminAPI
 import BackupCore
@@ -155,7 +155,7 @@ extension ControllerServer {
         }
     }
 
-    /// A moment that can be restored whatever its age, or no longer.
+    /// Pins or unpins a recovery point. A pinned one is exempt from retention.
     func keepMoment(_ call: APICall<API.KeepRecoveryPoint>) throws(DatabaseError) {
         let moment = try moment(call.request.at)
         let note = call.request.value ?? ""

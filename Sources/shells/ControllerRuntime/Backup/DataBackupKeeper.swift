@@ -1,5 +1,6 @@
-// What the acting controller does for the backup of the data: nodes store the changes and the pages; it keeps the catalogue,
-// puts changes together, deletes what nobody needs any more, and answers operators. All of that on threads of its own.
+// The active controller's part in data backup. Nodes upload changes and pages; the controller
+// maintains the catalogue, merges changes, deletes obsolete objects and serves operator requests,
+// all on background threads.
 
 import BackupCore
 import ControllerCore
@@ -10,7 +11,7 @@ import KVBase
 import ObjectStore
 import ShardCore
 
-/// Everything about the backup of the data that lives on the loop's thread.
+/// Data backup state, confined to the event loop thread.
 final class DataBackupKeeper {
     /// What the last look at the backup found.
     struct Summary: Sendable {
@@ -124,7 +125,8 @@ final class DataBackupKeeper {
         nextAt = .origin
     }
 
-    /// Called twice a second while the controller acts. `holes`: keys that are to be copied anew. `ended`: what became of operations that waited.
+    /// Called twice a second while the controller acts. `holes`: keys that are to be copied again.
+    /// `ended`: what became of operations that waited.
     func keep(
         _ controller: Controller, clocks: RetentionClocks, now: Instant,
         holes: @escaping ([BackupHole]) -> Void,
@@ -274,8 +276,8 @@ final class DataBackupKeeper {
     /// For so long a directory on the network may show what it held before.
     private static let mountPatience = Nanoseconds.seconds(40)
 
-    /// One round: fold, delete what is too old, and say what there is. `streams`: what has to be there of tables without a leader.
-    /// `stored`: what nodes have said to be here.
+    /// One round: fold, delete what is too old, and say what there is. `streams`: what has to be
+    /// there of quorum tables. `stored`: what nodes have said to be here.
     static func keep(
         _ archive: DataArchive, _ present: [Table], _ clocks: RetentionClocks, keep: UInt64,
         inUse: Sequencer?, streams: [(stream: TableID, range: KeyRange)] = [],

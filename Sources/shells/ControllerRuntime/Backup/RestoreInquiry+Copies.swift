@@ -1,4 +1,4 @@
-// Restoring a table without a leader: of each virtual range what enough of its replicas have stored.
+// Restoring a quorum table: of each virtual range what enough of its replicas have stored.
 
 import BackupCore
 import ControllerCore

@@ -1,4 +1,4 @@
-// The web console on the loop: its pages use the verbs as kvctl does.
+// The event loop side of the web console. Pages use the same admin calls as kvctl.
 
 import AdminHTTP
 import ControllerCore
@@ -9,7 +9,7 @@ import SecurityCore
 import Trust
 import WireProtocol
 
-/// The loop's side of the console.
+/// Console state, confined to the event loop thread.
 final class ConsoleDesk {
     /// Longer than any verb takes.
     static let patience = Nanoseconds.seconds(150)
@@ -36,7 +36,7 @@ final class ConsoleDesk {
     }
 }
 
-/// Who somebody is to the console.
+/// The identity of a console session.
 struct ConsoleSessionView: Encodable {
     var controller: String
     var version: String

@@ -59,7 +59,8 @@ enum ForecastChild {
         var writer = ByteWriter()
         do throws(DatabaseError) {
             let (order, copy) = (try readPiece(), try readPiece())
-            // The controller keeps the pipe open. It closes when that one ends or begins anew, in whichever way.
+            // The controller keeps the pipe open. It closes when that one ends or starts over, in
+            // whichever way.
             _ = try NamedThread(name: "parent") {
                 var byte: UInt8 = 0
                 while read(STDIN_FILENO, &byte, 1) < 0, errno == EINTR {}

@@ -1,5 +1,5 @@
-// Has a forecast made by a process of its own. It runs a whole controller on what any viewer asks: a trap or an endless
-// run there must not be one of the controller that acts.
+// Runs forecasts in a child process. A forecast runs a whole controller on input from any viewer,
+// and a crash or hang there must not affect the active controller.
 
 import CConsole
 import ControllerCore
@@ -8,7 +8,7 @@ import Glibc
 import KVBase
 import Synchronization
 
-/// Whether anybody still waits for a forecast.
+/// Tracks whether a forecast is still awaited.
 final class ForecastWish: Sendable {
     let isWithdrawn = Atomic(false)
 }

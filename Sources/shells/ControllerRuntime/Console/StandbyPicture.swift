@@ -1,4 +1,4 @@
-// What a controller that does not act shows in place of the console, when it cannot send the browser on.
+// The page a standby controller shows when it cannot redirect to the active console.
 
 import AdminHTTP
 import Daemon

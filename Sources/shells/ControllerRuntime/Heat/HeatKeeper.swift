@@ -1,6 +1,6 @@
-// This controller's copy of the history of load: what comes in, what is asked of it, and its file.
+// This controller's load history: ingestion, queries and persistence.
 //
-// All work on it runs off the loop, one job after the other: a picture of a month is made of thousands of columns.
+// Jobs run serially off the event loop, because a month's heat map covers thousands of columns.
 
 import AdminAPI
 import ControllerCore
@@ -69,7 +69,7 @@ final class HeatKeeper {
         }
 
         func read(_ file: HeatFile) throws(DatabaseError) {
-            // One that is damaged does not cost the others, and is written anew.
+            // One that is damaged does not cost the others, and is rewritten.
             var damage: DatabaseError?
             for kind in HeatFile.kinds {
                 do throws(DatabaseError) { take(try file.of(kind).read()) } catch {

@@ -31,7 +31,7 @@ struct MoveState {
 }
 
 extension ControllerServer {
-    /// How long the acting controller waits for the others to have the mark.
+    /// How long the active controller waits for the others to have the mark.
     private static let markPatience = Nanoseconds.seconds(2)
     private static let markPause = Nanoseconds.milliseconds(300)
     /// Without a leader for so long, a controller asks the others whether the metadata has left.
@@ -291,7 +291,8 @@ extension ControllerServer {
         return true
     }
 
-    /// Goes where the metadata went: notes it, and begins anew. Nothing happens in the store that it left.
+    /// Goes where the metadata went: notes it, and starts over. Nothing happens in the store that
+    /// it left.
     func follow(_ move: MetadataMove) {
         guard moves.following == nil, !isStopping else { return }
         guard move.to != settings.form, move.revision > settings.move?.revision ?? .none else {

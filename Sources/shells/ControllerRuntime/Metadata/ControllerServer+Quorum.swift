@@ -33,7 +33,7 @@ extension ControllerServer {
             address: isOwn ? "" : leader?.address ?? "")
     }
 
-    /// The answer to whoever wants the acting controller.
+    /// The answer to whoever wants the active controller.
     var notActing: DatabaseError {
         let standing = standing
         let name = settings.core.name

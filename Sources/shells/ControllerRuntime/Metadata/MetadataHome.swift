@@ -1,12 +1,11 @@
-// Where a controller's metadata is, and who among the controllers may act: the one seam between the
-// server and the two ways to keep metadata.
+// The interface between the server and the two metadata backends: storage and controller election.
 
 import AdminAPI
 import KVBase
 import MetadataCore
 import MetadataStore
 
-/// All on the loop's thread.
+/// A metadata backend. Used only on the event loop thread.
 protocol MetadataHome: AnyObject {
     /// Leadership, readiness or the controllers changed.
     var onChange: () -> Void { get set }

@@ -1,4 +1,4 @@
-// Moves the metadata of a live cluster to the other store; run by the acting controller.
+// Moves the metadata of a live cluster to the other store; run by the active controller.
 //
 // check: every controller that answers can use the target.
 // freeze: this controller acts no more, though it is the only one that may; nothing changes any more.

@@ -1,5 +1,5 @@
-// Connections between controllers. Each speaks on the connections that it dialled and listens on those
-// it accepted, like nodes do.
+// Connections between controllers. Like nodes, each sends on outgoing connections and receives on
+// incoming ones.
 
 import EventLoop
 import KVBase
@@ -82,7 +82,7 @@ final class QuorumLink: RPCConnectionDelegate {
     }
 }
 
-/// All outgoing connections, kept in step with who is known.
+/// The outgoing connections to all known controllers.
 final class QuorumLinks {
     let transport: RPCTransport
     let hello: () -> Hello

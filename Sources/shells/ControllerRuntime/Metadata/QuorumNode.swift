@@ -24,7 +24,7 @@ final class QuorumNode {
         var address: String
         /// The founding members, this one included; empty for one alone.
         var peers: [Peer]
-        /// False where metadata was moved to: what is not there any more must not begin anew.
+        /// False where metadata was moved to: what is not there any more must not start over.
         var mayFound = true
         /// Of the replica, and of the form for one process that it replaced.
         var directory: String
@@ -287,8 +287,8 @@ final class QuorumNode {
 
     // MARK: Disk
 
-    /// Sees to it that the directory says that there may be forms up to `level`, which is about to come into
-    /// force by the closing `number`, or is in force. Repeated until it does.
+    /// Marks the directory for formats up to `level`, which is finalized or being finalized by
+    /// attempt `number`. Called repeatedly until the marker is stored.
     func mark(_ level: Level, for number: UInt64) {
         guard let identity, let replica else { return }
         let known = identity.mark?.level ?? Level.first.rawValue
@@ -537,8 +537,8 @@ final class QuorumNode {
         return sender
     }
 
-    /// Everybody dials what the roster says: whoever leads brings it in step with what the controllers say of
-    /// themselves. `own`: where others reach this one.
+    /// On the leader, updates the roster, which all controllers dial from, with their advertised
+    /// addresses. `own`: this controller's advertised address.
     func correctRoster(own address: String) {
         guard let replica, replica.isServing else { return }
         for (id, address) in heard.map({ ($0.replica, $0.address) }) + [(replica.id, address)] {

@@ -8,7 +8,7 @@ import MetadataCore
 import MetadataStore
 
 final class WarmShards {
-    /// Events that wait for the first reading; beyond it that begins anew.
+    /// Events that wait for the first reading; beyond it that starts over.
     private static let waitingMax = 10_000
 
     private let jobs: BackgroundJobs
@@ -61,7 +61,7 @@ final class WarmShards {
         shards?.revision == revision ? shards : nil
     }
 
-    /// Lets go of everything; `follow` begins anew.
+    /// Lets go of everything; `follow` starts over.
     func end() {
         generation += 1
         if let watch { store?.cancel(watch) }

@@ -1,4 +1,4 @@
-// The figures of the backup of the data as the acting controller sees it. Nodes have their own.
+// The figures of the backup of the data as the active controller sees it. Nodes have their own.
 
 import ControllerCore
 import EventLoop

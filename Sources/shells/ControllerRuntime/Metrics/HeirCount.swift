@@ -1,11 +1,11 @@
-// How many replicas nobody could take over, as a metric.
+// The metric of replicas that no other node could take over.
 
 import ControllerCore
 import EventLoop
 import KVBase
 import Metrics
 
-/// Of the groups that were looked at in this round.
+/// The count over the groups checked so far in this pass.
 struct HeirCount {
     var last = GroupID.none
     var lacking = 0

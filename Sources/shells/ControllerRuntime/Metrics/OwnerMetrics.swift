@@ -1,4 +1,4 @@
-// The figures of tables without a leader: who lacks copies, and what waits for owners that do not answer.
+// The figures of quorum tables: who lacks copies, and what waits for owners that do not answer.
 
 import ControllerCore
 import KVBase

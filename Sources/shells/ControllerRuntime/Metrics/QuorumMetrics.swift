@@ -1,4 +1,4 @@
-// The figures of the metadata group as this controller sees it.
+// This controller's metrics of the metadata Raft group.
 
 import KVBase
 import MetadataCore

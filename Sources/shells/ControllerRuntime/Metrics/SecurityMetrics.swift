@@ -1,4 +1,4 @@
-// The figures of the cluster's security, which the acting controller tells.
+// The figures of the cluster's security, which the active controller tells.
 
 import ControllerCore
 import KVBase

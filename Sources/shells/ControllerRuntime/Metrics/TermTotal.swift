@@ -1,4 +1,4 @@
-// Turns a total of the acting controller into increments of a counter.
+// Turns a total of the active controller into increments of a counter.
 
 import ControllerCore
 import KVBase

@@ -1,5 +1,5 @@
-// Certificates: what somebody shows is looked at here, the core decides, and the certificate is signed when what is stored
-// of it is durable.
+// Certificate issuance: credentials are verified here, the core decides, and the certificate is
+// signed once its record is durable.
 
 import AdminAPI
 import ControllerCore
@@ -14,7 +14,7 @@ import SystemdSupport
 import Trust
 import WireProtocol
 
-/// Somebody who waits for a certificate.
+/// A requester waiting for a certificate.
 struct CertificateAsker {
     var connection: ConnectionID
     /// SubjectPublicKeyInfo, DER.
@@ -25,15 +25,15 @@ struct CertificateAsker {
     var arguments: [String: JSONValue]?
 }
 
-/// Passwords that are looked at, which takes a while for each.
+/// Pending password checks, each of which is slow.
 final class PasswordDesk {
     /// That wait: each costs 50 ms.
     static let waitingMax = 200
     /// Extra room for addresses with nothing waiting, so that a few addresses cannot block all logins.
     static let waitingReserve = 200
-    /// Of those from one address: who guesses holds up nobody elsewhere.
+    /// The limit per address, so that password guessing does not delay other addresses.
     static let waitingThereMax = 10
-    /// Somebody who knows the password may come from there too.
+    /// Capped, because a legitimate user may share the address.
     private static let delayMax = Nanoseconds.seconds(10)
 
     let jobs: BackgroundJobs

@@ -1,4 +1,4 @@
-// What the cluster goes by: told to every daemon, and compared with how far each of them is.
+// Distributes the security state to all daemons and tracks their progress.
 
 import ControllerCore
 import Cryptography
@@ -12,7 +12,7 @@ import SystemdSupport
 import Trust
 import WireProtocol
 
-/// What the acting controller knows of others beside the cluster's records.
+/// What the active controller knows of other daemons' security beyond the stored metadata.
 struct SecurityLook {
     /// Nodes that showed who they are when they were dialled by TLS.
     var securely: Set<Identity> = []
@@ -21,7 +21,7 @@ struct SecurityLook {
     /// Nodes and controllers that are being dialled, and when those that did not answer so are dialled again.
     var dialling: Set<Identity> = []
     var dialledAgain: [Identity: Instant] = [:]
-    /// Who came without proof, by name and host, and when last.
+    /// When each unauthenticated peer was last seen, by name and host.
     var unproven: [Stranger: UInt64] = [:]
     /// Of the state that this controller has read last in its copy of the metadata.
     var revision = Revision.none
@@ -46,7 +46,7 @@ struct SecurityLook {
     static let strangerMemory: UInt64 = 86_400_000
 }
 
-/// What follows from this controller's seal: made anew when that or the authorities change.
+/// Keys derived from this controller's root secret. Rebuilt when the secret or the CAs change.
 struct OwnSeal {
     var seal: Bytes = []
     var authorities: [Authority] = []
@@ -68,7 +68,7 @@ extension ControllerServer {
         return ownSeal.signers
     }
 
-    /// The authority that signs now; nil where there is none, or this controller has not its seal.
+    /// The signing CA. Nil if there is none or this controller lacks its root secret.
     var signer: Signer? { keyring.state.signing.flatMap { signers[$0.number] } }
 
     // MARK: Telling
@@ -122,7 +122,8 @@ extension ControllerServer {
         }
     }
 
-    /// `security.mode` is for new clusters: one that has come to a cluster which asks nobody for proof does as the others.
+    /// `security.mode` applies to new clusters only. A controller that joins a cluster without
+    /// authentication adopts that cluster's mode.
     private func leaveFounding(_ copy: RevisionedState) {
         guard keyring.state.number == 1, !rise.isFounding,
             !copy.range(prefix: Security.nodePrefix).isEmpty
@@ -208,7 +209,7 @@ extension ControllerServer {
 
     // MARK: Strangers
 
-    /// Who would be cut off if proof were required.
+    /// Records the peers that requiring authentication would lock out.
     private func noteStrangers() {
         let now = EventLoop.wallClockNanoseconds() / 1_000_000
         look.unproven = look.unproven.filter { now < $0.value + SecurityLook.strangerMemory }

@@ -1,5 +1,5 @@
-// How all controllers come to have the seal: who has it brings it to the others, at the addresses where the cluster knows
-// them. So nobody gets it by asking, not even who could sign for itself by a seal that was stolen.
+// Distributes the CA root secret. Controllers push it to their peers' registered addresses. It
+// cannot be requested, even with a certificate forged from a stolen secret.
 
 import AdminAPI
 import ControllerCore
@@ -12,7 +12,7 @@ import SystemdSupport
 import Trust
 import WireProtocol
 
-/// Dials controllers by TLS whatever the mode is, as this one, and speaks with controllers only.
+/// Connects only to controllers, as this controller, and uses TLS in every security mode.
 final class SealCourier: ConnectionSecurity {
     let transport: RPCTransport
     private unowned let server: ControllerServer
@@ -49,8 +49,8 @@ extension ControllerServer {
             name: settings.core.name, number: keyring.state.number, signs: signers.keys.sorted())
     }
 
-    /// Brings the seal to controllers that cannot sign for all authorities that this one can, and hears how far the others are.
-    /// Each does so and not only the acting one: that may have come to act before it had the seal.
+    /// Sends the root secret to controllers that cannot sign for all CAs that this one can, and
+    /// learns their progress. Standbys do so too, since the active controller may lack the secret.
     func exchangeSeals() {
         guard keyring.state.signing != nil, keyring.secureDialling != nil else { return }
         let own = sealView()
@@ -77,7 +77,7 @@ extension ControllerServer {
         }
     }
 
-    /// The secret of an authority that has left is of no use any more.
+    /// Discards the secrets of retired CAs.
     func trimSeal(to state: SecurityState) {
         guard let seal = keyring.seal, seal.count > Seal.secretByteCount,
             state.authorities.count == 1
@@ -92,7 +92,7 @@ extension ControllerServer {
         }
     }
 
-    /// Of controllers among themselves.
+    /// Stores a root secret sent by another controller.
     func keepSeal(_ call: APICall<API.ShareRootSecret>) throws(DatabaseError) {
         guard case .peer(.member(let identity)) = call.caller.principal,
             identity.kind == .controller

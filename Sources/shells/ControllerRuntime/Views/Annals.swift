@@ -1,5 +1,5 @@
-// Decisions and commands with the times at which they can have happened. Each was dated by the controller that acted then,
-// whose clock may have been wrong; their order is sure.
+// Decisions and commands with bounds on their times. Their order is reliable, but the clock of the
+// controller that dated them may have been wrong.
 
 import AdminAPI
 import ControllerCore

@@ -186,7 +186,7 @@ extension ClusterViews {
         }
         let datedAhead = controller.nodes.elements.filter(\.isLive).flatMap(\.datedAhead)
         if let most = datedAhead.map(\.time).max() {
-            // Each owner of a table without a leader tells of its group.
+            // Each owner of a quorum table tells of its group.
             let numbers = Set(datedAhead.map(\.group)).sorted()
             let groups = numbers.prefix(8).map { "\($0)" }.joined(separator: ", ")
             add(
@@ -433,7 +433,7 @@ extension ClusterViews {
             advice: atIt(lost, of: id) ?? remedy)
     }
 
-    /// The advice where an operation that mends it is under way, or only waits to be applied.
+    /// The advice where an operation that repairs it is under way, or only waits to be applied.
     private func atIt(_ lost: [ReplicaID], of id: GroupID) -> String? {
         controller.operation(replacing: lost, of: id).map { record in
             record.step == .proposed

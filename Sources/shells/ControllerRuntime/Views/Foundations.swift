@@ -1,6 +1,6 @@
-// What a cluster lacks from its first day on, which nothing else tells of before it is missed.
+// Findings about gaps in a deployment that would otherwise go unnoticed until a failure.
 
-/// Only of clusters on several machines: one on a single machine is a trial.
+/// Applies only to clusters on several machines; a single machine is treated as a trial.
 struct Foundations {
     var machines: Int
     var routers: Int

@@ -1,4 +1,4 @@
-// What wants an operator's eye of tables without a leader.
+// What wants an operator's eye of quorum tables.
 
 import ControllerCore
 import KVBase

@@ -1,12 +1,12 @@
-// A runbook for the case at hand: whether something has to be done now, its diagnosis with the names filled in, and
-// how far its steps are.
+// A runbook applied to the current cluster: urgency, diagnosis with actual names, and step
+// progress.
 
 import AdminAPI
 import ControllerCore
 import KVBase
 import ShardCore
 
-/// How it stands with a kind of finding or alert.
+/// The current state of a kind of finding or alert.
 struct Matter: Sendable {
     typealias Case = RunbookView.Case
 
@@ -127,7 +127,8 @@ extension RunbookView {
 }
 
 extension ClusterViews {
-    /// `told`: the words of the finding or alert that somebody comes from. `findings`: all, the worst first.
+    /// `told`: the text of the originating finding or alert. `findings`: all findings, most severe
+    /// first.
     func matter(
         of code: String, about subject: StorySubject?, told: String, findings: [FindingView]
     ) -> Matter {

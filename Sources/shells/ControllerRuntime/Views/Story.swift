@@ -1,4 +1,4 @@
-// Everything that happened, as one list: what was decided and noticed, and what people asked for with what came of it.
+// The event log: decisions, observations, and operator commands with their outcomes.
 
 import AdminAPI
 import ControllerCore
@@ -60,7 +60,7 @@ extension String {
     }
 }
 
-/// One thing of the story. Where a command or an operation has several decisions, it is told once.
+/// An event log entry. A command or operation with several decisions appears once.
 struct StoryEntry {
     var command: AuditedCommandView?
     /// In order.
@@ -86,7 +86,7 @@ struct StoryEntry {
     }
 }
 
-/// Words that an entry has to have, all of them, in capitals or not.
+/// A case-insensitive filter: an entry must contain all of these words.
 struct StoryWords {
     /// Each is looked for in thousands of texts, on the loop.
     private static let countMax = 8

@@ -1,7 +1,7 @@
-// Keeps what replicas applied until it is stored, and stores what this node has the duty for.
+// Buffers applied changes until they are backed up, and uploads those assigned to this node.
 //
-// Two threads: one holds the changes, asks `ChangeTap` what to do with them and writes to disk; the other waits for the place
-// that backups go to.
+// One thread holds the changes, consults `ChangeTap` and writes to disk; another does the blocking
+// I/O to the backup destination.
 
 import BackupCore
 import DataBackup
@@ -106,7 +106,7 @@ final class ChangeKeeper: Sendable {
 
     func take(_ applied: AppliedChanges) {
         let bytes = applied.byteCount
-        // The next ones do not join then, and their groups begin anew.
+        // The next ones do not join then, and their groups start over.
         guard deliveries.load(ordering: .relaxed) < deliveriesMax else {
             return log.warning("the backup will have a gap: cannot buffer changes on disk")
         }
@@ -239,7 +239,8 @@ final class ChangeKeeper: Sendable {
         do throws(DatabaseError) {
             try noteStored(state.tap)
         } catch {
-            // A full disk must get its log back. Should the process end now, the backup begins anew.
+            // A full disk must get its log back. Should the process end now, the backup starts
+            // over.
             log.warning(
                 "cannot save the backup's progress", [LogField("reason", error.message)])
         }

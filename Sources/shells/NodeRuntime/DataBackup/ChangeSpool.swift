@@ -96,7 +96,7 @@ final class ChangeSpool: Sendable {
         try DurableFile.replace(notePath, with: writer.take(), bytesMax: Self.noteBytesMax)
     }
 
-    /// Nothing when there is none, or it is damaged: the backup then begins anew.
+    /// Nothing when there is none, or it is damaged: the backup then starts over.
     func noted() -> [BackupProgress] {
         let bytes = try? DurableFile.read(notePath, bytesMax: Self.noteBytesMax)
         let stored = try? ByteReader.decode(bytes ?? []) { (reader) throws(DatabaseError) in

@@ -80,7 +80,8 @@ struct SpanSource: Sendable {
 }
 
 extension SpanSource {
-    /// Without a leader the log holds requests, of which it does not say what became: there the backup begins anew.
+    /// Without a leader the log holds requests, of which it does not say what became: there the
+    /// backup starts over.
     init(_ log: RecoveredGroup, _ store: ReplicaStore) {
         group = store.backedUpGroup
         self.store = store.id

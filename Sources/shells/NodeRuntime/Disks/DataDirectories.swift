@@ -4,7 +4,8 @@
 import KVBase
 import ReplicatedLog
 
-/// A data directory that could not be opened. Its replicas are made anew elsewhere, or here once it can be.
+/// A data directory that could not be opened. Its replicas are recreated elsewhere, or here once it
+/// can be.
 struct LostDisk {
     var index: Int
     var path: String

@@ -6,7 +6,8 @@ import KVBase
 import ShardCore
 import Synchronization
 
-/// Looked at anew once something is not as it says: objects come, and others take the place of old ones.
+/// Looked at again once something is not as it says: objects come, and others take the place of old
+/// ones.
 final class ArchiveListing: Sendable {
     private let archive: DataArchive
     private let coverage = Mutex<Coverage?>(nil)
@@ -23,7 +24,7 @@ final class ArchiveListing: Sendable {
         }
     }
 
-    /// The same of a table without a leader, from `start` on. `range`: all of a virtual range.
+    /// The same of a quorum table, from `start` on. `range`: all of a virtual range.
     func openCopies(
         _ records: ArchivedRecords, _ range: KeyRange, from start: Bytes
     ) throws(DatabaseError) -> ArchivedShard.Records {

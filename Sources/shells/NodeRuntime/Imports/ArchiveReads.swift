@@ -62,8 +62,9 @@ final class ArchiveReads {
         return readers.first { $0.work?.shard == shard }?.work?.problem ?? ""
     }
 
-    /// Has a chunk read, which then comes as the answer of another group does. To be asked again until it came: all readers
-    /// may have something to do. For tables without a leader, and for all below level 6.
+    /// Has a chunk read, which then comes as the answer of another group does. To be asked again
+    /// until it came: all readers may have something to do. For quorum tables, and for all below
+    /// level 6.
     func ask(
         _ records: ArchivedRecords, for owned: OwnedShard, of group: GroupID, from cursor: Bytes,
         bytesMax: UInt32, token: UInt64
@@ -166,7 +167,7 @@ final class ArchiveReads {
         guard let work = reader.work else { return }
         reader.work?.failures = 0
         reader.work?.problem = ""
-        // If the last one cannot be logged it is read anew.
+        // If the last one cannot be logged it is read again.
         if chunk.to == nil { reader.work = nil }
         guard node.replicas[work.group]?.isLed ?? true else {
             return node.refills.take(chunk, of: work.shard)

@@ -47,7 +47,7 @@ final class ArchivedShard: Sendable {
     /// Of the user's, behind so many bytes of the routed ones.
     private let keys: KeyRange
     private let prefix: Int
-    /// The values that a table without a leader keeps of a key may be more than one can be.
+    /// The values that a quorum table keeps of a key may be more than one can be.
     private let isLed: Bool
     private let open: Opening
     private let state = Mutex(State())
@@ -116,7 +116,7 @@ final class ArchivedShard: Sendable {
             && compareBytes(cursor, to) <= 0
     }
 
-    /// Two chunks: where one ends is known by the next. After a failure everything is opened anew.
+    /// Two chunks: where one ends is known by the next. After a failure everything is reopened.
     private func fill(_ state: inout State, bytesMax: Int) throws(DatabaseError) {
         do throws(DatabaseError) {
             while state.ahead.count < 2, let next = state.next {

@@ -1,4 +1,4 @@
-// Restored shards without a leader whose records this node reads from the backup, for all of their owners.
+// Restored quorum shards whose records this node reads from the backup, for all of their owners.
 
 import EventLoop
 import KVBase

@@ -5,7 +5,7 @@ import NodeCore
 import ShardCore
 
 /// What the leader of a group that takes shards over has asked for. Everything that must survive a
-/// leader is in the replicated state; this is lost with the leadership and begun anew.
+/// leader is in the replicated state; this is lost with the leadership and started over.
 struct ShardCopies {
     static let pageBytesMax: UInt32 = 256 << 10
     /// Silence after which the next replica of the former owner is asked.

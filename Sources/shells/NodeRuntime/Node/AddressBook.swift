@@ -1,4 +1,4 @@
-// Where the nodes of the cluster are, for times without controllers.
+// Node addresses, persisted for use while no controller is available.
 
 import KVBase
 import ReplicatedLog
@@ -42,8 +42,8 @@ struct AddressBook {
     }
 }
 
-/// The newest book that is not on disk. Each new table makes another one, faster than a disk takes them: those in
-/// between are left out.
+/// The latest address book not yet on disk. Table creation can produce versions faster than they
+/// are written, so intermediate ones are skipped.
 final class UnwrittenBook: Sendable {
     private let newest = Mutex<AddressBook?>(nil)
 

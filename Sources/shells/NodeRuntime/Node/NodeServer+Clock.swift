@@ -1,4 +1,4 @@
-// Round trips to the other nodes, and the clock of this one beside the acting controller's.
+// Round trips to the other nodes, and the clock of this one beside the active controller's.
 
 import EventLoop
 import KVBase

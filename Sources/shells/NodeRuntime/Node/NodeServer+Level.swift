@@ -1,4 +1,4 @@
-// The level in force: up to which forms this node may write.
+// The finalized format version: up to which forms this node may write.
 
 import EventLoop
 import KVBase
@@ -12,7 +12,7 @@ extension NodeServer {
     /// In force in the cluster, as far as this node knows: it writes no form of a higher level. Never falls.
     var level: Level { cluster.levels.onDisk.inForce }
 
-    /// An acting controller tells which level is in force, and whether one is about to be.
+    /// An active controller tells which level is in force, and whether one is about to be.
     func hear(_ news: ControllerStanding.Levels) {
         cluster.levels.hear(news.inForce, closing: news.closing, term: news.term)
         markDisks()

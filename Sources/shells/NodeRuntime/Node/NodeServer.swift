@@ -53,7 +53,7 @@ final class NodeServer: LoopService {
     private(set) var marks: Mailbox<Result<DiskLevels, DatabaseError>>?
     /// Of the wall clock; shared with whoever shows it.
     var clockOffset: ClockOffset { status.clockOffset }
-    /// The monotonic clock, read anew at each call.
+    /// The monotonic clock, read again at each call.
     var now: Instant { loop.now }
 
     @exclusivity(unchecked) var replicas = SortedRecords<GroupID, GroupReplica>()
@@ -75,7 +75,7 @@ final class NodeServer: LoopService {
     private(set) lazy var refills = RangeRefills(self)
     private(set) lazy var transfers = Transfers(self)
 
-    /// Shards without a leader.
+    /// Quorum shards.
     var ranges = RangeRequests()
     let keepers: RangeKeepers
     var rollbackGuard = RollbackGuard()

@@ -1,4 +1,4 @@
-// Taking requests to shards without a leader, and answering them.
+// Taking requests to quorum shards, and answering them.
 
 import EventLoop
 import KVBase

@@ -1,4 +1,4 @@
-// Looking after the shards without a leader of which this node has the first owner that is up.
+// Runs anti-entropy for the quorum shards whose first live owner is on this node.
 
 import EventLoop
 import KVBase
@@ -9,7 +9,7 @@ import ReplicationCore
 import ShardCore
 import WireProtocol
 
-/// One keeper for each such shard. If two nodes believe that they have it, nothing breaks.
+/// One worker per shard. It is safe for two nodes to run one for the same shard.
 final class RangeKeepers {
     private struct Kept {
         var replica: ReplicaID
@@ -36,8 +36,8 @@ final class RangeKeepers {
     private static let lookInterval = Nanoseconds.seconds(1)
     /// Nobody waits for an answer any more.
     private static let answerTime = Nanoseconds.seconds(60)
-    /// Who should look after a shard does not, when nobody has asked for so long: its replica may have failed on a node
-    /// that is up.
+    /// After this long without a request, a shard's worker is presumed inactive: its replica may
+    /// have failed on a live node.
     private static let neglectTime = Nanoseconds.seconds(300)
 
     private let tuning: RangeKeeper.Tuning

@@ -1,10 +1,10 @@
-// Requests to the shards without a leader that this node holds, and whom their answers go to.
+// Handles requests to this node's quorum shards and routes the responses.
 
 import KVBase
 import NodeCore
 import QuorumCore
 
-/// Who asked.
+/// The origin of a request.
 enum RangeAsker {
     /// By the connection that it came in.
     case router(Waiter)

@@ -7,8 +7,8 @@ import QuorumCore
 import ShardCore
 import StorageAPI
 
-/// Part of a `ReplicaStore`. In memory as the batch under construction leaves it, and written with that batch: what is not
-/// written is read anew.
+/// Part of a `ReplicaStore`. In memory as the batch under construction leaves it, and written with
+/// that batch: what is not written is read again.
 final class RangeStore {
     /// A part of a shard's sums.
     private struct PartID: Hashable {

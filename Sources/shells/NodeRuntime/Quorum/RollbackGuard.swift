@@ -1,4 +1,4 @@
-// Keeps an owner of a table without a leader from answering after its disk has lost acknowledged writes.
+// Keeps an owner of a quorum table from answering after its disk has lost acknowledged writes.
 
 import EventLoop
 import Glibc

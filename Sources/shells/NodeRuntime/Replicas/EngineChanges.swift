@@ -70,10 +70,10 @@ final class EngineChanges {
     @exclusivity(unchecked) var notesChanges = false
     /// In order. What is copied here from elsewhere is none.
     private(set) var noted: [NotedChange] = []
-    /// Of shards without a leader, in order, where changes are noted.
+    /// Of quorum shards, in order, where changes are noted.
     var notedFloors: [RecordChange] = []
-    /// What changes are noted with where records have other sequencers than the log: without a leader, and when
-    /// a small hash is converted.
+    /// What changes are noted with where records have other sequencers than the log: without a
+    /// leader, and when an inline hash is converted.
     var stepSequencer: Sequencer?
     /// What happened to ranges, where changes are noted.
     var events: [RangeEvent] = []

@@ -8,8 +8,8 @@ import ShardCore
 import WireProtocol
 
 extension GroupReplica {
-    /// Queues a write for this turn's entry. `keyHash` is that of the storage key, nil for commands of the
-    /// controller. `recordBytes`: of records that it reads and writes anew.
+    /// Queues a write for this turn's entry. `keyHash` is that of the storage key, nil for commands
+    /// of the controller. `recordBytes`: of records that it reads and rewrites.
     func enqueue(
         _ operation: UnsafeRawBufferPointer, keyHash: UInt64?, waiter: Waiter, recordBytes: Int = 0
     ) throws(DatabaseError) {

@@ -122,8 +122,9 @@ extension GroupReplica {
         return writer.take()
     }()
 
-    /// Has the log say that a record, or fields of a small hash, are over, if they are: from then on they are for every
-    /// leader. `hash`: of the storage key. `recordBytes`: of a hash that may keep other fields.
+    /// Has the log say that a record, or fields of an inline hash, are over, if they are: from then
+    /// on they are for every leader. `hash`: of the storage key. `recordBytes`: of a hash that may
+    /// keep other fields.
     func logExpiry(
         of routedKey: Bytes, _ hash: UInt64, in owned: OwnedShard, recordBytes: Int = 0
     ) throws(DatabaseError) {

@@ -110,7 +110,7 @@ final class GroupReplica {
     }
 
     var isLeader: Bool { core.role == .leader }
-    /// Else it is alone in a group of its own, for shards without a leader (`RangeStore`), and leads that.
+    /// Else it is alone in a group of its own, for quorum shards (`RangeStore`), and leads that.
     var isLed: Bool { store.ranges == nil }
 
     /// Somebody waits for an entry in the log.

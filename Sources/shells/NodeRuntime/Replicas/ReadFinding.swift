@@ -44,7 +44,7 @@ enum ReadFinding {
 struct ReadAnswer {
     /// Nil: there is none, or it is over.
     var record: StoredRecord?
-    /// The fields that are wanted of a small hash.
+    /// The fields that are wanted of an inline hash.
     var excerpt: HashExcerpt?
 
     var isMissing: Bool { record?.isTombstone ?? true }

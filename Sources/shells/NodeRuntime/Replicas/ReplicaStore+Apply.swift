@@ -67,8 +67,9 @@ extension ReplicaStore {
         changes.importing { carryOut(decision, record.value, hash, flags: record.flags) }
     }
 
-    /// Calls `body` with the record that a read finds at this place in the batch, between operations of the entry
-    /// that begins with `sequencer`, and with the fields that it wants of a small hash.
+    /// Calls `body` with the record that a read finds at this place in the batch, between
+    /// operations of the entry that begins with `sequencer`, and with the fields that it wants of
+    /// an inline hash.
     func read(
         _ operation: Operation, _ sequencer: Sequencer,
         _ body: (StoredRecord?, HashExcerpt?) -> Void

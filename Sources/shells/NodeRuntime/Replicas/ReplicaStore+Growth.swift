@@ -1,5 +1,5 @@
-// A small hash that becomes a table: one operation of the log takes its fields out of the record of its name, writes
-// them as records of the table, and leaves the claim.
+// An inline hash that becomes a table: one operation of the log takes its fields out of the record
+// of its name, writes them as records of the table, and leaves the claim.
 
 import KVBase
 import NodeCore
@@ -7,8 +7,9 @@ import ShardCore
 import ValueCore
 
 extension ReplicaStore {
-    /// Goes on with a claim that met a small hash, as every replica does. `decision`: what was decided of it so far.
-    /// Precondition: `key` holds the name's, in the shard `owned`; so it does afterwards.
+    /// Goes on with a claim that met an inline hash, as every replica does. `decision`: what was
+    /// decided of it so far. Precondition: `key` holds the name's, in the shard `owned`; so it does
+    /// afterwards.
     func grow(
         _ claim: Operation, in owned: OwnedShard, _ sequencer: Sequencer, _ hash: UInt64,
         _ decision: inout WriteDecision

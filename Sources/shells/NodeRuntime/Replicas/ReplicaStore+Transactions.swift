@@ -66,8 +66,8 @@ extension ReplicaStore {
         return nil
     }
 
-    /// Does all of it, and writes the answers. An error: it is too much, or wants fields of a small hash that has become
-    /// a table; what was done is to be taken back.
+    /// Does all of it, and writes the answers. An error: it is too much, or wants fields of an
+    /// inline hash that has become a table; what was done is to be taken back.
     private func carryOut(
         _ transaction: Transaction, _ whole: Operation, _ sequencer: Sequencer,
         into answers: inout ByteWriter

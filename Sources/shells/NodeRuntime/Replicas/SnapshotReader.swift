@@ -18,7 +18,8 @@ final class SnapshotReader {
     struct Bounds {
         /// Changes are sent whenever more than this was logged, and it advances from the first time on.
         var loggedBytesMax = 16 << 20
-        /// Or once so much is scanned: a view holds the space of all that any group on the disk writes anew.
+        /// Or once so much is scanned: a view holds the space of all that any group on the disk
+        /// rewrites.
         var scannedBytesMax = 256 << 20
         /// It settles early when notes of changes take more memory.
         var notedBytesMax = 64 << 20

@@ -14,7 +14,7 @@ import WireProtocol
 /// Receives one snapshot. Until the switch the replica's own store is untouched; a crash before it
 /// leaves garbage in an unused store, never a half-filled replica.
 final class SnapshotReceiver {
-    /// A sender that is silent for so long has ended, or begins anew.
+    /// A sender that is silent for so long has ended, or starts over.
     fileprivate static let patience = Nanoseconds.seconds(10)
 
     let snapshot: UInt64
@@ -76,7 +76,7 @@ extension GroupReplica {
     /// Throws `.malformed` for a snapshot that cannot be read.
     func receive(_ chunk: SnapshotChunk, from sender: NodeID) throws(DatabaseError) {
         guard !isFailed, chunk.to == id, isHeard(chunk.from, at: sender) else { return }
-        // The sender repeats it for a while, and begins anew later.
+        // The sender repeats it for a while, and starts over later.
         guard disk.lackOfRoom == nil else { return }
         do throws(DatabaseError) {
             guard let receiver = try receiver(for: chunk) else {

@@ -1,4 +1,4 @@
-// `/console` of a node: the way to the acting controller, or else what this node knows.
+// `/console` of a node: the way to the active controller, or else what this node knows.
 
 import AdminHTTP
 import Daemon
@@ -23,7 +23,8 @@ extension NodeStatus {
 
 private struct NodePage {
     static let path = "/console/"
-    /// The acting controller answers a ping every second, and the loop publishes that a second later.
+    /// The active controller answers a ping every second, and the loop publishes that a second
+    /// later.
     private static let silenceMax = Nanoseconds.seconds(5)
 
     let name: String

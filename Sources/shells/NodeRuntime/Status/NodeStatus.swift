@@ -28,7 +28,7 @@ final class NodeStatus: Sendable {
         var leaders = 0
         var followers = 0
         var learners = 0
-        /// Replicas of tables without a leader.
+        /// Replicas of quorum tables.
         var owners = 0
         /// Replicas that know no leader.
         var leaderless = 0
@@ -95,7 +95,7 @@ final class NodeStatus: Sendable {
     enum Service: Equatable, Sendable {
         case leader(NodeID)
         case nobody
-        /// Of tables without a leader.
+        /// Of quorum tables.
         case owners
         /// The replica has failed.
         case unknown

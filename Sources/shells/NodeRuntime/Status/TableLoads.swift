@@ -5,7 +5,7 @@ import ShardCore
 
 struct TableLoads {
     private static let linesMax = 50
-    /// The lines are found anew so often.
+    /// The lines are found again so often.
     private static let interval = Nanoseconds.seconds(5)
 
     private var book = UsageBook<TableID>()

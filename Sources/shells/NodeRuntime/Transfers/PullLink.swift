@@ -7,7 +7,7 @@ import RPC
 import StorageAPI
 import WireProtocol
 
-/// An answer whose blocks are not verified yet.
+/// A response whose blocks are not verified yet.
 struct SealedAnswer: Sendable {
     var blocks: [Bytes] = []
     var summary: Bytes = []

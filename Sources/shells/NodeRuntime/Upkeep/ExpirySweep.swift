@@ -1,4 +1,4 @@
-// Giving back the space of records, and of fields of small hashes, whose deadline has passed.
+// Giving back the space of records, and of fields of inline hashes, whose deadline has passed.
 //
 // The leader finds them and logs their removal. No replica deletes one by itself, so all hold the same.
 

@@ -1,7 +1,7 @@
 // When disks are checked, and what becomes of what is found.
 //
 // Damage is treated as when a read finds it: the disk has failed, its replicas stop, and the
-// controllers have them made anew elsewhere from their peers.
+// controllers have them recreated elsewhere from their peers.
 
 import EventLoop
 import KVBase

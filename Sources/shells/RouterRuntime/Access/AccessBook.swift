@@ -1,12 +1,12 @@
-// Who clients are, as the cluster's users and this router's settings have it.
+// Identifies clients from the cluster's users and this router's settings.
 
 import Cryptography
 import KVBase
 import SecurityCore
 
-/// Holds nothing that changes: each state of the cluster's security has its own.
+/// An immutable access policy, rebuilt for each security state.
 struct AccessBook {
-    /// What becomes of somebody who says a name and a password.
+    /// The outcome of a login with a name and password.
     enum Claim {
         /// No password is wanted.
         case welcome(Account)
@@ -33,7 +33,7 @@ struct AccessBook {
     private let revokedThrough: [String: UInt64]
     /// Trusted once: whose certificate is of one of them is nobody any more.
     let formerAuthorities: [Certificate]
-    /// Where the cluster has no user `default`: its rights are those that everybody had before there were users.
+    /// Used if there is no user `default`. Has the permissions of a cluster without users.
     private let everybody = Account(free: User.defaultName)
 
     init(
@@ -53,7 +53,8 @@ struct AccessBook {
         )
     }
 
-    /// This router has joined a closed cluster just now, and nobody has told it of users.
+    /// This router just joined a cluster that requires authentication, and has not received its
+    /// users yet.
     var isUntold: Bool { state.number == 0 && state.mode == .require }
 
     private var hasDefaultUser: Bool { state.user(named: User.defaultName) != nil }
@@ -104,16 +105,15 @@ struct AccessBook {
         guard ownPasswords.isEmpty || hasDefaultUser else {
             return name == User.defaultName ? .password(.texts(ownPasswords), everybody) : .nobody
         }
-        // Libraries that were told a user say it also where nobody wants to know.
+        // Client libraries send a configured user name even where none is required.
         guard !hasDefaultUser, name == User.defaultName || !hasClients, let stranger else {
             return .nobody
         }
         return .welcome(stranger)
     }
 
-    /// Who has proven to be somebody by a certificate; nil for daemons, who are no clients.
-    ///
-    /// Throws `.unauthenticated` when that one may not come.
+    /// The account of a certificate; nil for daemons, which are not clients. Throws
+    /// `.unauthenticated` if the user may not log in.
     func account(of certificate: Certificate) throws(DatabaseError) -> Account? {
         guard let identity = certificate.identity else { return nil }
         func refuse(_ why: String) -> DatabaseError {

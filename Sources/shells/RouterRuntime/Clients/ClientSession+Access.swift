@@ -1,7 +1,8 @@
-// Who a client is, and what it may do.
+// Client authentication and authorization.
 //
-// The connection tells first: a certificate of a user logs in by itself. AUTH and HELLO may say another one later. Each
-// command says in `CommandTable` what it wants of its names; what shows only while it is carried out is asked for there.
+// A user certificate logs the connection in; AUTH and HELLO can switch users later. `CommandTable`
+// declares the permissions each command needs on its keys. Those that depend on execution are
+// checked during it.
 
 import Cryptography
 import EventLoop
@@ -12,7 +13,7 @@ import SecurityCore
 import SystemdSupport
 import WireProtocol
 
-/// How a client has shown who it is.
+/// How a client authenticated.
 enum ClientProof {
     case nothing
     case password(AccessBook.PasswordLogin)
@@ -26,7 +27,7 @@ extension Certificate {
 }
 
 extension ClientSession {
-    /// For people, and for CLIENT LIST: Redis calls everybody so who has said nothing.
+    /// The name for display and CLIENT LIST. As in Redis, anonymous clients are the default user.
     var userName: String { account?.name ?? User.defaultName }
 
     var origin: RequestOrigin { RequestOrigin(user: userName, address: address.description) }
@@ -215,7 +216,7 @@ extension ClientSession {
 
     // MARK: What it may do
 
-    /// Answers somebody who has not shown who it is.
+    /// Rejects an unauthenticated client.
     func refuseStranger() {
         guard !router.access.isUntold else { return reply(AccessBook.untold) }
         router.statistics.count(isBarred ? .plainText : .login)
@@ -247,7 +248,7 @@ extension ClientSession {
     /// Whether its user has at least that role.
     func has(_ role: OperatorRole) -> Bool { account?.role.map { $0 >= role } ?? false }
 
-    /// Whether it may do that command. False after an error reply.
+    /// Checks the client's permissions for a command. Returns false after replying with an error.
     func checkRights(_ command: ParsedCommand, _ spec: CommandSpec) -> Bool {
         switch spec.access {
         case .nothing, .allNames, .clients: return true
@@ -269,7 +270,7 @@ extension ClientSession {
         }
     }
 
-    /// The same for what shows only while a command is carried out: `perhaps` of its `CommandAccess`.
+    /// Checks permissions that depend on execution: `perhaps` in the command's `CommandAccess`.
     func checkRights(_ wanted: TableRights, on name: UnsafeRawBufferPointer) -> Bool {
         if isFree || account?.rights.cover(wanted, on: name) ?? false { return true }
         noteRefusal(.rights, "missing permission \(wanted.text)")

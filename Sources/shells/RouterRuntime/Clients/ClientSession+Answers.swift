@@ -131,7 +131,7 @@ extension ClientSession {
     static let nameIsNotFree = DatabaseError(
         .overloaded, "the table of that name was dropped just now, and the name is not free yet")
 
-    /// What a command answers that meets a small hash where it looks for a name.
+    /// What a command answers that meets an inline hash where it looks for a name.
     private func answerHash(
         _ destination: Destination, _ id: CommandID, _ answer: OperationAnswer
     ) {

@@ -9,7 +9,8 @@ import ShardCore
 import ValueCore
 
 extension ClientSession {
-    /// A write that comes again makes the table anew; a read that comes again finds what has the name now.
+    /// A write that comes again recreates the table; a read that comes again finds what has the
+    /// name now.
     private static let tableWasDropped = DatabaseError(
         .overloaded, "the table was dropped; nothing applied")
 

@@ -1,5 +1,5 @@
-// Commands that look at several names and then change them, all at once: RENAME, MSETNX. What they saw is the
-// condition of the change; if somebody else was faster, they begin anew.
+// Commands that look at several names and then change them, all at once: RENAME, MSETNX. What they
+// saw is the condition of the change; if somebody else was faster, they start over.
 
 import KVBase
 import RESP
@@ -82,7 +82,7 @@ extension ClientSession {
         }
         exchange!.asked -= 1
         guard exchange!.asked == 0 else { return }
-        // The command as it came, which is kept so that it can begin anew.
+        // The command as it came, which is kept so that it can start over.
         let kept = deferred
         do throws(DatabaseError) {
             try kept.withRawBytes { (bytes) throws(DatabaseError) in
@@ -99,7 +99,7 @@ extension ClientSession {
 
     /// Everything was looked at.
     private func change(_ command: ParsedCommand) {
-        // The table of names is there, unless the map is being mended.
+        // The table of names is there, unless the map is being repaired.
         guard router.core.map.route(ofName: command[1]) != nil else { return startOver() }
         let (id, slot, found) = (exchange!.id, exchange!.slot, exchange!.found)
         let destination = Destination(client, slot, Self.changePart)

@@ -157,7 +157,8 @@ extension ClientSession {
         options?.pattern.map { readPattern($0) != nil } ?? true
     }
 
-    /// A page of a table without a leader asks each virtual range: so it has a few records of each, whatever COUNT says.
+    /// A page of a quorum table asks each virtual range: so it has a few records of each, whatever
+    /// COUNT says.
     private func leastOfPage(_ table: Bytes) -> Int {
         guard let table = table.withUnsafeBytes({ router.core.map.table(named: $0) })?.table,
             table.quorum != nil, case .hash(let ranges) = table.partitioning
@@ -450,7 +451,7 @@ extension ClientSession {
     private static let choiceIsTooLarge = DatabaseError(
         .tooLarge, "the selected records exceed \(wholeTableBytesMax >> 20) MiB")
 
-    /// The reply of HRANDFIELD for a small hash.
+    /// The reply of HRANDFIELD for an inline hash.
     func writeSample(
         of fields: [ListedRecord], _ command: ParsedCommand, _ writer: inout RESPWriter
     ) {

@@ -146,7 +146,7 @@ extension ClientSession {
         if id.answersEach || range != nil {
             collections[slot] = PartCollection(parts: places.count, range: range)
         }
-        // The deadline of a small hash itself stands behind its fields, of which none is wanted.
+        // The deadline of an inline hash itself stands behind its fields, of which none is wanted.
         let fields: Bytes = id.deadlineQuestion == nil ? [] : Self.noFields
         if id == .keyMemory { ring[slot].tally = UInt32(command[places.lowerBound].count) }
         forEachDistinct(places, of: command, slot) { look(at: $0, flags, $1, fields) }
@@ -155,8 +155,8 @@ extension ClientSession {
     /// An encoded list.
     private static let noFields = Bytes(repeating: 0, count: 4)
 
-    /// Reads the record of a name. Where none has one, a table's is made up. `fields`: an encoded list of those that
-    /// are wanted of a small hash; nothing for all.
+    /// Reads the record of a name. Where none has one, a table's is made up. `fields`: an encoded
+    /// list of those that are wanted of an inline hash; nothing for all.
     func look(
         at name: UnsafeRawBufferPointer, _ flags: OperationFlags, _ destination: Destination,
         _ fields: Bytes = []
@@ -180,7 +180,8 @@ extension ClientSession {
         record.bytes.withUnsafeBytes { answer(destination, .found($0)) }
     }
 
-    /// For deadlines, which nodes go by. Theirs is the acting controller's time, as far as it is known.
+    /// For deadlines, which nodes go by. Theirs is the active controller's time, as far as it is
+    /// known.
     var time: Moment {
         let wallClock = EventLoop.wallClockNanoseconds()
         let reference = router.status.clockOffset.reference(wallClock, at: router.loop.now)

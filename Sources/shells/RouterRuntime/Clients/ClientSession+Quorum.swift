@@ -1,4 +1,4 @@
-// Commands on records of tables without a leader: what they mean there, and what is refused.
+// Commands on records of quorum tables: what they mean there, and what is refused.
 
 import KVBase
 import QuorumCore
@@ -60,7 +60,7 @@ extension ClientSession {
             Destination(client, slot, 0))
     }
 
-    /// Why a table without a leader does not do it.
+    /// Why a quorum table does not do it.
     static func needsLeader(_ what: String) -> DatabaseError {
         DatabaseError(
             .refused,
@@ -215,7 +215,7 @@ extension QuorumTerms {
 }
 
 extension RESPWriter {
-    /// What KV.DESCRIBE tells of a table without a leader: `QuorumTerms.pairCount` pairs.
+    /// What KV.DESCRIBE tells of a quorum table: `QuorumTerms.pairCount` pairs.
     mutating func pairs(of terms: QuorumTerms) {
         bulk("consistency")
         bulk("QUORUM")

@@ -170,7 +170,8 @@ extension ClientSession {
             {
                 return awaitGrowth(command)
             }
-            // A transaction cannot look first whether the name is a small hash. For the level, see `kvPut`.
+            // A transaction cannot look first whether the name is an inline hash. For the level,
+            // see `kvPut`.
             let isInPlace =
                 collecting != nil
                 ? isMapConfirmed : expected != nil && isHashFound && router.level < .sixth
@@ -327,8 +328,8 @@ extension ClientSession {
         if let error { answer(destination, error) }
     }
 
-    /// The table is not there: it is created as the defaults say, and the command waits. A plain key of its name
-    /// keeps it from being created, and a small hash becomes the table.
+    /// The table is not there: it is created as the defaults say, and the command waits. A plain
+    /// key of its name keeps it from being created, and an inline hash becomes the table.
     func createFirst(_ command: ParsedCommand) {
         guard checkTableName(command[1]) else { return }
         if isKnownHash(command) { return awaitOwnTable(command) }

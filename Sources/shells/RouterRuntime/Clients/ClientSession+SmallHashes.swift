@@ -13,8 +13,8 @@ import ValueCore
 import WireProtocol
 
 extension ClientSession {
-    /// Bytes of commands on small hashes that one client may have under way. Those of some clients and what
-    /// `HashGrowth` lets pass are together less than a record holds.
+    /// Bytes of commands on inline hashes that one client may have under way. Those of some clients
+    /// and what `HashGrowth` lets pass are together less than a record holds.
     private static let burstBytesMax = 128 << 10
 
     // MARK: Sending
@@ -240,8 +240,9 @@ extension ClientSession {
 
     // MARK: Executing again
 
-    /// Whether the command is for a table that may have been a small hash when earlier ones were sent, which have to go
-    /// there before it; or one of them runs alone there now; or it must wait for a multi-key command.
+    /// Whether the command is for a table that may have been an inline hash when earlier ones were
+    /// sent, which have to go there before it; or one of them runs alone there now; or it must wait
+    /// for a multi-key command.
     func overtakesKept(_ command: ParsedCommand) -> Bool {
         if let lastAlone, ring.isOpen(lastAlone) { return true }
         lastAlone = nil

@@ -38,12 +38,13 @@ extension CommandTable {
 
 extension ClientSession {
     /// Replies as for a table that does not exist, once that is certain: this router's map may be
-    /// behind a table that another router's client already uses, or not have come yet. A small hash is made a table.
+    /// behind a table that another router's client already uses, or not have come yet. An inline
+    /// hash is made a table.
     func missing(_ command: ParsedCommand, _ body: (inout RESPWriter) -> Void) {
         if isMapConfirmed { reply(body) } else { lookUpTable(command) }
     }
 
-    /// Executes a command again that needs a table: of a small hash one is made.
+    /// Executes a command again that needs a table: of an inline hash one is made.
     func lookUpTable(_ command: ParsedCommand) {
         guard isKnownHash(command) else { return lookUpName(command) }
         guard checkTableName(command[1]) else { return }

@@ -1,9 +1,9 @@
-// MULTI, EXEC and what belongs to them.
+// MULTI, EXEC and related commands.
 //
-// Commands behind MULTI are kept as they came. EXEC carries them out as if they came now, but their operations are
-// gathered in a `TransactionPlan` and leave as one. So each command has its own slot and its own reply, behind the head
-// of the array that EXEC answers. Whatever keeps a command from being planned, as a table that is to be made first,
-// takes all of this back, and EXEC is executed again.
+// Commands after MULTI are queued verbatim. EXEC runs them as usual, but collects their operations
+// in a `TransactionPlan` and sends them as one. Each command has its own slot and reply, after
+// EXEC's array header. If one cannot be planned yet, for example because a table must be created,
+// planning is undone and EXEC is retried.
 
 import EventLoop
 import KVBase
@@ -219,12 +219,13 @@ extension ClientSession {
 
     // MARK: Waiting for tables
 
-    /// Whether the command's name, which is no table, is known to be a small hash.
+    /// Whether the command's name, which is no table, is known to be an inline hash.
     func isKnownHash(_ command: ParsedCommand) -> Bool {
         collecting == nil ? isHashFound : transaction!.tables.isHash(command.bytes(1))
     }
 
-    /// Waits until the command's name is a table, which is created or converted from a small hash.
+    /// Waits until the command's name is a table, which is created or converted from an inline
+    /// hash.
     func awaitOwnTable(_ command: ParsedCommand) {
         let name = command.bytes(1)
         guard collecting == nil || transaction!.tables.beginRequest(for: name) else {
@@ -263,7 +264,7 @@ extension ClientSession {
         for watched in watched {
             let route = watched.name.withUnsafeBytes { router.core.map.route(ofName: $0) }
             guard let route else {
-                // The router has asked for the whole map anew.
+                // The router has asked for the whole map again.
                 forgetTransaction()
                 return reply(Self.lacksTableOfNames)
             }
@@ -351,7 +352,8 @@ extension ClientSession {
         }
     }
 
-    /// Nothing was done, since a small hash is becoming `table`: has EXEC begin anew when the map may have it.
+    /// Nothing was done, since an inline hash is becoming `table`: has EXEC start over when the map
+    /// may have it.
     private func awaitTableOfHash(_ table: TableID) {
         router.loop.schedule(after: Self.tablePatience) { [weak self] in
             guard let self, mode == .working, transaction != nil else { return }

@@ -23,7 +23,7 @@ final class ClientSession {
         case waitingForEarlier
         /// `deferred` waits for its table to be created, for the map to be confirmed, or for what its name is.
         case waitingForTable
-        /// A barrier runs. `deferred` is the same one if it may have to begin anew.
+        /// A barrier runs. `deferred` is the same one if it may have to start over.
         case working
         case closing
     }
@@ -83,7 +83,7 @@ final class ClientSession {
     @exclusivity(unchecked) var failedWatches = FailedWatches()
     /// RENAME and its like.
     var exchange: RunningExchange?
-    /// On small hashes, which may become tables.
+    /// On inline hashes, which may become tables.
     var kept = KeptCommands()
     /// Of the command that is executed again at this moment, on a table.
     @exclusivity(unchecked) var reopened: UInt32?
@@ -280,7 +280,7 @@ final class ClientSession {
     func postpone(_ command: ParsedCommand, _ mode: Mode) {
         self.mode = mode
         if mode == .waitingForTable, tableAwaitedAt == nil { tableAwaitedAt = router.now }
-        // A part of EXEC, which is kept and begins anew.
+        // A part of EXEC, which is kept and starts over.
         guard collecting == nil else { return takeBack() }
         deferred = []
         command.encode(into: &deferred)
@@ -296,7 +296,7 @@ final class ClientSession {
         exchange = nil
     }
 
-    /// Has the command that runs alone begin anew: what it went by has changed.
+    /// Has the command that runs alone start over: what it went by has changed.
     func startOver() {
         takeBack()
         guard lateAnswer(since: openedAt) == nil else {
@@ -319,7 +319,8 @@ final class ClientSession {
         goOn()
     }
 
-    /// Waits for a table to be created, then executes the command again. `isHash`: it is made of a small hash.
+    /// Waits for a table to be created, then executes the command again. `isHash`: it is made of an
+    /// inline hash.
     func awaitTable(_ command: ParsedCommand, _ name: Bytes, isHash: Bool = false) {
         // What is a hash already only gets more room, and the table of names belongs to nobody.
         guard
@@ -403,8 +404,8 @@ final class ClientSession {
         router.core.map.tables[table]?.state == .creating
     }
 
-    /// Executes the command again when the table is no longer being made: what was a small hash is in it already, and
-    /// must not seem missing.
+    /// Executes the command again when the table is no longer being made: what was an inline hash
+    /// is in it already, and must not seem missing.
     private func awaitAppearance(of table: TableID) {
         guard isAppearing(table) else { return goOn() }
         guard lateAnswer(since: openedAt) == nil else { return giveUp(Self.tableIsNotThere) }

@@ -1,4 +1,4 @@
-// The options of KV.LIST, and what they select from a small hash.
+// The options of KV.LIST, and what they select from an inline hash.
 
 import KVBase
 import RESP
@@ -45,7 +45,8 @@ extension ListWalk.Query {
         }
     }
 
-    /// Writes the reply of KV.LIST for a small hash, whose fields are sorted and share its sequencer.
+    /// Writes the reply of KV.LIST for an inline hash, whose fields are sorted and share its
+    /// sequencer.
     func writePage(
         of fields: [SmallHash.Field], _ sequencer: Sequencer, _ writer: inout RESPWriter
     ) {

@@ -73,7 +73,7 @@ struct OperationAnswer {
             flags: try reader.readUInt8(), try reader.readRaw(reader.remaining))
     }
 
-    /// The fields of a small hash, by rising name. Throws `.wrongKind` for a string.
+    /// The fields of an inline hash, by rising name. Throws `.wrongKind` for a string.
     func hashFields() throws(DatabaseError) -> [SmallHash.Field] {
         guard let value = try storedValue() else { return [] }
         // The node has left out what is over by its time.
@@ -83,7 +83,8 @@ struct OperationAnswer {
         return fields
     }
 
-    /// What an update did to a small hash and to each of the fields that it named, with the values that it answers.
+    /// What an update did to an inline hash and to each of the fields that it named, with the
+    /// values that it answers.
     func fieldAnswers() throws(DatabaseError) -> (
         hash: ValueAnswer, fields: [(answer: ValueAnswer, value: UnsafeRawBufferPointer?)]
     ) {

@@ -1,6 +1,6 @@
-// How a router's clients were answered: of late, and when in the last day they had to wait or got errors.
+// A router's response history: recent statistics, and the last day's delays and errors.
 //
-// It is read off the counters of the metrics now and then, so a request pays nothing for it.
+// Sampled periodically from the metric counters, so it adds no cost per request.
 
 import KVBase
 import Metrics

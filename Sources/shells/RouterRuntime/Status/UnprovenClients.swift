@@ -1,8 +1,8 @@
-// Who would be cut off if the cluster heard nobody any more who proves nothing.
+// Tracks the clients that requiring authentication would lock out.
 
 import KVBase
 
-/// Clients of the last day that came without a password or certificate, or over plain text.
+/// Clients that connected in the last day without credentials or without TLS.
 struct UnprovenClients {
     private struct Client: Hashable {
         var host: String

@@ -1,4 +1,4 @@
-// Who and what takes up the time of a router: sums by table and by client, of the last minute or two.
+// A router's usage by table and client over the last minute or two.
 
 import KVBase
 import ShardCore

@@ -1,11 +1,11 @@
-// Requests about the cluster's security on their way to the store. Those that come while others are on it wait, and go
-// together then: each rests on what the ones before have stored.
+// Persists security requests. Requests that arrive during a write are queued and batched, because
+// each depends on the stored result of earlier ones.
 
 import KVBase
 import SecurityCore
 import ShardCore
 
-/// What waits, and what the shell told last.
+/// Queued security requests and the shell's latest report.
 struct SecurityDesk: Sendable {
     enum Work: Sendable {
         case certify(CertificateRequest)
@@ -69,7 +69,7 @@ extension Controller {
     /// Daemons renew their certificates within some minutes.
     private static let exchangePatience = Nanoseconds.seconds(600)
 
-    /// Whether an exchange of the authority takes longer than daemons need for it.
+    /// Whether a CA rotation is overdue.
     public func isExchangeLate(now: Instant) -> Bool {
         desk.exchangeSince.map { now - $0 > Self.exchangePatience } ?? false
     }
@@ -133,7 +133,8 @@ extension Controller {
         store(transaction, then: .security, into: &effects)
     }
 
-    /// A new cluster comes to the level of certificates by itself: an operator who is quicker waits for it.
+    /// A new cluster upgrades automatically to the format version that supports certificates.
+    /// Earlier requests wait for that.
     private func waitsForLevel(_ work: SecurityDesk.Work, since: Instant, now: Instant) -> Bool {
         guard case .asked = work else { return false }
         return level < .third && rise.isFounding && now - since < Self.foundingPatience
@@ -155,7 +156,7 @@ extension Controller {
         let (next, answers) = desk.storing.removeFirst()
         let before = security.state.number
         security = next
-        // Whoever is answered was told the state before.
+        // Publish the new state before responding.
         if next.state.number != before { effects.append(.security(next.state)) }
         answer(answers, into: &effects)
         pumpSecurity(now: now, into: &effects)
@@ -318,7 +319,7 @@ extension Controller {
         }
     }
 
-    /// The changes that go with the rise to the level of certificates.
+    /// The changes stored with the upgrade to the format version that supports certificates.
     mutating func foundSecurity() -> [MetadataChange] {
         guard let founded = desk.founded else { return [] }
         var next = security

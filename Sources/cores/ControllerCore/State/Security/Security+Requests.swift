@@ -4,7 +4,8 @@ import KVBase
 import SecurityCore
 
 extension Security {
-    /// Throws why not, in words for the operator, and changes nothing then. `members`: as the acting controller knows them.
+    /// Throws why not, in words for the operator, and changes nothing then. `members`: as the
+    /// active controller knows them.
     mutating func carryOut(
         _ request: SecurityRequest, _ members: [SecurityMember], at clock: UInt64
     ) throws(DatabaseError) {

@@ -1,9 +1,9 @@
-// What is asked of the cluster's security, and what comes back.
+// Security requests and responses.
 
 import KVBase
 import SecurityCore
 
-/// Somebody asks for a certificate. Whatever needs a key, a hash or a password was looked at by the shell.
+/// A certificate request. The shell has already checked keys, hashes and passwords.
 public struct CertificateRequest: Hashable, Sendable {
     public enum Proof: Hashable, Sendable {
         /// SHA-256 of the token's secret.
@@ -17,7 +17,7 @@ public struct CertificateRequest: Hashable, Sendable {
     }
 
     public var identity: Identity
-    /// SHA-256 of the public key; who asks has the private one.
+    /// SHA-256 of the requester's public key.
     public var key: Bytes
     public var proof: Proof
     /// A daemon of this name is connected from the same machine.
@@ -39,7 +39,7 @@ public struct CertificateRequest: Hashable, Sendable {
 /// A certificate that may be signed: what is stored of it is durable.
 public struct CertificateGrant: Hashable, Sendable {
     public var identity: Identity
-    /// The number of the authority that signs it.
+    /// The number of the signing CA.
     public var authority: UInt32
     /// For the serial number (`CertificateSerial`).
     public var issuedAt: UInt64
@@ -49,7 +49,7 @@ public struct CertificateGrant: Hashable, Sendable {
 
 /// What an operator asks for.
 public enum SecurityRequest: Hashable, Sendable {
-    /// Both forms on every connection. The authority becomes the cluster's where none signs; nil where one does.
+    /// Accepts both plaintext and mTLS. Carries the new CA if the cluster has no signing CA yet.
     case accept(Authority?)
     /// No connection without proof. Daemons of these names are not waited for.
     case require(without: [String])
@@ -60,7 +60,7 @@ public enum SecurityRequest: Hashable, Sendable {
     case withdraw(UInt64)
     /// All certificates of the identity are void from now on.
     case revoke(Identity)
-    /// This authority takes over from the one that signs. `lost`: the numbers of those for which nobody can sign any more.
+    /// Rotates to this CA. `lost`: the numbers of CAs whose keys are lost.
     case exchange(Authority, lost: Set<UInt32> = [])
     /// What the authority that leaves has signed counts no more.
     case endExchange
@@ -84,7 +84,7 @@ public struct UserChange: Hashable, Sendable {
     public var isEnabled: Bool?
     /// Nil: as it is. `.some(nil)`: none.
     public var role: OperatorRole??
-    /// Each takes the place of the one with the same pattern; one without rights goes.
+    /// Each replaces the rule with the same pattern. One without permissions deletes it.
     public var rules: [AccessRule]
     public var password: Password
 
@@ -100,20 +100,20 @@ public struct UserChange: Hashable, Sendable {
     }
 }
 
-/// A daemon as the acting controller sees it: what a change of the cluster's security waits for.
+/// A daemon as the active controller sees it: what a change of the cluster's security waits for.
 public struct SecurityMember: Hashable, Sendable {
     public var identity: Identity
     public var isUp: Bool
     /// The number of the newest `SecurityState` that it has taken for sure; 0 for none.
     public var taken: UInt64
-    /// Who dials it by TLS meets it. So does whoever dials a router: nobody does.
+    /// Accepts TLS from other daemons. Trivially true of routers, which no daemon dials.
     public var takesTLS: Bool
-    /// Controllers: can sign for all authorities.
+    /// Whether a controller can sign for all CAs.
     public var hasSeal: Bool
-    /// It came without proof.
+    /// The connection is unauthenticated.
     public var isPlain: Bool
-    /// What it proved itself with, where that differs from what is known here: whoever can read the seal signs for
-    /// itself.
+    /// The presented certificate, if it differs from the recorded one: a holder of the root secret
+    /// can sign its own.
     public var shown: CertificateHolder?
 
     public init(
