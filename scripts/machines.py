@@ -7,7 +7,7 @@
 
 Each machine has its own addresses, host name, /etc, /usr, /var and /srv, which begin as those of the real one.
 What it writes stands in DIR/NAME. All of it needs root; these commands change nothing outside of DIR, and no packet leaves.
-docs/machines.md has the details. The integration tests use this file as a module.
+docs/internals/machines.md has the details. The integration tests use this file as a module.
 """
 
 import argparse
