@@ -12,7 +12,8 @@ from admin_client import AdminClient
 from conftest import REPOSITORY
 
 SEED = int(os.environ.get("RANGEKEEPER_SEED", "1"))
-MESSAGES = REPOSITORY / "Sources/shells/ControllerRuntime/Verbs/AdminMessages.swift"
+CALLS = [*sorted((REPOSITORY / "Sources/parts/AdminAPI/Calls").glob("*.swift")),
+         REPOSITORY / "Sources/shells/ControllerRuntime/Console/ForecastChild.swift"]
 #: For every argument that is a number, or has one in it.
 NUMBERS = {
     "group": [0, 2**32 - 1], "shard": [0, 2**32 - 1], "operation": [0, 2**32 - 1],
@@ -57,10 +58,13 @@ def drawable(cluster):
     nodes = [node["name"] for node in cluster.json("nodes")["nodes"]]
     settings = [setting["name"] for setting in cluster.json("config", "list")["settings"]]
     by_type = {"Bool": [True, False], "Int": [-(2**63), 0, 1, 3, 2**63 - 1], "UInt32": [0, 1, 2, 2**32 - 1], "UInt64": [0, 1, 2**64 - 1],
-               "Double": [-1, 60, 1e308], "String": ["", "t", "1"], "[String]": [[], ["t"]], "[[String]]": [[], [["t"]]]}
-    arguments = re.findall(r"var (\w+): (\S+)\?", MESSAGES.read_text().partition("var verb: String\n")[0])
-    # `verb` is for the audit log only. Those that name a place name none but the cluster's own.
-    return {name: by_type[kind] for name, kind in arguments if name != "verb"} | {
+               "Double": [-1, 60, 1e308], "String": ["", "t", "1"], "[String]": [[], ["t"]], "[[String]]": [[], [["t"]]],
+               "JSONValue": [{}, 1], "Question": [{}]}
+    source = "".join(path.read_text() for path in CALLS)
+    requests = "".join(re.findall(r"^extension API \{$.*?^\}$", source, re.MULTILINE | re.DOTALL))
+    arguments = re.findall(r"var (\w+): ([\w\[\]]+)\??$", requests, re.MULTILINE)
+    # Those that name a place name none but the cluster's own.
+    return {name: by_type[kind] for name, kind in arguments} | {
         "table": ["t"], "name": ["t", "new", *settings[:3]], "node": nodes, "with": nodes, "value": ["default", "off", "77s"],
         "address": [address(cluster)], "endpoints": [[]], "move": [""], "dryRun": [True]}
 

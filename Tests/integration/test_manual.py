@@ -194,8 +194,8 @@ def test_settings_exist(cluster):
     known = {setting["name"] for setting in cluster.json("config", "list")["settings"]}
     flags = {flag for program in ("kvnode", "kvrouter", "kvcontrollerd")
              for flag in re.findall(r"^ +--([a-z-]+)", run(program, "--help").stdout, re.MULTILINE)}
-    verbs = (REPOSITORY / "Sources/shells/ControllerRuntime/Verbs/AdminVerb.swift").read_text()
-    known |= set(re.findall(r'AdminVerb\(\s*"([a-z.-]+)"', verbs))
+    verbs = "".join(path.read_text() for path in (REPOSITORY / "Sources/parts/AdminAPI").rglob("*.swift"))
+    known |= set(re.findall(r'Endpoint\(\s*"([a-z.-]+)"', verbs))
     known |= {alias for program in ("kvnode", "kvrouter", "kvcontrollerd")
               for alias in re.findall(r"\[alias: (.*?)\]", run(program, "--help").stdout)}
     unknown = {f"{name(page)}: {setting}" for page in FOR_USERS

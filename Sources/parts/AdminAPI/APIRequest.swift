@@ -10,7 +10,7 @@ public protocol APIRequest: Codable, Sendable {
     associatedtype Response: Codable & Sendable
 
     static var endpoint: Endpoint { get }
-    /// Other accepted names of arguments, each with the name that it stands for.
+    /// Other accepted names of required arguments, each with the name that it stands for.
     static var aliases: [String: String] { get }
     /// What the audit log records of the request. By default all arguments except `secret`.
     var auditedArguments: [String: JSONValue] { get }

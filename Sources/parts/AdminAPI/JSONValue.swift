@@ -1,4 +1,4 @@
-// JSON as it comes from a controller: looked into by field name, printed again with sorted keys.
+// Untyped JSON: free-form fields, and responses kept for printing.
 
 import FoundationEssentials
 
@@ -77,6 +77,9 @@ public enum JSONValue: Hashable, Sendable {
 }
 
 extension JSONValue: Codable {
+    /// Decoding recurses, and the controller decodes plans from clients on a small stack.
+    private static let depthMax = 48
+
     public init(from decoder: any Decoder) throws {
         let container = try decoder.singleValueContainer()
         // The most frequent first: each attempt that fails costs more than one that succeeds.
@@ -86,6 +89,9 @@ extension JSONValue: Codable {
             self = .integer(value)
         } else if let value = try? container.decode(String.self) {
             self = .string(value)
+        } else if decoder.codingPath.count > Self.depthMax {
+            throw DecodingError.dataCorruptedError(
+                in: container, debugDescription: "nested too deeply")
         } else if let value = try? container.decode([String: JSONValue].self) {
             self = .object(value)
         } else if let value = try? container.decode([JSONValue].self) {

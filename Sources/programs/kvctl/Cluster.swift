@@ -1,6 +1,6 @@
 // The cluster that a command is about.
 
-@_exported import AdminAPI
+@_exported import AdminAPI  // Used throughout this module.
 import Glibc
 import KVBase
 import OperatorClient
@@ -54,13 +54,6 @@ struct Cluster {
     func document(_ request: some APIRequest) throws(Failure) -> JSONValue {
         try failing { () throws(ClientError) in
             try controllers.document(request, deadline: deadline)
-        }
-    }
-
-    /// Sends an admin request.
-    func call(_ verb: String, _ arguments: JSONValue = [:]) throws(Failure) -> JSONValue {
-        try failing { () throws(ClientError) in
-            try controllers.call(verb, arguments, deadline: Deadline(seconds: timeout))
         }
     }
 

@@ -102,9 +102,9 @@ extension Command {
         let code = try change(
             API.RemoveNode(node: name), "\(name) was removed", invocation)
         let certificates =
-            (try? Cluster(invocation).call("certs.list"))?["certificates"].elements ?? []
-        let own = certificates.first { $0["kind"].text == "node" && $0["name"].text == name }
-        if own?["state"].text == "good" {
+            (try? Cluster(invocation).call(API.ListCertificates()))?.certificates ?? []
+        let own = certificates.first { $0.kind == "node" && $0.name == name }
+        if own?.state == "good" {
             Terminal.say(
                 "its certificate stays valid, because an earlier node of this name still holds data; "
                     + "to revoke it for both: " + Shell.kvctl("certs revoke node", name))

@@ -2,11 +2,29 @@ import Testing
 
 /// `docs/security.md` shows which role each verb of the controllers wants.
 @Suite struct VerbRoleTests {
+    /// The files that declare calls or register their handlers.
+    private func declarations() throws -> String {
+        let folders = ["parts/AdminAPI/Calls", "shells/ControllerRuntime/Verbs"]
+        let paths =
+            folders.flatMap { Repository.swiftFiles(below: "Sources/" + $0) } + [
+                "Sources/shells/ControllerRuntime/Console/ForecastChild.swift"
+            ]
+        return try paths.map { try Repository.read($0) }.joined()
+    }
+
+    @Test func everyRequestTypeHasAHandler() throws {
+        let source = try declarations()
+        let declared = source.matches(of: /struct (\w+): (?:API|Plannable)Request/).map(\.1)
+            .sorted()
+        let handled = source.matches(of: /AdminVerb\(\s*API\.(\w+)\.self/).map(\.1).sorted()
+        #expect(!declared.isEmpty)
+        #expect(declared == handled)
+    }
+
     @Test func everyVerbStandsInTheRowOfItsRole() throws {
-        let source = try Repository.read(
-            "Sources/shells/ControllerRuntime/Verbs/AdminVerb.swift")
+        let source = try declarations()
         var wanted: [String: Set<String>] = [:]
-        for verb in source.matches(of: /AdminVerb\(\s*"([a-z.-]+)", \.(\w+)/) {
+        for verb in source.matches(of: /Endpoint\(\s*"([a-z.-]+)",\s*\.(\w+)/) {
             wanted[String(verb.2), default: []].insert(String(verb.1))
         }
         #expect(wanted.keys.sorted() == ["admin", "operator", "viewer"])

@@ -70,7 +70,7 @@ import Testing
                     loop.schedule(after: .milliseconds(5)) { wait() }
                     return
                 }
-                keeper.copy(for: AdminRequest.Arguments()) { copy in
+                keeper.copy(for: API.CopyHeat()) { copy in
                     copied =
                         (try? copy.get()).flatMap { Base64.decode(Bytes($0.records.utf8)) } ?? []
                     loop.stop()

@@ -1,7 +1,17 @@
 // A request as its handler receives it, from any transport.
 
-@_exported import AdminAPI
+@_exported import AdminAPI  // Used throughout this module.
 import KVBase
+
+/// The part of a call that does not depend on its request type.
+struct AdminCall {
+    let verb: String
+    let isDry: Bool
+    let token: UInt32
+    let caller: any AdminCaller
+
+    func fail(_ error: DatabaseError) { caller.adminFailure(token, error) }
+}
 
 /// The handler responds exactly once, now or later, or else throws.
 struct APICall<Request: APIRequest> {
@@ -19,36 +29,4 @@ extension APICall where Request: PlannableRequest {
     var isDry: Bool { context.isDry }
 
     func succeed(plan: Request.Plan) { caller.adminSuccess(token, plan) }
-}
-
-extension APIRequest {
-    /// Throws `invalidRequest` with the name of the argument that is missing or has the wrong type.
-    init(arguments: JSONValue) throws(DatabaseError) {
-        func invalid(_ path: [any CodingKey], _ problem: String) -> DatabaseError {
-            let name = path.map { $0.intValue.map(String.init) ?? $0.stringValue }.joined(
-                separator: ".")
-            return DatabaseError(
-                .invalidRequest,
-                "\(name.isEmpty ? "an argument" : "the argument \(name)") \(problem)")
-        }
-        var arguments = arguments.fields.filter { $0.value != .null }
-        for (alias, name) in Self.aliases where arguments[name] == nil {
-            arguments[name] = arguments[alias]
-        }
-        do {
-            self = try AdminJSON.decode(AdminJSON.encode(arguments))
-        } catch let error as DatabaseError {
-            throw error
-        } catch DecodingError.keyNotFound(let key, let context) {
-            throw invalid(context.codingPath + [key], "is missing")
-        } catch DecodingError.valueNotFound(_, let context) {
-            throw invalid(context.codingPath, "is missing")
-        } catch DecodingError.typeMismatch(let type, let context) {
-            throw invalid(context.codingPath, "must be of type \(type)")
-        } catch DecodingError.dataCorrupted(let context) {
-            throw invalid(context.codingPath, "has an invalid or out-of-range value")
-        } catch {
-            throw invalid([], "is invalid: \(error)")
-        }
-    }
 }

@@ -1,4 +1,4 @@
-// Requests of operators' tools: which verb answers, and what the audit log has of it.
+// Authorizes, audits and dispatches admin requests from every transport.
 
 import ControllerCore
 import EventLoop
@@ -9,7 +9,7 @@ import WireProtocol
 
 extension ControllerServer {
     func adminRequest(_ bytes: Bytes, _ token: UInt32, of caller: any AdminCaller) {
-        let request: AdminRequest
+        let request: AdminRequestHeader
         do {
             request = try AdminJSON.decode(bytes)
         } catch {
@@ -18,7 +18,7 @@ extension ControllerServer {
         }
         let verb = verbs.first { $0.name == request.verb }
         if let verb, let refusal = refusal(of: verb.endpoint, to: caller.principal) {
-            // The audit log has only what somebody may do: else whoever may nothing could push the rest out.
+            // Not audited, or a caller without permissions could flush the audit log.
             log.notice(
                 "an operator's request was refused",
                 [
@@ -27,7 +27,7 @@ extension ControllerServer {
                 ])
             return caller.adminFailure(token, refusal)
         }
-        // The acting one may be of a later version, and know more verbs.
+        // The active controller may run a later version, and know more verbs.
         guard verb?.endpoint.isServedByStandby == true || isActing else {
             return caller.adminFailure(token, notActing, acting: standing.address)
         }
@@ -40,16 +40,21 @@ extension ControllerServer {
                         + verbs.map(\.name).joined(separator: ", ")))
         }
         let call = AdminCall(
-            verb: verb.name, arguments: request.arguments ?? AdminRequest.Arguments(), body: bytes,
+            verb: verb.name, isDry: request.arguments?.dryRun == true,
             token: token, caller: caller)
         if call.isDry, verb.effect == .changes {
             return caller.adminFailure(
                 token,
                 DatabaseError(.refused, "\(verb.name) has no plan to show: nothing was done"))
         }
-        let arguments = JSONValue(parsing: bytes)?["arguments"].fields ?? [:]
-        let prepared = Result { () throws(DatabaseError) in try verb.prepare(.object(arguments)) }
-        let entry = !call.isDry && verb.effect != .reads ? audit(call) : nil
+        let prepared = Result { () throws(DatabaseError) in try verb.prepare(bytes) }
+        var entry: UInt64?
+        if !call.isDry, verb.effect != .reads {
+            // Arguments that do not decode are omitted: they could hold a secret under any name.
+            var arguments = (try? prepared.get())?.request.auditedArguments ?? [:]
+            arguments["dryRun"] = request.arguments?.dryRun.map(JSONValue.bool)
+            entry = audit(call, arguments: arguments)
+        }
         if let entry { step(.commanded(entry)) }
         do throws(DatabaseError) {
             try prepared.get().run(self, call)

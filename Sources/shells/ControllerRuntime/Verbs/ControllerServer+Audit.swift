@@ -39,16 +39,6 @@ struct AuditBook {
 extension ControllerServer {
     private static let textBytesMax = 4_096
 
-    /// Notes a request of an operator's tool; returns the number of the entry.
-    func audit(_ call: AdminCall) -> UInt64? {
-        var arguments = call.arguments
-        if call.verb == "apply", let plan = try? plan(in: call.body) {
-            arguments = plan.arguments
-            arguments.verb = plan.verb
-        }
-        return audit(call, arguments: JSONValue(encoding: arguments).fields)
-    }
-
     /// Records an admin request, and returns the number of its entry.
     func audit(_ call: AdminCall, arguments: [String: JSONValue]) -> UInt64? {
         audit(call.verb, arguments, call.token, of: call.caller)

@@ -104,11 +104,6 @@ extension ControllerServer {
         submit(operation, call)
     }
 
-    func plan(in bytes: Bytes) throws -> (verb: String, arguments: AdminRequest.Arguments) {
-        let plan = JSONValue(parsing: bytes)?["arguments"]["plan"] ?? .null
-        return (plan["verb"].text, try AdminJSON.decode(AdminJSON.encode(plan["arguments"])))
-    }
-
     private func check(_ changes: [String]) throws(DatabaseError) {
         guard !changes.isEmpty else { return }
         throw DatabaseError(

@@ -1,0 +1,61 @@
+// Decodes the arguments of an admin request. Unknown arguments are skipped.
+
+import AdminAPI
+import FoundationEssentials
+import KVBase
+
+private struct Message<Request: Decodable>: Decodable {
+    var arguments: Request?
+}
+
+extension APIRequest {
+    init(arguments: JSONValue) throws(DatabaseError) {
+        try self.init(message: AdminJSON.encode(["arguments": arguments]))
+    }
+
+    /// Throws `invalidRequest`, naming the argument that is missing or has the wrong type.
+    init(message: Bytes) throws(DatabaseError) {
+        do {
+            self = try Self.decode(Data(message))
+        } catch {
+            throw DatabaseError(undecodable: error)
+        }
+    }
+
+    private static func decode(_ message: Data) throws -> Self {
+        let decoder = JSONDecoder()
+        func attempt() throws -> Self {
+            try decoder.decode(Message<Self>.self, from: message).arguments
+                ?? decoder.decode(Self.self, from: Data("{}".utf8))
+        }
+        do {
+            return try attempt()
+        } catch DecodingError.keyNotFound where !aliases.isEmpty {
+            // Only now, so that an argument takes precedence over its alias.
+            decoder.keyDecodingStrategy = .custom { [aliases] path in
+                let name = path.last?.stringValue ?? ""
+                return (aliases[name] ?? name).codingKey
+            }
+            return try attempt()
+        }
+    }
+}
+
+extension DatabaseError {
+    fileprivate init(undecodable error: any Error) {
+        let (path, problem): ([any CodingKey], String) =
+            switch error as? DecodingError {
+            case .keyNotFound(let key, let context): (context.codingPath + [key], "is missing")
+            case .valueNotFound(_, let context): (context.codingPath, "is missing")
+            case .typeMismatch(let type, let context):
+                (context.codingPath, "must be of type \(type)")
+            case .dataCorrupted(let context):
+                (context.codingPath, "has an invalid or out-of-range value")
+            default: ([], "is invalid: \(error)")
+            }
+        let name = path.map(\.stringValue).first { $0 != "arguments" }
+        self.init(
+            .invalidRequest,
+            name.map { "the argument \($0) \(problem)" } ?? "an argument \(problem)")
+    }
+}
