@@ -5,20 +5,20 @@ global:
   smtp_from: alertmanager@example.org
 
 route:
-  # Whatever no route below takes: nothing is lost.
+  # The default for alerts that match no route below.
   receiver: working-day
   group_by: [cluster, alertname]
   group_wait: 30s
   group_interval: 5m
   repeat_interval: 1d
   routes:
-    # Always fires: what does not come for some minutes is the alerting itself.
+    # Always fires: a gap of a few minutes means that alerting is broken.
     - matchers: ['alertname = "KVWatchdog"']
       receiver: dead-mans-switch
       group_wait: 0s
       group_interval: 30s
       repeat_interval: 1m
-    # Clients or data suffer, or nobody repairs: a person is woken.
+    # Page when clients or data are affected, or repair has stopped.
     - matchers: ['severity = "critical"']
       receiver: on-call
       group_wait: 10s
@@ -39,14 +39,14 @@ receivers:
     email_configs:
       - to: operators@example.org
         send_resolved: true
-  # A service that calls when it is not called.
+  # A service that pages when the heartbeat stops.
   - name: dead-mans-switch
     webhook_configs:
       - url: https://deadman.example/rangekeeper
         send_resolved: false
 
-# What follows from an alert that has been told is not told as well; it is still to be seen in
-# Prometheus. Only ever within one cluster.
+# Alerts that result from another firing alert are inhibited, but remain visible in
+# Prometheus. Inhibition applies only within one cluster.
 inhibit_rules:
   # The same alert with a lower threshold.
   - source_matchers: ['alertname = "KVDiskLow"', 'severity = "critical"']

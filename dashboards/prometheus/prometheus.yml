@@ -26,7 +26,7 @@ scrape_configs:
   - job_name: kvnode
     file_sd_configs:
       - files: [targets/kvnode.yml]
-    # Or, in each job, instead of the file: every controller names what there is. Ask all of them.
+    # Or, in each job, instead of the file: service discovery. List all controllers.
     # With https each entry needs a tls_config of its own.
     # http_sd_configs:
     #   - url: http://10.0.1.1:7301/targets/kvnode

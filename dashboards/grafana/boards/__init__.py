@@ -22,5 +22,5 @@ def quantile(share, metric, *by, matchers=""):
 
 
 def cluster(metric, matchers=""):
-    """A gauge that only the acting controller tells."""
+    """A gauge that only the active controller exports."""
     return f"max without (instance) ({metric}{{{matchers}}})"

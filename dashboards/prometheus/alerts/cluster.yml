@@ -1,4 +1,4 @@
-# Alerts about the health of the data, as the acting controller sees it.
+# Alerts about the health of the data, as the active controller sees it.
 groups:
   - name: rangekeeper-cluster
     rules:
@@ -8,10 +8,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} shards are not served"
+          summary: "{{ $value }} shards are unavailable"
           description: >-
-            {{ $value }} shards are in groups that have no serving leader, or too few live owners.
-            Requests to them wait, then fail.
+            {{ $value }} shards are in groups with no serving leader or too few live replicas. Requests
+            to them wait, then fail.
           runbook_url: "{{ $externalLabels.runbooks }}/KVShardsUnavailable.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-troubleshoot{{ end }}"
       - alert: KVGroupsNoQuorum
@@ -20,10 +20,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} groups lost their majority"
+          summary: "{{ $value }} groups have lost quorum"
           description: >-
-            {{ $value }} groups have fewer live replicas than a majority. They serve nothing until
-            nodes come back.
+            {{ $value }} groups lack a majority of live replicas and are unavailable until their nodes
+            return.
           runbook_url: "{{ $externalLabels.runbooks }}/KVGroupsNoQuorum.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-troubleshoot{{ end }}"
       - alert: KVShardsUnderReplicated
@@ -35,23 +35,22 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} shards lack a replica"
+          summary: "{{ $value }} shards are under-replicated"
           description: >-
-            {{ $value }} shards are in groups that lack a live replica, and in 30 minutes they
-            became no fewer.
+            {{ $value }} shards are missing a live replica, and the count has not fallen in 30 minutes.
           runbook_url: "{{ $externalLabels.runbooks }}/KVShardsUnderReplicated.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVWritesKept
-        # A new acting controller starts from zero.
+        # A new active controller starts from zero.
         expr: max without (instance) (max_over_time(kvcontroller_kept_writes_age_seconds[5m])) > 3600
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "Substitutes keep writes for {{ $value | humanizeDuration }}"
+          summary: "Hinted handoff is {{ $value | humanizeDuration }} behind"
           description: >-
-            Owners of tables without a leader have not taken writes for {{ $value | humanizeDuration }}:
-            substitutes keep them. With a sloppy table there may be no other copy.
+            Hints for quorum table replicas have been undelivered for {{ $value | humanizeDuration }}.
+            With a sloppy quorum, they may be the only copy of these writes.
           runbook_url: "{{ $externalLabels.runbooks }}/KVWritesKept.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVDeletesKept
@@ -60,10 +59,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Deletes take up room for {{ $value | humanizeDuration }}"
+          summary: "Tombstones have been retained for {{ $value | humanizeDuration }}"
           description: >-
-            Owners of tables without a leader have to remember deletes of {{ $value | humanizeDuration }}
-            ago, since some node has not confirmed them.
+            Quorum tables have retained tombstones for {{ $value | humanizeDuration }} because a node
+            has not acknowledged the deletes.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDeletesKept.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVNodeUnwell
@@ -76,10 +75,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The controller finds {{ $value }} nodes {{ $labels.state }}"
+          summary: "{{ $value }} nodes are in state {{ $labels.state }}"
           description: >-
-            The acting controller has found {{ $value }} nodes {{ $labels.state }} for five minutes,
-            and Prometheus does not miss as many: they are cut off, slow, or were never forgotten.
+            The active controller has reported {{ $value }} nodes in state {{ $labels.state }} for five
+            minutes. They are partitioned, degraded, or were retired without kvctl node remove.
           runbook_url: "{{ $externalLabels.runbooks }}/KVNodeUnwell.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVNodeFlapping
@@ -88,10 +87,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.node }} keeps failing"
+          summary: "{{ $labels.node }} is flapping"
           description: >-
-            {{ $labels.node }} has been on probation for three minutes, after repeated crashes, freezes or
-            stalls. It gets no leaders, and is replaced if the failures continue.
+            {{ $labels.node }} has been on probation for three minutes after repeated crashes, freezes
+            or stalls. It is avoided as a leader and will be replaced if the failures continue.
           runbook_url: "{{ $externalLabels.runbooks }}/KVNodeFlapping.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVLeaderChurn
@@ -102,9 +101,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Leaders keep changing"
+          summary: "Frequent leader changes"
           description: >-
-            Groups have changed their leaders more than once a minute for 15 minutes, {{ $value |
-            humanize }} times in the last five.
+            Leaders have changed more than once a minute for 15 minutes ({{ $value | humanize }} times
+            in the last five).
           runbook_url: "{{ $externalLabels.runbooks }}/KVLeaderChurn.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-troubleshoot{{ end }}"

@@ -13,10 +13,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "One more lost controller stops the control plane"
+          summary: "Controller quorum is at risk"
           description: >-
-            Only {{ $value }} controllers answer the acting one, {{ $labels.instance }}: an exact
-            majority.
+            The active controller, {{ $labels.instance }}, reaches only {{ $value }} controllers,
+            including itself. One more failure stops the control plane.
           runbook_url: "{{ $externalLabels.runbooks }}/KVControllerQuorumAtRisk.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVControllerNoQuorum
@@ -25,7 +25,7 @@ groups:
           <=
             floor(count without (instance) (up{job="kvcontrollerd"}) / 2)
           unless
-            # One that acts has its majority, whatever Prometheus reaches.
+            # An active controller has a quorum, whatever Prometheus reaches.
             max without (instance) (kvcontroller_serving) == 1
           unless
             # With metadata in etcd one controller is enough.
@@ -34,10 +34,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A majority of the controllers is gone"
+          summary: "Controllers have lost quorum"
           description: >-
-            Only {{ $value }} controllers answer, which is no majority. Data is served and leaders
-            are replaced, but nothing is created, moved or repaired.
+            Only {{ $value }} controllers are reachable. Reads, writes and leader elections continue;
+            table creation, moves and repair have stopped.
           runbook_url: "{{ $externalLabels.runbooks }}/KVControllerNoQuorum.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVControllerDown
@@ -46,10 +46,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is down"
           description: >-
-            The controller {{ $labels.instance }} of cluster {{ $externalLabels.cluster }} could not
-            be scraped for 2 minutes. Others act in its place, as long as there are.
+            Controller {{ $labels.instance }} of cluster {{ $externalLabels.cluster }} could not be
+            scraped for 2 minutes. Another controller takes over if enough remain.
           runbook_url: "{{ $externalLabels.runbooks }}/KVControllerDown.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVControllerNotServing
@@ -61,10 +61,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No controller acts"
+          summary: "No active controller"
           description: >-
-            No controller has acted for a minute. Data is served and leaders are replaced, but
-            nothing is created, moved or repaired.
+            No controller has been active for a minute. Reads, writes and leader elections continue;
+            table creation, moves and repair have stopped.
           runbook_url: "{{ $externalLabels.runbooks }}/KVControllerNotServing.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVControllerTwoLeaders
@@ -73,10 +73,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} controllers act at once"
+          summary: "{{ $value }} controllers are active at once"
           description: >-
-            {{ $value }} controllers have claimed to act for a minute. Only one can write, but this
-            must not happen.
+            {{ $value }} controllers have reported themselves active for a minute. This indicates a bug,
+            or an old controller running after a metadata restore.
           runbook_url: "{{ $externalLabels.runbooks }}/KVControllerTwoLeaders.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVReconcileStuck
@@ -86,10 +86,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The acting controller does not check the cluster"
+          summary: "The reconcile loop is stuck"
           description: >-
-            The acting controller last checked the cluster {{ $value | humanizeDuration }} ago;
-            it does so many times a second. Nothing is repaired.
+            The active controller last reconciled the cluster {{ $value | humanizeDuration }} ago.
+            Repair and operations have stopped.
           runbook_url: "{{ $externalLabels.runbooks }}/KVReconcileStuck.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVOperationStuck
@@ -99,7 +99,7 @@ groups:
               unless
                 sum without (instance, result) (increase(kvcontroller_operations_total[1h])) > 0
               unless
-                # What has parts gets on by them.
+                # Sub-operations count as progress of their parent.
                 (
                     job:kvcontroller_operations_in_flight:max{kind=~"replaceNode|drain|rebalance"}
                   and on (job)
@@ -108,7 +108,7 @@ groups:
                     ) > 0
                 )
               unless
-                # Large replicas and shards are long under way.
+                # Large replicas and shards take long to copy.
                 (
                     job:kvcontroller_operations_in_flight:max{kind=~"replace.*|addReplica|drain|rebalance"}
                   and on ()
@@ -127,10 +127,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} operations make no progress"
+          summary: "{{ $value }} operations are stuck"
           description: >-
-            {{ $value }} operations are under way, and in an hour none of their kinds has ended and
-            nothing was copied for them. Not all of them are paused.
+            {{ $value }} operations have copied nothing for an hour, and none of their kind has
+            finished. At least one is not paused.
           runbook_url: "{{ $externalLabels.runbooks }}/KVOperationStuck.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVOperationFailed
@@ -139,13 +139,13 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "An operation failed: {{ $labels.kind }}"
+          summary: "Operation failed: {{ $labels.kind }}"
           description: >-
             An operation of kind {{ $labels.kind }} failed within the last hour.
           runbook_url: "{{ $externalLabels.runbooks }}/KVOperationFailed.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVDomainMajority
-        # The window bridges a change of the acting controller.
+        # The window bridges a change of the active controller.
         expr: max without (instance) (max_over_time(kvcontroller_groups_domain_majority[2m])) > 0
         for: 15m
         labels:
@@ -153,21 +153,21 @@ groups:
         annotations:
           summary: "{{ $value }} groups depend on a single {{ $labels.domain }}"
           description: >-
-            {{ $value }} groups have a majority of their replicas in one {{ $labels.domain }}, and stop
-            if it fails. kvctl doctor names it.
+            {{ $value }} groups have a majority of their replicas in one {{ $labels.domain }} and lose
+            quorum if it fails. Run kvctl doctor to identify it.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDomainMajority.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVSparePoolEmpty
-        # A new acting controller has to count first.
+        # A new active controller has to count first.
         expr: max without (instance) (max_over_time(kvcontroller_replicas_irreplaceable[5m])) > 0
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "No node could take over {{ $value }} replicas"
+          summary: "No spare capacity for {{ $value }} replicas"
           description: >-
-            If the node of one of these {{ $value }} replicas failed, nobody could take it over: there
-            is no spare, and every other node has a replica of the same group or lacks room.
+            {{ $value }} replicas could not be rebuilt after a node failure. There is no spare, and
+            every other node is in the same group or lacks space.
           runbook_url: "{{ $externalLabels.runbooks }}/KVSparePoolEmpty.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVMetadataSyncSlow
@@ -177,10 +177,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The metadata disk of {{ $labels.instance }} is slow"
+          summary: "Metadata fsync is slow on {{ $labels.instance }}"
           description: >-
-            The slowest hundredth of the syncs of the metadata log on {{ $labels.instance }} takes
-            {{ $value | humanizeDuration }} and more.
+            The p99 fsync latency of the metadata log on {{ $labels.instance }} is
+            {{ $value | humanizeDuration }}.
           runbook_url: "{{ $externalLabels.runbooks }}/KVMetadataSyncSlow.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVBackupBehind
@@ -189,10 +189,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The backup of the metadata is behind"
+          summary: "Metadata backup is lagging"
           description: >-
-            Changes of the metadata are not in the backup since {{ $value | humanizeDuration }}. If
-            all controllers were lost now, a restore would begin from an older state.
+            The metadata backup is {{ $value | humanizeDuration }} behind. A restore would start from
+            older metadata.
           runbook_url: "{{ $externalLabels.runbooks }}/KVBackupBehind.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVBackupDamaged
@@ -200,10 +200,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The backup of the metadata is damaged"
+          summary: "Metadata backup is corrupt"
           description: >-
-            The last verification of the backup has {{ $value }} findings: objects that are damaged, or
-            revisions that cannot be restored any more.
+            The last verification found {{ $value }} problems: corrupt objects or revisions that cannot
+            be restored.
           runbook_url: "{{ $externalLabels.runbooks }}/KVBackupDamaged.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVDataBackupBehind
@@ -212,10 +212,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The backup of the data is behind"
+          summary: "Data backup is lagging"
           description: >-
-            The last {{ $value | humanizeDuration }} of writes to some group are not in the backup of the
-            data: they would be lost with all nodes.
+            A group's data backup is {{ $value | humanizeDuration }} behind. Losing all nodes would lose
+            these writes.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDataBackupBehind.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVDataBackupGap
@@ -224,10 +224,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Some tables cannot be restored as they are now"
+          summary: "Data backup has a gap"
           description: >-
-            Changes did not reach the backup of the data, and copies that lead on from there are not taken yet:
-            no moment of the last {{ $value | humanizeDuration }} can be restored of some tables.
+            Some tables cannot be restored to any point in the last {{ $value | humanizeDuration }}.
+            Changes never reached the backup, and new copies are not complete yet.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDataBackupGap.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVDataBackupDamaged
@@ -235,9 +235,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The backup of the data is damaged"
+          summary: "Data backup is corrupt"
           description: >-
-            The last verification of the backup of the data found {{ $value }} objects damaged or missing.
+            The last verification of the data backup found {{ $value }} corrupt or missing objects.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDataBackupDamaged.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVMetadataStoreDown
@@ -246,10 +246,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "etcd does not answer {{ $labels.instance }}"
+          summary: "etcd is unavailable to {{ $labels.instance }}"
           description: >-
-            No endpoint of etcd has answered the controller {{ $labels.instance }} for two minutes:
-            it cannot act. Data is served and leaders are replaced without it.
+            etcd has been unavailable to {{ $labels.instance }} for two minutes, so that controller
+            cannot be active. Reads, writes and leader elections continue.
           runbook_url: "{{ $externalLabels.runbooks }}/KVMetadataStoreDown.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVMetadataWentBack
@@ -257,10 +257,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The metadata in etcd is not the newest any more, or gone"
+          summary: "Metadata in etcd was rolled back or lost"
           description: >-
-            The controller {{ $labels.instance }} found older metadata in etcd than it had seen, or
-            none, and decides nothing. Data is served; metadata must be restored before anything is
-            created, moved or repaired.
+            {{ $labels.instance }} found stale or missing metadata in etcd and stays inactive. Reads and
+            writes continue; table creation, moves and repair need a metadata restore.
           runbook_url: "{{ $externalLabels.runbooks }}/KVMetadataWentBack.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"

@@ -9,16 +9,16 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A follower lags behind {{ $labels.instance }}"
+          summary: "A follower of {{ $labels.instance }} is lagging"
           description: >-
-            The slowest follower of a group that {{ $labels.instance }} leads lacks {{ $value |
-            humanize }} log entries.
+            The slowest follower of a group led by {{ $labels.instance }} is {{ $value | humanize }} log
+            entries behind.
           runbook_url: "{{ $externalLabels.runbooks }}/KVReplicationLag.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVPeersUnreachable
         expr: |
-          # A node that is down, or off for maintenance, is lost to all others, until it is forgotten. Without
-          # an acting controller nobody reports which are: KVControllerNotServing fires, and this is quiet.
+          # A node that is down, or off for maintenance, is lost to all others, until it is removed. Without
+          # an active controller node states are unknown: KVControllerNotServing fires, and this is quiet.
           kvnode_peers{state="lost"}
             > scalar(sum without (state) (job:kvcontroller_nodes:max{state=~"down|maintenance"}))
         for: 5m
@@ -27,8 +27,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot reach {{ $value }} nodes"
           description: >-
-            {{ $labels.instance }} has no connection to {{ $value }} other nodes, more than the
-            controller finds down: suspect the network between nodes.
+            {{ $labels.instance }} has lost {{ $value }} peers, more than the controller reports down.
+            Check for a network partition.
           runbook_url: "{{ $externalLabels.runbooks }}/KVPeersUnreachable.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVWalFsyncSlow
@@ -37,10 +37,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A disk of {{ $labels.instance }} syncs slowly"
+          summary: "WAL fsync is slow on {{ $labels.instance }}"
           description: >-
-            The slowest hundredth of the syncs of the log on {{ $labels.instance }} takes {{
-            $value | humanizeDuration }} and more; every write waits for them.
+            The p99 WAL fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }},
+            which delays writes.
           runbook_url: "{{ $externalLabels.runbooks }}/KVWalFsyncSlow.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVWalFsyncSlow
@@ -49,10 +49,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A disk of {{ $labels.instance }} syncs very slowly"
+          summary: "WAL fsync is very slow on {{ $labels.instance }}"
           description: >-
-            The slowest hundredth of the syncs of the log on {{ $labels.instance }} takes {{
-            $value | humanizeDuration }} and more; every write waits for them.
+            The p99 WAL fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }},
+            which delays writes.
           runbook_url: "{{ $externalLabels.runbooks }}/KVWalFsyncSlow.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVDiskFailed
@@ -60,10 +60,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A disk of {{ $labels.instance }} failed"
+          summary: "A disk has failed on {{ $labels.instance }}"
           description: >-
-            {{ $labels.disk }} of {{ $labels.instance }} answered with an error and is not used
-            any more. The replicas on it are lost to their groups.
+            {{ $labels.disk }} on {{ $labels.instance }} returned an error and is out of service. Its
+            replicas are lost.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDiskFailed.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVDiskLow
@@ -72,10 +72,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A disk of {{ $labels.instance }} is nearly full"
+          summary: "Disk space is low on {{ $labels.instance }}"
           description: >-
-            {{ $labels.disk }} of {{ $labels.instance }} has {{ $value | humanizePercentage }}
-            free.
+            {{ $labels.disk }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDiskLow.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVDiskLow
@@ -84,10 +83,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A disk of {{ $labels.instance }} is full soon"
+          summary: "Disk space is critically low on {{ $labels.instance }}"
           description: >-
-            {{ $labels.disk }} of {{ $labels.instance }} has {{ $value | humanizePercentage }}
-            free. A full disk takes deletions only.
+            {{ $labels.disk }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free. A
+            full disk accepts only deletes.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDiskLow.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVDiskFilling
@@ -96,16 +95,16 @@ groups:
           and
             instance_disk:kvnode_disk_free:ratio < 0.4
           and
-            # A minute of samples foretells nothing.
+            # A minute of samples is too little for a forecast.
             kvnode_disk_free_bytes offset 1h > 0
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "A disk of {{ $labels.instance }} is full within four hours"
+          summary: "A disk on {{ $labels.instance }} will be full within four hours"
           description: >-
-            If {{ $labels.disk }} of {{ $labels.instance }} goes on filling as in the last four
-            hours, it is full in the next four.
+            At the rate of the last four hours, {{ $labels.disk }} on {{ $labels.instance }} will fill
+            in the next four.
           runbook_url: "{{ $externalLabels.runbooks }}/KVDiskFilling.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVWriteStall
@@ -114,10 +113,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} holds writes back"
+          summary: "Writes are stalling on {{ $labels.instance }}"
           description: >-
-            The LSM engine of {{ $labels.instance }} held writes back for {{ $value |
-            humanizePercentage }} of the time: flushes or compactions do not keep up.
+            The LSM engine on {{ $labels.instance }} stalled writes {{ $value | humanizePercentage }} of
+            the time because flushes or compactions cannot keep up.
           runbook_url: "{{ $externalLabels.runbooks }}/KVWriteStall.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVCompactionDebt
@@ -129,10 +128,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Compaction falls behind on {{ $labels.instance }}"
+          summary: "Compaction backlog is growing on {{ $labels.instance }}"
           description: >-
-            {{ $labels.disk }} of {{ $labels.instance }} has {{ $value | humanize1024 }}B to
-            compact, and it becomes more.
+            {{ $labels.disk }} on {{ $labels.instance }} has a growing compaction backlog of
+            {{ $value | humanize1024 }}B.
           runbook_url: "{{ $externalLabels.runbooks }}/KVCompactionDebt.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVChecksumFailure
@@ -140,10 +139,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} read damaged bytes"
+          summary: "Checksum mismatch on {{ $labels.instance }}"
           description: >-
-            {{ $value | humanize }} checksums did not match on {{ $labels.instance }} in the last
-            hour ({{ $labels.source }}).
+            {{ $labels.instance }} had {{ $value | humanize }} checksum failures in the last hour
+            (source: {{ $labels.source }}).
           runbook_url: "{{ $externalLabels.runbooks }}/KVChecksumFailure.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVScrubStale
@@ -155,11 +154,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A disk of {{ $labels.instance }} has not been checked for long"
+          summary: "A disk scrub is overdue on {{ $labels.instance }}"
           description: >-
-            Everything on {{ $labels.disk }} of {{ $labels.instance }} was last found whole {{
-            $value | humanizeDuration }} ago, more than twice scrub.period. Damage there is
-            found when it is needed.
+            {{ $labels.disk }} on {{ $labels.instance }} last passed a scrub
+            {{ $value | humanizeDuration }} ago, more than twice scrub.period. Latent corruption may go
+            undetected.
           runbook_url: "{{ $externalLabels.runbooks }}/KVScrubStale.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVRequestsShed
@@ -171,9 +170,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} refuses requests"
+          summary: "{{ $labels.instance }} is shedding load"
           description: >-
-            {{ $labels.instance }} ({{ $labels.job }}) refused {{ $value | humanizePercentage }}
-            of the requests because a queue was full.
+            {{ $labels.instance }} ({{ $labels.job }}) rejected {{ $value | humanizePercentage }} of
+            requests because a queue was full.
           runbook_url: "{{ $externalLabels.runbooks }}/KVRequestsShed.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-troubleshoot{{ end }}"

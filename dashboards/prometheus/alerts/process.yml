@@ -7,10 +7,10 @@ groups:
         labels:
           severity: none
         annotations:
-          summary: "Alerting works"
+          summary: "Alerting pipeline heartbeat"
           description: >-
-            This alert always fires. When it stops, alerts do not reach you: have a dead man's
-            switch wait for it.
+            This alert always fires. Route it to a dead man's switch to detect failures of alert
+            delivery.
           runbook_url: "{{ $externalLabels.runbooks }}/KVWatchdog.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
       - alert: KVTargetsAbsent
@@ -24,29 +24,28 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Prometheus knows no {{ $labels.job }}"
+          summary: "Prometheus has no {{ $labels.job }} targets"
           description: >-
-            No target of job {{ $labels.job }} has been scraped for 15 minutes: no
-            alert about it can fire.
+            Job {{ $labels.job }} has had no targets for 15 minutes, so its alerts cannot fire.
           runbook_url: "{{ $externalLabels.runbooks }}/KVTargetsAbsent.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
       - alert: KVNodeDown
         expr: |2
             up{job="kvnode"} == 0
           unless on (instance)
-            # Somebody works on it.
+            # Nodes in maintenance are exempt.
             label_replace(max without (instance) (kvcontroller_node_maintenance) == 1, "instance", "$1", "node", "(.+)")
         for: 2m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is down"
           description: >-
             {{ $labels.instance }} of cluster {{ $externalLabels.cluster }} could not be scraped
             for 2 minutes, and is not in maintenance.{{ with
             query `job:kvcontroller_shards:max{health="under_replicated"}` }}{{ if eq (. | first | value) 0.0
-            }} No shard lacks a replica: it is left to start the node again, or to forget it.{{ else
-            }} {{ . | first | value }} shards lack a replica now.{{ end }}{{ end }}
+            }} No shard is under-replicated; restart or remove the node.{{ else
+            }} {{ . | first | value }} shards are under-replicated.{{ end }}{{ end }}
           runbook_url: "{{ $externalLabels.runbooks }}/KVNodeDown.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-node?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVRouterDown
@@ -55,7 +54,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is down"
           description: >-
             {{ $labels.instance }} of cluster {{ $externalLabels.cluster }} could not be scraped
             for 2 minutes. Its clients have to use another router.
@@ -67,7 +66,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} keeps restarting"
+          summary: "{{ $labels.instance }} is crash-looping"
           description: >-
             {{ $labels.instance }} ({{ $labels.job }}) was started {{ $value }} times in 15
             minutes.
@@ -79,10 +78,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} runs out of file descriptors"
+          summary: "{{ $labels.instance }} is running out of file descriptors"
           description: >-
-            {{ $labels.instance }} ({{ $labels.job }}) has {{ $value | humanizePercentage }} of
-            its file descriptors open. At the limit it takes no connection and opens no file.
+            {{ $labels.instance }} ({{ $labels.job }}) uses {{ $value | humanizePercentage }} of its
+            open file limit. At the limit it cannot accept connections or open files.
           runbook_url: "{{ $externalLabels.runbooks }}/KVFileDescriptors.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
       - alert: KVVersionSkew
@@ -91,10 +90,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Daemons of {{ $value }} versions run"
+          summary: "Daemons are running {{ $value }} different versions"
           description: >-
-            The cluster {{ $externalLabels.cluster }} has had daemons of {{ $value }} versions for
-            four hours: an upgrade was begun and not ended.
+            The daemons of cluster {{ $externalLabels.cluster }} have run {{ $value }} different
+            versions for four hours. An upgrade is unfinished.
           runbook_url: "{{ $externalLabels.runbooks }}/KVVersionSkew.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
       - alert: KVConfigReloadFailed
@@ -103,10 +102,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} runs with old settings"
+          summary: "Configuration reload failed on {{ $labels.instance }}"
           description: >-
-            {{ $labels.instance }} ({{ $labels.job }}) found an error in its settings when it
-            read them again. It goes on with the old ones; the next start will fail.
+            {{ $labels.instance }} ({{ $labels.job }}) found an error in its settings and kept the old
+            ones. Its next start will fail.
           runbook_url: "{{ $externalLabels.runbooks }}/KVConfigReloadFailed.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
       - alert: KVClockOffset
@@ -116,9 +115,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The clock of {{ $labels.instance }} is wrong"
+          summary: "Clock skew on {{ $labels.instance }}"
           description: >-
-            The wall clock of {{ $labels.instance }} ({{ $labels.job }}) differs from the acting
+            The wall clock of {{ $labels.instance }} ({{ $labels.job }}) differs from the active
             controller's by {{ $value | humanizeDuration }}.
           runbook_url: "{{ $externalLabels.runbooks }}/KVClockOffset.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
@@ -128,9 +127,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A certificate of {{ $labels.instance }} ends within 30 days"
+          summary: "A certificate of {{ $labels.instance }} expires within 30 days"
           description: >-
-            A certificate of {{ $labels.instance }} ({{ $labels.use }}) ends in {{ $value |
+            A certificate of {{ $labels.instance }} ({{ $labels.use }}) expires in {{ $value |
             humanizeDuration }}.
           runbook_url: "{{ $externalLabels.runbooks }}/KVCertificateExpiring.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
@@ -145,12 +144,12 @@ groups:
           severity: critical
         annotations:
           summary: >-
-            A certificate of {{ $labels.instance }} {{ if $value }}ends within a week{{ else }}cannot
+            A certificate of {{ $labels.instance }} {{ if $value }}expires within a week{{ else }}cannot
             be read{{ end }}
           description: >-
             A certificate of {{ $labels.instance }} ({{ $labels.use }}) {{ if eq $value 0.0 }}cannot be
-            read{{ else if lt $value 0.0 }}has ended{{ else }}ends in {{ $value | humanizeDuration }}{{
-            end }}. Without it no controller reaches etcd, and none acts.
+            read{{ else if lt $value 0.0 }}has expired{{ else }}expires in {{ $value | humanizeDuration }}{{
+            end }}. Without it no controller reaches etcd, and none is active.
           runbook_url: "{{ $externalLabels.runbooks }}/KVCertificateExpiring.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-control-plane{{ end }}"
       - alert: KVCertificateNotRenewed
@@ -159,10 +158,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not renew its certificate"
+          summary: "Certificate renewal is failing on {{ $labels.instance }}"
           description: >-
-            The certificate by which {{ $labels.instance }} ({{ $labels.job }}) proves who it is {{
-            if lt $value 0.0 }}has ended{{ else }}ends in {{ $value | humanizeDuration }}{{ end }}.
+            The mTLS certificate of {{ $labels.instance }} ({{ $labels.job }}) {{
+            if lt $value 0.0 }}has expired{{ else }}expires in {{ $value | humanizeDuration }}{{ end }}.
           runbook_url: "{{ $externalLabels.runbooks }}/KVCertificateNotRenewed.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"
       - alert: KVCertificateNotRenewed
@@ -171,10 +170,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends within two days"
+          summary: "The certificate of {{ $labels.instance }} expires within two days"
           description: >-
-            The certificate by which {{ $labels.instance }} ({{ $labels.job }}) proves who it is {{
-            if lt $value 0.0 }}has ended{{ else }}ends in {{ $value | humanizeDuration }}{{ end }}.
-            Without it the others refuse it, if the cluster requires proof.
+            The mTLS certificate of {{ $labels.instance }} ({{ $labels.job }}) {{
+            if lt $value 0.0 }}has expired{{ else }}expires in {{ $value | humanizeDuration }}{{ end }}.
+            After expiry, other daemons reject it if authentication is required.
           runbook_url: "{{ $externalLabels.runbooks }}/KVCertificateNotRenewed.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-overview{{ end }}"

@@ -8,7 +8,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No router answers"
+          summary: "All routers are down"
           description: >-
             None of the routers of cluster {{ $externalLabels.cluster }} could be scraped for a
             minute: no client is served.
@@ -18,7 +18,7 @@ groups:
         expr: |2
             instance:kvrouter_stale_routes:ratio_rate5m > 0.05
           or
-            # What another one had two minutes ago: scrapes are not at one time.
+            # The offset allows for scrapes that are not simultaneous.
             kvrouter_route_epoch < scalar(max(kvrouter_route_epoch offset 2m))
           or
             kvrouter_controller_connected == 0
@@ -26,10 +26,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has an old map"
+          summary: "{{ $labels.instance }} has a stale shard map"
           description: >-
-            {{ $labels.instance }} sends requests to where shards are no more, has an older map
-            than another router, or has no connection to a controller.
+            {{ $labels.instance }} is sending requests to shards' former nodes, has an older map than
+            another router, or has no controller connection.
           runbook_url: "{{ $externalLabels.runbooks }}/KVRouterStaleRoutes.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-router?var-instance={{ $labels.instance }}{{ end }}"
       - alert: KVRouterUnroutable
@@ -40,7 +40,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot reach {{ $value }} groups"
           description: >-
-            {{ $labels.instance }} knows no leader of {{ $value }} groups, or has no connection to
+            The leaders of {{ $value }} groups are unknown to {{ $labels.instance }} or unreachable from
             it. Requests to them wait, then fail.
           runbook_url: "{{ $externalLabels.runbooks }}/KVRouterUnroutable.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-router?var-instance={{ $labels.instance }}{{ end }}"
@@ -54,10 +54,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} keeps refusing clients"
+          summary: "Client authentication failures on {{ $labels.instance }}"
           description: >-
-            Clients of {{ $labels.instance }} have come with wrong passwords or certificates for 15
-            minutes, {{ $value | humanize }} times a second: a program is set up wrongly, or
-            somebody guesses.
+            {{ $labels.instance }} has had authentication failures for 15 minutes, currently
+            {{ $value | humanize }} per second. A client is misconfigured or guessing passwords.
           runbook_url: "{{ $externalLabels.runbooks }}/KVAccessRefused.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-router?var-instance={{ $labels.instance }}{{ end }}"

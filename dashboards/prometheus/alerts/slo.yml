@@ -14,10 +14,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Clients get errors"
+          summary: "Fast error budget burn"
           description: >-
-            {{ $value | humanizePercentage }} of the requests of the last hour failed: at this
-            rate the month's error budget is gone in two days.
+            {{ $value | humanizePercentage }} of requests failed in the last hour. At this rate, the
+            monthly error budget lasts at most two days.
           runbook_url: "{{ $externalLabels.runbooks }}/KVErrorBudgetFast.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-troubleshoot{{ end }}"
       - alert: KVErrorBudgetSlow
@@ -31,10 +31,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Clients get more errors than they should"
+          summary: "Slow error budget burn"
           description: >-
-            {{ $value | humanizePercentage }} of the requests of the last day failed: at this rate
-            the month's error budget is gone in ten days.
+            {{ $value | humanizePercentage }} of requests failed in the last day. At this rate, the
+            monthly error budget lasts at most ten days.
           runbook_url: "{{ $externalLabels.runbooks }}/KVErrorBudgetSlow.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-troubleshoot{{ end }}"
       - alert: KVLatencyBudget
@@ -48,9 +48,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Clients wait"
+          summary: "High request latency"
           description: >-
-            {{ $value | humanizePercentage }} of the requests of the last hour took longer than
-            102.4 ms.
+            {{ $value | humanizePercentage }} of requests in the last hour took longer than 102.4 ms.
           runbook_url: "{{ $externalLabels.runbooks }}/KVLatencyBudget.md"
           dashboard_url: "{{ with $externalLabels.grafana }}{{ . }}/d/rangekeeper-troubleshoot{{ end }}"

@@ -1,5 +1,5 @@
-# The state of the cluster as the acting controller tells it. Only that one tells it, so that the
-# greatest is the only value; during a change of the acting one there may be two for a scrape.
+# The state of the cluster as the active controller reports it. Standbys report nothing, so the
+# maximum is the only value; during a failover there may be two for a scrape.
 groups:
   - name: rangekeeper-cluster
     rules:

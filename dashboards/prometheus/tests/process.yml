@@ -302,10 +302,10 @@ tests:
               job: kvnode
               instance: node-2
             exp_annotations:
-              summary: node-2 does not answer
+              summary: node-2 is down
               description: >-
                 node-2 of cluster main could not be scraped for 2 minutes, and is not in maintenance.
-                No shard lacks a replica: it is left to start the node again, or to forget it.
+                No shard is under-replicated; restart or remove the node.
               runbook_url: https://wiki.example/runbooks/KVNodeDown.md
               dashboard_url: https://grafana.example/d/rangekeeper-node?var-instance=node-2
   # 0 is no time.
@@ -327,14 +327,14 @@ tests:
               summary: A certificate of controller-1 cannot be read
               description: >-
                 A certificate of controller-1 (etcd_client) cannot be read. Without it no controller
-                reaches etcd, and none acts.
+                reaches etcd, and none is active.
               runbook_url: https://wiki.example/runbooks/KVCertificateExpiring.md
               dashboard_url: ""
           - exp_labels: {severity: critical, job: kvcontrollerd, instance: controller-1, use: etcd_ca}
             exp_annotations:
-              summary: A certificate of controller-1 ends within a week
+              summary: A certificate of controller-1 expires within a week
               description: >-
-                A certificate of controller-1 (etcd_ca) has ended. Without it no controller reaches etcd,
-                and none acts.
+                A certificate of controller-1 (etcd_ca) has expired. Without it no controller reaches etcd,
+                and none is active.
               runbook_url: https://wiki.example/runbooks/KVCertificateExpiring.md
               dashboard_url: ""
