@@ -232,7 +232,7 @@ def test_now_is_compared_with_a_moment(cluster):
                 f"shard {lower['id']} of shape": (f"in group {group['id']}", f"in group {other}")}
     assert differences("table", "shape") == of_shape
     assert differences() == of_shape | {
-        "setting moves.max": ("3", "5"), "table gone": ("there", ""), 'table "new': ("", "there"), "table again": ("there", "dropped and recreated"),
+        "setting moves.max": ("3", "5"), "table gone": ("there", ""), 'table "new': ("", "there"), "table again": ("there", "dropped and made anew"),
         f"replica of group {group['id']}": (f"on {old}", f"on {new}"), f"weight of {old}": ("10", "5"), f"maintenance of {old}": ("no", "yes")}
     assert "setting moves.max" in cluster.kvctl("story", "--compare", then).stdout
     change(cluster, f"node maintenance {old} --end", f"node weight {old} 10")

@@ -77,7 +77,7 @@ extension ClusterViews {
             return DifferenceView(
                 kind: "table", what: "table \(name)",
                 then: change.wasThere == nil ? Self.perhaps : wasThere ? "there" : "",
-                now: isAnother ? "dropped and recreated" : isThere ? "there" : "", at: change.at,
+                now: isAnother ? "dropped and made anew" : isThere ? "there" : "", at: change.at,
                 table: name)
         }
     }
