@@ -21,22 +21,22 @@ PAGES = [README, CONTRIBUTING, *(page for folder in INSTALLED for page in sorted
 FOR_USERS = [page for page in PAGES if page.parent.name != "internals"]
 #: Names with a dot that are files, units or credentials.
 FILES = re.compile(r"kv|.*\.(conf|d|ini|json|lock|pem|slice|swift|target|yml)$")
-#: By the beginning of their row in docs/limits.md.
+#: By the beginning of their row in docs/limits.md or docs/internals/size-limits.md.
 LIMITS = {
-    "key; value": "keyBytesMax", "table name": "tableNameBytesMax", "fields of one command": "commandFieldsMax",
-    "requests that take effect at once": "atomicOperationsMax", "`LIMIT` of `KV.LIST`": "listPageMax",
-    "tables of a cluster": "tablesMax", "shards that a table begins with": "initialShardsMax",
-    "split points of a new table, together": "splitBytesMax", "shards of one group": "groupShardsMax",
-    "bounds of one group's shards, together": "groupStateBytesMax", "name of a node or controller": "daemonNameBytesMax",
-    "zone, and each address, of a node": "nodeTextBytesMax", "data directories of a node": "dataDirectoriesMax",
-    "frame between daemons": "frameBytesMax", "transaction of the metadata": "transactionBytesMax",
-    "answer to `kvctl`": "answerBytesMax",
+    "key; value": "keyBytesMax", "table name": "tableNameBytesMax", "fields or keys per command": "commandFieldsMax",
+    "requests and watched keys": "atomicOperationsMax", "`LIMIT` of `KV.LIST`": "listPageMax",
+    "tables per cluster": "tablesMax", "initial shards": "initialShardsMax",
+    "initial split points": "splitBytesMax", "shards per group": "groupShardsMax",
+    "boundary keys per group": "groupStateBytesMax", "node or controller name": "daemonNameBytesMax",
+    "node zone or address": "nodeTextBytesMax", "data directories per node": "dataDirectoriesMax",
+    "frame between daemons": "frameBytesMax", "metadata transaction": "transactionBytesMax",
+    "response to `kvctl`": "answerBytesMax",
 }
 #: The others, by their words there or in docs/redis-protocol.md.
 LIMITS_IN_WORDS = {
     "valueBytesMax": "| key; value | {} each", "atomicBytesMax": "of each, {} together", "commandBytesMax": ", together {} |",
-    "smallHashBytes": "larger than {} for a second", "listPageDefault": "records (default: {},",
-    "listPageBytesMax": "stops after {}.", "pieceBytesMax": "| map | pieces of {}", "etcdRecordBytesMax": "in etcd | a record {}",
+    "smallHashBytes": "exceeded {} for a second", "listPageDefault": "records (default: {},",
+    "listPageBytesMax": "stops after {}.", "pieceBytesMax": "| map | pieces of {}", "etcdRecordBytesMax": "record in etcd | {}",
 }
 
 
@@ -46,17 +46,20 @@ QUESTIONS = {
     "How do I install it?": "apt-get install",
     "how much memory and disk?": "1 GiB",
     "Which ports must be open?": "7400",
-    "how do I give somebody a password?": "kvctl user",
+    "How do I add a user?": "kvctl user",
     "Which Redis commands work?": "`HSET t k v",
-    "may I repeat the command?": "`UNKNOWN`",
+    "Which errors are safe to retry?": "`UNKNOWN`",
     "Is my write safe?": "disks of a majority",
     "How large may a key, a value or a table be?": "1 MiB",
-    "How do I get my records out, or in?": "kvctl export",
+    "How do I import or export data?": "kvctl export",
     "How do I get yesterday's table back?": "kvctl restore-table",
     "What happens when a node, a disk or a controller dies?": "a spare gets",
     "Why was my shard split or moved?": "`split.rate`",
     "May I run two versions?": "work in one cluster",
     "What do I back up": "kvctl data-backup status",
+    "what is the RPO?": "recovery point objective",
+    "How do I enable authentication and mTLS?": "kvctl security accept",
+    "How do keys expire?": "`HEXPIRE`",
 }
 
 
@@ -225,7 +228,7 @@ def test_limits_are_those_of_the_sources():
     source = (REPOSITORY / "Sources/base/KVBase/Limits.swift").read_text()
     values = {limit: int(number.replace("_", "")) << int(shift or 0) for limit, number, shift in
               re.findall(r"static let (\w+) = ([\d_]+)(?: << (\d+))?$", source, re.MULTILINE)}
-    page = (REPOSITORY / "docs/limits.md").read_text()
+    page = "".join((REPOSITORY / "docs" / path).read_text() for path in ("limits.md", "internals/size-limits.md"))
     assert set(values) == {*LIMITS.values(), *LIMITS_IN_WORDS}
 
     def written(limit):
