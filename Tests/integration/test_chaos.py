@@ -222,7 +222,7 @@ class Chaos(NetworkHarm):
     def put_back(self, victim):
         with older_disk(self.cluster, victim):
             self.wait(0.1, 1, 4)
-        # Nothing guards a leader's last writes from such a voter: docs/internals/replication.md, "A whole disk that is older".
+        # Nothing guards a leader's last writes from such a voter: docs/internals/replication.md, "Disk rollback".
         wait_for(lambda: all(group["leader"] not in (None, victim) for group in self.cluster.groups()), 60, "other leaders")
         self.cluster.start(victim)
 

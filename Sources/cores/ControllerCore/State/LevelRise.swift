@@ -1,4 +1,4 @@
-// Upgrades of the cluster's format version. See docs/internals/levels.md.
+// Upgrades of the cluster's format version. See docs/internals/format-versions.md.
 
 import KVBase
 
