@@ -18,7 +18,7 @@ public struct TableEntry: Hashable, Sendable {
 }
 
 /// A recovery point that is exempt from retention.
-public struct KeptMoment: Hashable, Sendable {
+public struct PinnedRecoveryPoint: Hashable, Sendable {
     public var moment: Sequencer
     /// Why, in words of the operator.
     public var note: String
@@ -33,7 +33,7 @@ public struct Archive: Hashable, Sendable {
     public var pages: [StoredPage] = []
     public var sets: [ChangeSet] = []
     public var tables: [TableEntry] = []
-    public var kept: [KeptMoment] = []
+    public var kept: [PinnedRecoveryPoint] = []
     /// Name of the newest catalogue that this takes in. Not stored.
     public var catalogue = ""
     /// Names of objects that are known and cannot be used: missing, or damaged.

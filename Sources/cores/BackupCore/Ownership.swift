@@ -7,9 +7,9 @@ import ShardCore
 /// Objects say it of themselves, so that it is known which streams give a moment before a record is read.
 public struct Ownership: Hashable, Sendable {
     public var placement: QuorumPlacement
-    public var terms: QuorumTerms
+    public var terms: QuorumPolicy
 
-    public init(_ placement: QuorumPlacement, _ terms: QuorumTerms) {
+    public init(_ placement: QuorumPlacement, _ terms: QuorumPolicy) {
         self.placement = placement
         self.terms = terms
     }
@@ -33,7 +33,7 @@ public struct Ownership: Hashable, Sendable {
 
     init(from reader: inout ByteReader) throws(DatabaseError) {
         placement = try QuorumPlacement(from: &reader)
-        terms = try QuorumTerms(from: &reader)
+        terms = try QuorumPolicy(from: &reader)
     }
 }
 

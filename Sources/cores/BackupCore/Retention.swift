@@ -35,7 +35,7 @@ public struct RetentionClocks: Hashable, Sendable {
 }
 
 /// A retained state of some keys, with all subsequent changes.
-private struct KeptWay {
+private struct RetainedChain {
     var floor: Sequencer
     /// Nil: all changes behind it.
     var until: Sequencer?
@@ -58,7 +58,7 @@ extension Coverage {
         let gone = unnamed.filter { drops[$0]?.contains { $0.sequencer <= horizon } == true }
         for table in tables {
             for (interval, bases) in basesByInterval(of: table) {
-                var ways: [KeptWay] = []
+                var ways: [RetainedChain] = []
                 let isOver =
                     ended.contains(table)
                     && bases.first.map {
@@ -91,10 +91,10 @@ extension Coverage {
         /// Places in `Archive.sets` that ways lead over. Marks alone do not tell them: the clocks of groups differ.
         var sets: Set<Int> = []
         /// The intervals of each table lie next to each other, in order.
-        var ways: [TableID: [(range: KeyRange, ways: [KeptWay])]] = [:]
+        var ways: [TableID: [(range: KeyRange, ways: [RetainedChain])]] = [:]
 
         /// Those of the keys that the part has.
-        func ways(over part: ChangePart) -> ArraySlice<(range: KeyRange, ways: [KeptWay])> {
+        func ways(over part: ChangePart) -> ArraySlice<(range: KeyRange, ways: [RetainedChain])> {
             let all = ways[part.table] ?? []
             func first(_ isBehind: (KeyRange) -> Bool) -> Int {
                 var (low, high) = (0, all.count)
@@ -117,7 +117,7 @@ extension Coverage {
     private func keep(
         _ key: Bytes, of table: TableID, _ bases: [Base], at moment: Sequencer,
         until end: Sequencer?,
-        _ ways: inout [KeptWay], _ needs: inout Needs
+        _ ways: inout [RetainedChain], _ needs: inout Needs
     ) {
         var sound = 0
         var lowest: Sequencer?
@@ -133,7 +133,7 @@ extension Coverage {
             lowest = base.start.floor
         }
         // It needs what the newer ones do.
-        if let lowest { ways.append(KeptWay(floor: lowest, until: end)) }
+        if let lowest { ways.append(RetainedChain(floor: lowest, until: end)) }
     }
 
     /// One more than is needed, for the day on which an object is damaged.

@@ -219,7 +219,7 @@ extension Archive {
                 until: try reader.readOptionalSequencer())
         }
         kept = try reader.readList(elementBytesMin: 20) { (reader) throws(DatabaseError) in
-            KeptMoment(moment: try reader.readSequencer(), note: try reader.readString())
+            PinnedRecoveryPoint(moment: try reader.readSequencer(), note: try reader.readString())
         }
     }
 }

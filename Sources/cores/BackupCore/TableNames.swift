@@ -7,7 +7,7 @@ import ShardCore
 extension Archive {
     /// Records the tables that exist at `moment`, and ends the lifetime of dropped or renamed ones.
     /// Returns false if nothing changed.
-    public mutating func note(_ present: [Table], at moment: Sequencer) -> Bool {
+    public mutating func recordTables(_ present: [Table], at moment: Sequencer) -> Bool {
         // What was there when the backup began was there before.
         let since = tables.isEmpty ? .zero : moment
         var isNew = false
@@ -110,7 +110,7 @@ extension Archive {
     private func unnamedInStreams(besides known: Set<TableID>, at moment: Sequencer) -> [Table] {
         /// By table and stream.
         var partitionings: [[TableID]: Partitioning] = [:]
-        var terms: [TableID: QuorumTerms] = [:]
+        var terms: [TableID: QuorumPolicy] = [:]
         var dropped: Set<[TableID]> = []
         for page in pages where page.header.table.isStream && page.header.floor <= moment {
             let table = StreamKey.table(of: page.header.range.start)

@@ -44,7 +44,8 @@ extension Controller {
         case .nodeChanged(let change, let request): nodeChanged(change, request, into: &effects)
         case .dissolved(let group, let replicas, let leader):
             dissolved(group, replicas, leader: leader, now: now)
-        case .levelRise(let next, let request): riseStored(next, request, now: now, into: &effects)
+        case .levelRise(let next, let request):
+            formatUpgradeStored(next, request, now: now, into: &effects)
         case .security: securityStored(now: now, into: &effects)
         case .substitutes(let group, let changed, let retired):
             takeOver(placementsOf: group, now: now)

@@ -26,10 +26,10 @@ public struct Controller: Sendable {
     /// After a restore: nodes with an id below it may be known to metadata that was lost.
     let issuedBelow: NodeID
     /// As stored.
-    public internal(set) var rise: LevelRise
+    public internal(set) var rise: FormatUpgrade
     var isRiseOnItsWay = false
     /// Controllers and routers, as the shell told last.
-    var otherDaemons: [LevelRise.Daemon] = []
+    var otherDaemons: [FormatUpgrade.Daemon] = []
     /// The last look at levels, and the wall clock then in milliseconds since 1970.
     var levelsSeen: (at: Instant, clock: UInt64)?
     /// When the metadata was restored last, in milliseconds since 1970; 0 for never.
@@ -44,15 +44,15 @@ public struct Controller: Sendable {
     var heat = HeatMinute()
     var operations: Operations
     var formations = GroupFormations()
-    public internal(set) var leftovers: Leftovers
+    public internal(set) var leftovers: PendingDeletions
     public internal(set) var dataBackup = DataBackup()
     public internal(set) var security: Security
-    var desk = SecurityDesk()
+    var desk = PendingSecurityWork()
     public internal(set) var quotas: Quotas
     public internal(set) var api: APIState
     var pendingAdmissions: PendingAdmissions
     var log: DecisionLog
-    var chronicle: Chronicle
+    var chronicle: EventDebouncer
     /// The wall clock as the shell last told it.
     var clock: (at: Instant, milliseconds: UInt64)?
     /// As stored, and with the changes that are on their way to the store.
@@ -106,13 +106,13 @@ public struct Controller: Sendable {
         shards = Shards(standby, durable.shards)
         tables = Tables(durable.tables, &shards)
         operations = Operations(durable.operations, next: durable.nextOperation, now: now)
-        leftovers = Leftovers(durable.retired, durable.former)
+        leftovers = PendingDeletions(durable.retired, durable.former)
         security = durable.security
         api = APIState(durable)
         quotas = Quotas(durable.quotas)
         pendingAdmissions = PendingAdmissions(durable.admissions)
         log = DecisionLog(durable.decisions, durable.auditHead)
-        chronicle = Chronicle(durable.decisions)
+        chronicle = EventDebouncer(durable.decisions)
         maintenances = StoredMaintenances(durable)
         for node in durable.nodes { nodes.add(node, now: now) }
         for record in durable.groups { groups.insert(record, on: &nodes) }

@@ -68,7 +68,7 @@ public enum ControllerEvent: Sendable {
     /// What Alertmanager has sent.
     case alerts([Alert])
     /// Controllers and routers, and what their programs can do. Once a second.
-    case daemons([LevelRise.Daemon])
+    case daemons([FormatUpgrade.Daemon])
     /// The wall clock in milliseconds since 1970, for records that operators read. Once a second.
     case clock(UInt64)
     /// Answered by `.securityAnswer`, as the next one.

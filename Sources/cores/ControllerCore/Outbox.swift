@@ -23,14 +23,14 @@ struct Outbox: Sendable {
         case quotas([Quota], RequestID)
         case nodeChanged(NodeChange, RequestID?)
         case dissolved(GroupID, [RetiredReplica], leader: NodeID)
-        case levelRise(LevelRise, RequestID?)
+        case levelRise(FormatUpgrade, RequestID?)
         /// A group without a leader has other substitutes; shards as they are from now on, and who has left.
         case substitutes(GroupRecord, [OwnerRecord], RetiredReplica?)
         /// A number for a router's clock is taken.
         case numbered(NodeID, RequestID)
         /// Retired replicas that need not stay any more.
         case letGo([RetiredReplica], RequestID)
-        /// What `SecurityDesk` has as being stored.
+        /// What `PendingSecurityWork` has as being stored.
         case security
         case nothing
 

@@ -71,7 +71,7 @@ public struct Forecast: Hashable, Sendable, Codable {
     public var until: UInt64
     /// Why not as far as was asked for.
     public var limit: String?
-    public var course: Course
+    public var course: OutageTimeline
     public var outages: [Outage]
     public var events: [Event]
     /// Earlier ones that are not told.

@@ -57,10 +57,10 @@ public struct Forecaster {
     /// How the nodes are now, and how the loss of some of them went: what a forecast is compared with.
     public static func fact(
         _ copy: ClusterCopy, losing names: [String], since: UInt64
-    ) throws(DatabaseError) -> (course: Course, nodes: [Forecast.Node]) {
+    ) throws(DatabaseError) -> (course: OutageTimeline, nodes: [Forecast.Node]) {
         var forecaster = try Forecaster(Question(), copy)
         let controller = forecaster.fleet.controller
-        let course = Course(
+        let course = OutageTimeline(
             of: names, in: controller, controller.storedDecisions.filter { $0.at >= since },
             controller.storedOperations.map(\.record))
         forecaster.fleet.begin()
@@ -75,7 +75,7 @@ public struct Forecaster {
         isPaceUnknown = copy.replicaPace == nil || copy.shardPace == nil
         fleet = try SimulatedFleet(
             copy,
-            paces: FleetPaces(
+            paces: FleetTimings(
                 election: Self.election,
                 replica: max(copy.replicaPace ?? Self.paceUnknown, Self.paceMin.replica),
                 shard: max(copy.shardPace ?? Self.paceUnknown, Self.paceMin.shard)))
@@ -110,13 +110,13 @@ public struct Forecaster {
         let (events, omitted) = events(since: start)
         var forecast = Forecast(
             question: question, madeAt: madeAt, until: fleet.wallClock(fleet.now), limit: limit,
-            course: Course(
+            course: OutageTimeline(
                 of: question.nodes, in: fleet.controller, decisions(since: start),
                 operations(since: start)),
             outages: outages(), events: events, omitted: omitted,
             nodes: nodes(before: before, after: after), dangers: fleet.dangers,
             lack: fleet.isControlled
-                ? fleet.controller.firstWithoutHeir(now: fleet.now)?.reason : nil,
+                ? fleet.controller.firstUnplaceableReplica(now: fleet.now)?.reason : nil,
             copiedBytes: fleet.copiedBytes - copied,
             notes: notes(hasCopied: fleet.copiedBytes > copied),
             advice: advice(since: start))
@@ -158,10 +158,10 @@ public struct Forecaster {
         guard !fleet.isControlled, canAct else { return }
         let end = fleet.now + Self.takeOver
         while fleet.now < end { fleet.pass(SimulatedFleet.tickInterval) }
-        actAnew()
+        restartController()
     }
 
-    private mutating func actAnew() {
+    private mutating func restartController() {
         fleet.isControlled = true
         fleet.takeOver()
         fleet.rejoin()
@@ -174,7 +174,7 @@ public struct Forecaster {
         for place in fleet.nodes.indices where question.nodes.contains(fleet.nodes[place].name) {
             fleet.revive(place)
         }
-        if !fleet.isControlled { actAnew() }
+        if !fleet.isControlled { restartController() }
     }
 
     /// After so long without a decision none follows: a tenth more than a rule waits, since rules look now and then, and

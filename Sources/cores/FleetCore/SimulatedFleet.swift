@@ -8,14 +8,14 @@ import KVBase
 import ShardCore
 
 /// Durations of simulated actions.
-public struct FleetPaces: Hashable, Sendable {
+public struct FleetTimings: Hashable, Sendable {
     /// From the death of a leader until the next one serves.
     var election: Nanoseconds
     /// Bytes per second of a copy, of a group to a new replica and of a shard to another group; 0: at once.
     var replica: UInt64
     var shard: UInt64
 
-    public static let atOnce = FleetPaces(election: .zero, replica: 0, shard: 0)
+    public static let atOnce = FleetTimings(election: .zero, replica: 0, shard: 0)
 
     public init(election: Nanoseconds, replica: UInt64, shard: UInt64) {
         self.election = election
@@ -47,7 +47,7 @@ public struct SimulatedFleet {
     /// In the order in which they began.
     public internal(set) var outages: [SimulatedOutage] = []
 
-    let paces: FleetPaces
+    let paces: FleetTimings
     /// A clock that the caller reads, in any unit.
     private let meter: (@Sendable () -> UInt64)?
     private let settings: ControllerSettings
@@ -102,7 +102,7 @@ public struct SimulatedFleet {
     /// A new cluster at the highest level, with a running controller and no nodes yet. `wallClock` is in
     /// milliseconds since 1970.
     public init(
-        settings: ControllerSettings, paces: FleetPaces, traffic: any FleetTraffic,
+        settings: ControllerSettings, paces: FleetTimings, traffic: any FleetTraffic,
         wallClock: UInt64
     ) {
         self.settings = settings
@@ -113,9 +113,9 @@ public struct SimulatedFleet {
         controller = Self.founded(settings, now)
         step("start", .start)
         // Simulated nodes do not take part in upgrades, so a second controller finds the level in the store.
-        records[LevelMark.key] = MetadataRecord(
-            key: LevelMark.key,
-            value: LevelMark(level: Level.highest.rawValue, version: "").encode(),
+        records[FormatVersionMarker.key] = MetadataRecord(
+            key: FormatVersionMarker.key,
+            value: FormatVersionMarker(level: FormatVersion.highest.rawValue, version: "").encode(),
             createRevision: revision, modRevision: revision, lease: .none)
         takeOver()
     }
@@ -139,7 +139,7 @@ public struct SimulatedFleet {
 
     /// Goes on with a cluster as its controller knew it; nodes that it did not hear are dead. Throws `.newer` when a later
     /// version wrote its metadata.
-    init(_ copy: ClusterCopy, paces: FleetPaces) throws(DatabaseError) {
+    init(_ copy: ClusterCopy, paces: FleetTimings) throws(DatabaseError) {
         settings = copy.settings
         self.paces = paces
         meter = nil

@@ -45,7 +45,7 @@ public struct SimulatedNode: Sendable {
         bytesBefore = disks.map { _ in 0 }
     }
 
-    func registration(level: Level) -> NodeRegistration {
+    func registration(level: FormatVersion) -> NodeRegistration {
         var registration = NodeRegistration(
             node: id, cluster: cluster, incarnation: connection.number, name: name,
             rpcAddress: rpcAddress, adminAddress: adminAddress, zone: zone, isSpare: isSpare,

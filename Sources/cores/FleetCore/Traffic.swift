@@ -5,7 +5,7 @@ import ShardCore
 
 struct Traffic: FleetTraffic {
     /// The report of a simulated group leader.
-    private struct Tale: Sendable {
+    private struct LeaderReport: Sendable {
         var load: GroupLoad
         /// Busiest first, as many as one report has.
         var busiest: [ShardLoad] = []
@@ -20,7 +20,7 @@ struct Traffic: FleetTraffic {
     /// For look-up only, as the next one.
     private var shardsOf: [GroupID: [ShardID]] = [:]
     /// Recreated when something of a group has changed.
-    private var tales: [GroupID: Tale] = [:]
+    private var tales: [GroupID: LeaderReport] = [:]
     private let transactionalTables: Set<TableID>
     private(set) var requests = Growth()
     private(set) var data = Growth()
@@ -136,9 +136,9 @@ struct Traffic: FleetTraffic {
 
     // MARK: What is told
 
-    private mutating func tale(of group: GroupID) -> Tale {
+    private mutating func tale(of group: GroupID) -> LeaderReport {
         if let known = tales[group] { return known }
-        var tale = Tale(load: GroupLoad(group: group, reads: 0, writes: 0))
+        var tale = LeaderReport(load: GroupLoad(group: group, reads: 0, writes: 0))
         for id in shardsOf[group] ?? [] {
             guard let shard = shards[id], let demand = demands[id] else { continue }
             let size = demand.size(of: shard, data)

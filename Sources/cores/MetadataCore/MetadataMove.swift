@@ -5,7 +5,7 @@ import KVBase
 import ReplicationCore
 
 /// The two metadata backends.
-public enum MetadataForm: UInt8, Sendable, CustomStringConvertible {
+public enum MetadataBackendKind: UInt8, Sendable, CustomStringConvertible {
     /// Among the controllers.
     case embedded = 1
     case etcd = 2
@@ -37,7 +37,7 @@ public struct MetadataMove: Hashable, Sendable {
 
     /// Generated per attempt, to distinguish it from the remains of earlier ones.
     public var id: UInt64
-    public var to: MetadataForm
+    public var to: MetadataBackendKind
     /// Of the record itself: the last one of the old store.
     public var revision: Revision
     public var cluster: UInt64
@@ -52,7 +52,7 @@ public struct MetadataMove: Hashable, Sendable {
     public var members: [Member]
 
     public init(
-        id: UInt64, to: MetadataForm, revision: Revision, cluster: UInt64, at: UInt64,
+        id: UInt64, to: MetadataBackendKind, revision: Revision, cluster: UInt64, at: UInt64,
         caller: String, endpoints: [String], prefix: String, members: [Member]
     ) {
         self.id = id
@@ -91,13 +91,13 @@ public struct MetadataMove: Hashable, Sendable {
             let version = try reader.readUInt8()
             guard version == Self.version else {
                 throw version > Self.version
-                    ? FormVersion.newer(
+                    ? EncodingVersion.newer(
                         "the record of the last metadata migration", Int(version),
                         known: Int(Self.version))
                     : DatabaseError(
                         .malformed, "unsupported version \(version) of a metadata migration record")
             }
-            let to: MetadataForm = try reader.readEnum()
+            let to: MetadataBackendKind = try reader.readEnum()
             return MetadataMove(
                 id: try reader.readUInt64(), to: to, revision: try reader.read(),
                 cluster: try reader.readUInt64(), at: try reader.readUInt64(),
@@ -123,7 +123,7 @@ extension RevisionedState {
     }
 
     /// Whether the metadata has left a store of this form, so that nothing may change it there.
-    func hasLeft(_ form: MetadataForm) -> Bool {
+    func hasLeft(_ form: MetadataBackendKind) -> Bool {
         guard let record = get(MetadataMove.key), record.value.count > 1 else { return false }
         return record.value[1] != form.rawValue
     }
@@ -150,7 +150,7 @@ extension MetadataImage {
 }
 
 /// What a controller does at startup, given the last migration it knows of.
-public enum MetadataPlace: Hashable, Sendable {
+public enum MetadataStartAction: Hashable, Sendable {
     /// Nothing ever moved: as the settings say.
     case configured
     /// The metadata is in etcd below the move's prefix.
@@ -161,9 +161,9 @@ public enum MetadataPlace: Hashable, Sendable {
     /// `hasGroup`: there is a copy of a group in use; `hasIncoming`: one that was made ready for this move.
     /// Throws what to change when the settings name another place, or there is no copy.
     public static func find(
-        _ move: MetadataMove?, configured: MetadataForm, prefix: String, name: String,
+        _ move: MetadataMove?, configured: MetadataBackendKind, prefix: String, name: String,
         hasGroup: Bool, hasIncoming: Bool
-    ) throws(DatabaseError) -> MetadataPlace {
+    ) throws(DatabaseError) -> MetadataStartAction {
         guard let move else { return .configured }
         switch move.to {
         case .etcd:
@@ -200,7 +200,7 @@ public enum MetadataPlace: Hashable, Sendable {
     /// Whether the settings name metadata in etcd below another prefix than that which it moves to. Settings that do
     /// not name etcd contradict nothing: what the move says is followed.
     private static func contradicts(
-        _ target: String, configured: MetadataForm, prefix: String
+        _ target: String, configured: MetadataBackendKind, prefix: String
     ) -> Bool {
         func whole(_ prefix: String) -> String { prefix.hasSuffix("/") ? prefix : prefix + "/" }
         return configured == .etcd && whole(prefix) != whole(target)
@@ -209,7 +209,7 @@ public enum MetadataPlace: Hashable, Sendable {
     /// Why a controller could not follow a migration to etcd: its settings name a different
     /// location. Nil if it can. Endpoint lists may be partial, so one common endpoint suffices.
     public static func objection(
-        toMoveTo endpoints: [String], _ target: String, configured: MetadataForm,
+        toMoveTo endpoints: [String], _ target: String, configured: MetadataBackendKind,
         endpoints own: [String], prefix: String
     ) -> String? {
         let advice = "migrate to that destination, or change the settings first"
@@ -226,7 +226,7 @@ public enum MetadataPlace: Hashable, Sendable {
 
     /// What to change in the settings so that they name the place that the move left; nil when they do.
     public static func objection(
-        to configured: MetadataForm, after move: MetadataMove?
+        to configured: MetadataBackendKind, after move: MetadataMove?
     ) -> String? {
         guard let move, move.to != configured else { return nil }
         switch move.to {

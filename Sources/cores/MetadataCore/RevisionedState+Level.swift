@@ -4,11 +4,11 @@ import KVBase
 
 extension RevisionedState {
     /// Nil at level 1.
-    public var levelMark: LevelMark? {
-        self.get(LevelMark.key).flatMap { try? LevelMark($0.value) }
+    public var levelMark: FormatVersionMarker? {
+        self.get(FormatVersionMarker.key).flatMap { try? FormatVersionMarker($0.value) }
     }
 
-    public var level: Level {
-        levelMark.map { Level(rawValue: $0.level) ?? .highest } ?? .first
+    public var level: FormatVersion {
+        levelMark.map { FormatVersion(rawValue: $0.level) ?? .highest } ?? .first
     }
 }

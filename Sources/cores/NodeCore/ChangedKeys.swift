@@ -68,7 +68,7 @@ public struct ChangedKeys: Sendable {
         }
     }
 
-    private mutating func note(_ operation: Operation) throws(DatabaseError) {
+    private mutating func note(_ operation: ClientOperation) throws(DatabaseError) {
         guard operation.code != .transact else {
             var reader = ByteReader(operation.value)
             for part in try Transaction(from: &reader).operations where part.code.isWrite {

@@ -7,13 +7,13 @@ import ShardCore
 /// One step of an entry, where it lies.
 public enum LoggedStep {
     /// A put or delete of a client.
-    case write(Operation)
+    case write(ClientOperation)
     case importRecord(ImportedRecord)
     case command(LogCommand)
     case range(RangeStep)
 
     /// Throws when the bytes are not what a leader may log: nobody can tell what they would do.
-    init(_ form: OperationForm) throws(DatabaseError) {
+    init(_ form: OperationEncoding) throws(DatabaseError) {
         if form.code == ImportedRecord.code {
             self = .importRecord(try ImportedRecord(form))
         } else if form.code == RangeStep.code {
@@ -21,7 +21,7 @@ public enum LoggedStep {
         } else if let command = try LogCommand(form) {
             self = .command(command)
         } else {
-            let operation = try Operation(form)
+            let operation = try ClientOperation(form)
             guard operation.code.isWrite else {
                 throw DatabaseError(
                     .malformed, "operation \(operation.code) is not valid in a log entry")
@@ -49,7 +49,7 @@ public struct CommandBatch {
 
     /// The next step; call `count` times.
     public mutating func next() throws(DatabaseError) -> LoggedStep {
-        try LoggedStep(try OperationForm(from: &reader))
+        try LoggedStep(try OperationEncoding(from: &reader))
     }
 
     /// The highest sequencer of the batch.

@@ -7,8 +7,8 @@ import ValueCore
 extension GroupState {
     /// Throws the claim's error response, changing nothing, if it cannot take over the fields of
     /// `hash`. Deterministic across replicas.
-    public func heir(
-        of hash: SmallHash, by claim: RecordUpdate
+    public func successor(
+        of hash: InlineHash, by claim: RecordUpdate
     ) throws(DatabaseError) -> OwnedShard {
         guard case .claim(let table, into: let id) = claim.action, id != .none else {
             throw .isHash

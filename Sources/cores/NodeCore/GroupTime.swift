@@ -7,7 +7,7 @@ import ValueCore
 extension GroupState {
     /// For an operation that was logged with `sequencer`. The floor counts too: a shard that was taken over may
     /// have raised it since.
-    public func time(of sequencer: Sequencer) -> Moment { Moment(max(floor, sequencer)) }
+    public func time(of sequencer: Sequencer) -> Timestamp { Timestamp(max(floor, sequencer)) }
 }
 
 /// For a leader that reads between two entries of its log.
@@ -22,17 +22,17 @@ public struct ReadTime: Sendable {
     }
 
     /// Of the newest entry that is applied.
-    private let group: Moment
-    private let present: Moment
+    private let group: Timestamp
+    private let present: Timestamp
 
     /// `floor`: of the group. `clock`: by which records are dated now, in nanoseconds since 1970.
     public init(floor: Sequencer, clock: UInt64) {
-        group = Moment(floor)
-        present = max(group, Moment(milliseconds: clock / 1_000_000))
+        group = Timestamp(floor)
+        present = max(group, Timestamp(milliseconds: clock / 1_000_000))
     }
 
     /// By the group's time or the leader's clock.
-    func hasPassed(_ deadline: Moment) -> Bool { present > deadline }
+    func hasPassed(_ deadline: Timestamp) -> Bool { present > deadline }
 
     public func standing(of value: StoredValue) -> Standing {
         value.isOver(at: group) ? .over : value.isOver(at: present) ? .ending : .there

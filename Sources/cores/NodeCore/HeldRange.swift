@@ -9,11 +9,11 @@ import ValueCore
 public struct HeldRange: Hashable, Sendable {
     public var shard: Shard
     public var placement: QuorumPlacement
-    public var terms: QuorumTerms
+    public var terms: QuorumPolicy
     public var core: QuorumReplica
 
     public init(
-        shard: Shard, placement: QuorumPlacement, terms: QuorumTerms, core: QuorumReplica
+        shard: Shard, placement: QuorumPlacement, terms: QuorumPolicy, core: QuorumReplica
     ) {
         self.shard = shard
         self.placement = placement
@@ -35,7 +35,7 @@ public struct HeldRange: Hashable, Sendable {
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         shard = try Shard(from: &reader)
         placement = try QuorumPlacement(from: &reader)
-        terms = try QuorumTerms(from: &reader)
+        terms = try QuorumPolicy(from: &reader)
         core = try QuorumReplica(from: &reader)
     }
 }
@@ -45,7 +45,7 @@ public struct HeldRange: Hashable, Sendable {
 public struct RangeStep: Hashable, Sendable {
     public enum Action: Hashable, Sendable {
         /// `NodeCommand.Action.hold`.
-        case hold(Shard, Partitioning, QuorumPlacement, QuorumTerms, isFirst: Bool)
+        case hold(Shard, Partitioning, QuorumPlacement, QuorumPolicy, isFirst: Bool)
         case request(QuorumRequest.Content)
     }
 
@@ -75,13 +75,13 @@ public struct RangeStep: Hashable, Sendable {
         case .request(let content): content.encode(into: &value)
         }
         value.bytes.withUnsafeBytes {
-            writer.writeOperationForm(
+            writer.writeOperationEncoding(
                 group: group, shard: shard, epoch: epoch, code: Self.code,
                 key: UnsafeRawBufferPointer(start: nil, count: 0), value: $0)
         }
     }
 
-    init(_ form: OperationForm) throws(DatabaseError) {
+    init(_ form: OperationEncoding) throws(DatabaseError) {
         shard = form.shard
         epoch = form.epoch
         var reader = ByteReader(form.value)
@@ -92,7 +92,7 @@ public struct RangeStep: Hashable, Sendable {
         _ = try reader.readUInt8()
         action = .hold(
             try Shard(from: &reader), try Partitioning(from: &reader),
-            try QuorumPlacement(from: &reader), try QuorumTerms(from: &reader),
+            try QuorumPlacement(from: &reader), try QuorumPolicy(from: &reader),
             isFirst: try reader.readBool())
     }
 }

@@ -54,7 +54,7 @@ public struct IOBudget: Sendable {
 
     /// Of this node.
     public private(set) var load = PeerLoad()
-    private var pace = IOPace()
+    private var pace = IORateController()
     private var accounts = IOClass.allCases.map { _ in Account() }
     private var served = Meter()
     private var lastPeer = (strain: UInt32(0), until: Instant.origin)
@@ -95,7 +95,7 @@ public struct IOBudget: Sendable {
         }
         served.sample(over: elapsed)
         pace.adjust(used: total(\.rate))
-        if pace.rate > IOPace.floor { aboveFloorAt = now }
+        if pace.rate > IORateController.floor { aboveFloorAt = now }
         adjustedAt = now
     }
 
@@ -153,7 +153,8 @@ public struct IOBudget: Sendable {
         let limit = limit(of: kind, peerLimit: self[kind].peerLimit)
         // A share of the pace would keep the scrub of a large disk from ending within its period.
         if kind == .scrub { return limit }
-        let paced = kind == .backup ? pace.rate - IOPace.floor + Self.backupFloor : pace.rate
+        let paced =
+            kind == .backup ? pace.rate - IORateController.floor + Self.backupFloor : pace.rate
         var rate = share(of: paced, for: kind) { $0 != .scrub }
         if kind.isCopy { rate = min(rate, share(of: load.limit, for: kind) { $0.isCopy }) }
         if kind == .repair {
@@ -179,7 +180,7 @@ public struct IOBudget: Sendable {
 
     /// Background I/O may be slowing requests, so their latency must not become the baseline.
     public var disturbsClients: Bool {
-        max(total(\.rate), total(\.bytes), served.rate, served.bytes) > IOPace.negligible
+        max(total(\.rate), total(\.bytes), served.rate, served.bytes) > IORateController.negligible
             && adjustedAt - aboveFloorAt < Self.blameTime
     }
 
@@ -190,14 +191,15 @@ public struct IOBudget: Sendable {
         case .verify: Self.unlimited
         case .scan where load.strain == 0: Self.scanRateMax.idle
         case .scan:
-            total(\.rate) > IOPace.negligible ? Self.scanRateMax.copying : Self.scanRateMax.busy
+            total(\.rate) > IORateController.negligible
+                ? Self.scanRateMax.copying : Self.scanRateMax.busy
         case .expiry: load.isStrained ? Self.expiryRateMax / 4 : Self.expiryRateMax
         case .scrub: load.isStrained || isMovingData ? scrubLimit / 4 : scrubLimit
         }
     }
 
     private var isMovingData: Bool {
-        use(of: .repair) + use(of: .verify) + use(of: .move) > IOPace.negligible
+        use(of: .repair) + use(of: .verify) + use(of: .move) > IORateController.negligible
     }
 
     /// Expired records would fill the disk unless scans find them, and sweeps remove them, faster than they are written.

@@ -29,7 +29,7 @@ public struct JoinedUpdates {
     private var updates: [FieldUpdate]
     private let kind: Kind
 
-    private init?(_ operation: Operation, at place: Int) {
+    private init?(_ operation: ClientOperation, at place: Int) {
         guard operation.code == .updateName, operation.flags.isEmpty,
             let update = try? RecordUpdate(operation.value), update.gone == .none,
             case .fields(let updates, let options) = update.action, options.isEmpty

@@ -16,7 +16,7 @@ public enum LogCommand: Hashable, Sendable {
     /// The source of this import was revived, so the replicas may differ when the copy is complete.
     case sourceRevived(ShardID, Epoch)
 
-    /// Codes in `OperationForm`, behind those of clients.
+    /// Codes in `OperationEncoding`, behind those of clients.
     enum Code: UInt8 {
         case createShard = 16
         case dropShard = 17
@@ -27,7 +27,7 @@ public enum LogCommand: Hashable, Sendable {
     }
 
     /// `count`: without the header.
-    private static func check(_ count: Int, at level: Level) throws(DatabaseError) {
+    private static func check(_ count: Int, at level: FormatVersion) throws(DatabaseError) {
         let most = Limits.shardCommandBytesMax(at: level)
         guard count <= most else {
             throw DatabaseError(
@@ -37,7 +37,9 @@ public enum LogCommand: Hashable, Sendable {
         }
     }
 
-    private static func require(_ needed: Level, at level: Level) throws(DatabaseError) {
+    private static func require(_ needed: FormatVersion, at level: FormatVersion)
+        throws(DatabaseError)
+    {
         guard needed <= level else {
             throw DatabaseError(
                 .refused,
@@ -47,7 +49,8 @@ public enum LogCommand: Hashable, Sendable {
     }
 
     /// As the group's log takes it at the cluster's level; refused when it does not.
-    public func encoded(for group: GroupID, at level: Level) throws(DatabaseError) -> Bytes {
+    public func encoded(for group: GroupID, at level: FormatVersion) throws(DatabaseError) -> Bytes
+    {
         var value = ByteWriter()
         let code: Code
         let (id, epoch): (ShardID, Epoch)
@@ -77,9 +80,9 @@ public enum LogCommand: Hashable, Sendable {
             (code, id, epoch) = (.sourceRevived, shard, importing)
         }
         try Self.check(value.count, at: level)
-        var writer = ByteWriter(reserving: OperationForm.headerByteCount + value.count)
+        var writer = ByteWriter(reserving: OperationEncoding.headerByteCount + value.count)
         value.bytes.withUnsafeBytes {
-            writer.writeOperationForm(
+            writer.writeOperationEncoding(
                 group: group, shard: id, epoch: epoch, code: code.rawValue,
                 key: UnsafeRawBufferPointer(start: nil, count: 0), value: $0)
         }
@@ -87,7 +90,7 @@ public enum LogCommand: Hashable, Sendable {
     }
 
     /// Nil when the form is of something else.
-    init?(_ form: OperationForm) throws(DatabaseError) {
+    init?(_ form: OperationEncoding) throws(DatabaseError) {
         guard let code = Code(rawValue: form.code) else { return nil }
         try Self.check(form.value.count, at: .highest)
         var reader = ByteReader(form.value)
@@ -131,14 +134,14 @@ public struct ImportedRecord {
 
     /// The bit of a tombstone stands among the operation's flags, where the first release has it.
     public func encode(for group: GroupID, into writer: inout ByteWriter) {
-        writer.writeOperationForm(
+        writer.writeOperationEncoding(
             group: group, shard: shard, epoch: epoch, code: Self.code,
             flags: isTombstone ? .tombstone : [],
             recordFlags: flags & ~StorageLayout.tombstoneFlag, expected: sequencer, key: key,
             value: value)
     }
 
-    init(_ form: OperationForm) throws(DatabaseError) {
+    init(_ form: OperationEncoding) throws(DatabaseError) {
         guard form.flags.contains(.conditional), form.key.count <= Limits.keyBytesMax,
             form.value.count <= Limits.valueBytesMax + StoredValue.overheadMax
         else {
@@ -152,7 +155,7 @@ public struct ImportedRecord {
         key = form.key
         sequencer = form.expected
         flags =
-            form.bytes[OperationForm.recordFlagsOffset]
+            form.bytes[OperationEncoding.recordFlagsOffset]
             | (form.flags.contains(.tombstone) ? StorageLayout.tombstoneFlag : 0)
         value = form.value
         if flags > StorageLayout.tombstoneFlag { _ = try StoredValue(flags: flags, value) }

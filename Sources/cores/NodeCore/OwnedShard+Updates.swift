@@ -10,7 +10,7 @@ extension OwnedShard {
     ///
     /// Precondition: shard, epoch and range were checked with `GroupState.owned`.
     public func decide(
-        _ operation: Operation, sequencer: Sequencer, at time: Moment,
+        _ operation: ClientOperation, sequencer: Sequencer, at time: Timestamp,
         routedKey: UnsafeRawBufferPointer, record: StoredRecord?
     ) throws(DatabaseError) -> WriteDecision {
         var decision = WriteDecision(sequencer)
@@ -22,7 +22,7 @@ extension OwnedShard {
         if decision.error != nil { return decision }
         do throws(DatabaseError) {
             let present = record.flatMap { $0.isTombstone ? nil : $0.value }
-            decision.take(try operation.outcome(for: present, at: time), of: operation, in: self)
+            decision.adopt(try operation.outcome(for: present, at: time), of: operation, in: self)
         } catch {
             if error.code == .malformed { throw error }
             decision.error = error
@@ -33,7 +33,7 @@ extension OwnedShard {
     /// Why nothing of a transaction happens that was logged with `sequencer`, or nil: as far as one of its keys
     /// goes. `version`: as of the operation before.
     public func objection(
-        to transaction: Operation, sequencer: Sequencer, version: RecordVersion?,
+        to transaction: ClientOperation, sequencer: Sequencer, version: RecordVersion?,
         routedKey: UnsafeRawBufferPointer
     ) -> DatabaseError? {
         objection(to: sequencer) ?? objection(to: version, routedKey, transaction.flags)
@@ -42,8 +42,8 @@ extension OwnedShard {
 
 extension WriteDecision {
     /// Adopts the effect of an update on a value.
-    public mutating func take(
-        _ outcome: ValueOutcome, of operation: Operation, in owned: OwnedShard
+    public mutating func adopt(
+        _ outcome: ValueOutcome, of operation: ClientOperation, in owned: OwnedShard
     ) {
         switch outcome.effect {
         case .unchanged: sequencer = previous
@@ -65,9 +65,9 @@ extension Transaction.Watched {
     }
 }
 
-extension Operation {
+extension ClientOperation {
     fileprivate func outcome(
-        for present: StoredValue?, at time: Moment
+        for present: StoredValue?, at time: Timestamp
     ) throws(DatabaseError) -> ValueOutcome {
         guard code == .update else { return try RecordUpdate(value).apply(to: present, at: time) }
         let field = try present?.found(at: time)

@@ -127,16 +127,16 @@ public struct OwnedShard: Hashable, Sendable {
 public struct RecordVersion: Hashable, Sendable {
     public var sequencer: Sequencer
     public var isTombstone: Bool
-    public var deadline: Moment
+    public var deadline: Timestamp
 
-    public init(sequencer: Sequencer, isTombstone: Bool, deadline: Moment = .never) {
+    public init(sequencer: Sequencer, isTombstone: Bool, deadline: Timestamp = .never) {
         self.sequencer = sequencer
         self.isTombstone = isTombstone
         self.deadline = deadline
     }
 
     /// What operations find at that time: `.zero` for a tombstone, and once it is over.
-    public func found(at time: Moment) -> Sequencer {
+    public func found(at time: Timestamp) -> Sequencer {
         isTombstone || time > deadline ? .zero : sequencer
     }
 }
@@ -200,7 +200,7 @@ extension OwnedShard {
     ///
     /// Precondition: shard, epoch and range were checked with `GroupState.owned`.
     public func decide(
-        _ operation: Operation, sequencer: Sequencer, at time: @autoclosure () -> Moment,
+        _ operation: ClientOperation, sequencer: Sequencer, at time: @autoclosure () -> Timestamp,
         routedKey: UnsafeRawBufferPointer, asksPrevious: Bool,
         present: () throws(DatabaseError) -> RecordVersion?
     ) throws(DatabaseError) -> WriteDecision {
@@ -244,7 +244,7 @@ extension OwnedShard {
     }
 }
 
-extension Operation {
+extension ClientOperation {
     /// Why its condition does not hold, or nil. `previous`: as in `WriteDecision`.
     func objection(to previous: Sequencer) -> DatabaseError? {
         guard flags.contains(.conditional), previous != expected else { return nil }

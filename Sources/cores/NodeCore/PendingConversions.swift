@@ -14,7 +14,7 @@ public struct PendingConversions: Sendable {
 
     /// Whether an empty shard proves nothing. `isConvertedHash`: nil if the table is not known.
     public func mayInclude(
-        _ shard: ShardID, range: KeyRange, isConvertedHash: Bool?, level: Level
+        _ shard: ShardID, range: KeyRange, isConvertedHash: Bool?, level: FormatVersion
     ) -> Bool {
         range == .all && !filled.contains(shard) && (level < .sixth || isConvertedHash != false)
     }

@@ -27,11 +27,11 @@ public struct PostponedRequests: Sendable {
     public var count: Int { requests.count - head }
 
     /// Whether `operation` has to wait behind one that is here.
-    public func precede(_ operation: Operation) -> Bool {
+    public func precede(_ operation: ClientOperation) -> Bool {
         !isEmpty && keys[stableHash(operation.key)] != nil
     }
 
-    public mutating func append(_ operation: Operation, _ waiter: Waiter) {
+    public mutating func append(_ operation: ClientOperation, _ waiter: Waiter) {
         requests.append(admit(operation, waiter))
     }
 
@@ -39,7 +39,7 @@ public struct PostponedRequests: Sendable {
     public mutating func prepend(_ operation: Bytes, _ waiter: Waiter) {
         let request = operation.withUnsafeBytes { bytes in
             var reader = ByteReader(bytes)
-            return (try? Operation(from: &reader)).map { admit($0, waiter) }
+            return (try? ClientOperation(from: &reader)).map { admit($0, waiter) }
         }
         guard let request else { return }
         if head == 0 {
@@ -50,13 +50,13 @@ public struct PostponedRequests: Sendable {
         requests[head] = request
     }
 
-    private mutating func admit(_ operation: Operation, _ waiter: Waiter) -> Request {
+    private mutating func admit(_ operation: ClientOperation, _ waiter: Waiter) -> Request {
         let key = stableHash(operation.key)
         keys[key, default: 0] += 1
         operationBytes += operation.bytes.count
         var bytes = Bytes(operation.bytes)
         // When it is taken the leader may have changed, and the imported record may never have been logged.
-        bytes[Operation.flagsOffset] &= ~OperationFlags.previousImported.lowByte
+        bytes[ClientOperation.flagsOffset] &= ~OperationFlags.previousImported.lowByte
         return (bytes, waiter, key)
     }
 

@@ -5,7 +5,9 @@ import QuorumCore
 
 extension QuorumPlacement {
     /// Whether `replica` is the first owner that is up. All nodes must use the same order, so it depends on the level.
-    public func isKeeper(_ replica: ReplicaID, at level: Level, isUp: (ReplicaID) -> Bool) -> Bool {
+    public func isKeeper(_ replica: ReplicaID, at level: FormatVersion, isUp: (ReplicaID) -> Bool)
+        -> Bool
+    {
         var order = owners
         // The owner that is being replaced may have stopped on a node that is up.
         if level >= .sixth {

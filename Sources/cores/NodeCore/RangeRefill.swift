@@ -64,7 +64,7 @@ public struct RangeRefill: Sendable {
 
     /// Ends the page if every read would find it, and none of `awaited` lacks it. Others get it when owners are compared.
     public mutating func advance(
-        in placement: QuorumPlacement, _ terms: QuorumTerms, awaited: [ReplicaID]
+        in placement: QuorumPlacement, _ terms: QuorumPolicy, awaited: [ReplicaID]
     ) {
         guard let page, page.epoch == placement.epoch,
             !lacking(in: placement).contains(where: awaited.contains)

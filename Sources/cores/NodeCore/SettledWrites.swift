@@ -92,14 +92,14 @@ public struct SettledWrites: Sendable {
 
     /// Records, in log order, a write that took effect or failed its condition. Retryable
     /// rejections are not recorded.
-    public mutating func note(_ number: RequestNumber) {
+    public mutating func record(_ number: RequestNumber) {
         if recent.count >= Self.countMax { forgetOlder() }
         recent.append(Name(router: number.router, serial: number.serial))
     }
 
     /// Records the outcome of a write logged by a former leader. It counts as unknown if the
     /// response is too large to retain.
-    public mutating func note(_ outcome: Outcome, of number: RequestNumber) {
+    public mutating func record(_ outcome: Outcome, of number: RequestNumber) {
         var outcome = outcome
         guard outcomeBytes + outcome.answer.count <= Self.outcomeBytesMax else { return }
         outcomeBytes += outcome.answer.count

@@ -255,10 +255,10 @@ public struct StoredRecord {
     }
 
     /// Whether operations find it at that time.
-    public func isThere(at time: Moment) -> Bool { !isTombstone && !value.isOver(at: time) }
+    public func isThere(at time: Timestamp) -> Bool { !isTombstone && !value.isOver(at: time) }
 
-    /// What a read is answered, unless it wants fields of an inline hash (`Operation.fieldNames`).
-    public func answer(to operation: Operation) -> UnsafeRawBufferPointer {
+    /// What a read is answered, unless it wants fields of an inline hash (`ClientOperation.fieldNames`).
+    public func answer(to operation: ClientOperation) -> UnsafeRawBufferPointer {
         answer(
             to: operation.code,
             withoutValue: operation.flags.contains(.withoutValue)

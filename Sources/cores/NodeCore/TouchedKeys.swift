@@ -61,7 +61,7 @@ public struct TouchedKeys: Sendable {
         keep()
     }
 
-    public mutating func note(_ key: UnsafeRawBufferPointer, hash: UInt64, _ effect: Effect) {
+    public mutating func record(_ key: UnsafeRawBufferPointer, hash: UInt64, _ effect: Effect) {
         let (slot, place) = find(key, hash)
         if let slot {
             if slot < firstNew { overwritten.append((slot, slots[slot].effect)) }

@@ -83,7 +83,7 @@ public struct UnconfirmedAnswers: Sendable {
         return waiter
     }
 
-    public mutating func keep(_ response: Bytes, for waiter: Waiter) {
+    public mutating func hold(_ response: Bytes, for waiter: Waiter) {
         reads[waiter.confirmation]?.state = .answered(waiter, response)
         byteCount += response.count
     }

@@ -28,7 +28,7 @@ public struct VitalsMeter: Sendable {
     }
 
     /// Ends the window. `cpuTime` is cumulative.
-    public mutating func take(cpuTime: Nanoseconds, now: Instant) -> NodeVitals {
+    public mutating func sample(cpuTime: Nanoseconds, now: Instant) -> NodeVitals {
         let window = now - windowStart
         func permille(_ time: Nanoseconds) -> UInt32 {
             UInt32(UInt64(1_000).share(min(time, window).count, of: max(1, window.count)))

@@ -41,7 +41,7 @@ extension ValueUpdate {
     }
 }
 
-extension Operation {
+extension ClientOperation {
     /// What it does or answers depends on the record that is there.
     public var dependsOnPrevious: Bool {
         switch code {

@@ -13,7 +13,7 @@ public struct QuorumListing: Sendable {
     }
 
     private let request: PageRequest
-    private let terms: QuorumTerms
+    private let terms: QuorumPolicy
     private let patience: Nanoseconds
     private let deadline: Instant
     private var placement: QuorumPlacement
@@ -25,7 +25,7 @@ public struct QuorumListing: Sendable {
 
     /// The first `tick` sends the first requests.
     public init(
-        _ request: PageRequest, terms: QuorumTerms, placement: QuorumPlacement,
+        _ request: PageRequest, terms: QuorumPolicy, placement: QuorumPlacement,
         patience: Nanoseconds, deadline: Instant, now: Instant
     ) {
         self.request = request

@@ -3,7 +3,7 @@
 import KVBase
 
 /// A key held for hinted handoff to its owners, with its record's marks.
-public struct KeptKey: Hashable, Sendable {
+public struct HintedKey: Hashable, Sendable {
     public var key: Bytes
     public var marks: [Sequencer]
 
@@ -99,7 +99,7 @@ public struct QuorumAnswer: Hashable, Sendable {
         case floors(Floors)
         case parts([KeyPart])
         /// In order of their keys, at most `keptMax`. `end`: as that of a page.
-        case kept([KeptKey], end: Bytes?)
+        case kept([HintedKey], end: Bytes?)
         case page(RecordPage)
         /// The key at which the copy to a new owner continues; nil: it has all pages.
         case cursor(Bytes?)
@@ -321,7 +321,7 @@ extension QuorumAnswer {
         case 7:
             content = .kept(
                 try reader.readList(elementBytesMin: 8) { (reader) throws(DatabaseError) in
-                    KeptKey(key: try reader.readBytes(), marks: try reader.readSequencers())
+                    HintedKey(key: try reader.readBytes(), marks: try reader.readSequencers())
                 }, end: try reader.readOptionalBytes())
         case 8:
             guard let error = try reader.readError() else {

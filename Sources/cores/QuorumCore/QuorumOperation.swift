@@ -63,7 +63,7 @@ public struct QuorumOperation: Sendable {
     public let goal: Goal
     /// How many sequencers a write takes; its own is the last of them.
     private let count: UInt32
-    private let terms: QuorumTerms
+    private let terms: QuorumPolicy
     private let patience: Nanoseconds
     private let deadline: Instant
     private var placement: QuorumPlacement
@@ -92,7 +92,7 @@ public struct QuorumOperation: Sendable {
     /// The first `tick` sends the first messages. `count`: a write stands for so many that followed each other, and is the
     /// last one.
     public init(
-        _ goal: Goal, count: UInt32 = 1, terms: QuorumTerms, placement: QuorumPlacement,
+        _ goal: Goal, count: UInt32 = 1, terms: QuorumPolicy, placement: QuorumPlacement,
         patience: Nanoseconds, deadline: Instant, now: Instant
     ) {
         self.goal = goal
@@ -314,7 +314,7 @@ public struct QuorumOperation: Sendable {
     // MARK: Helpers
 
     private func isEnough(
-        _ replicas: [ReplicaID], of sets: [[ReplicaID]], _ needed: (QuorumTerms) -> Int
+        _ replicas: [ReplicaID], of sets: [[ReplicaID]], _ needed: (QuorumPolicy) -> Int
     ) -> Bool {
         let spare =
             terms.isSloppy ? placement.substitutes.count { replicas.contains($0) } : 0

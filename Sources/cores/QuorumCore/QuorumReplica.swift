@@ -75,7 +75,7 @@ public struct QuorumReplica: Hashable, Sendable {
 
     /// Applies a step of a `RangeRound`. Returns nil if it cannot be applied now. `isEmpty`: the
     /// replica has no records.
-    public mutating func take(
+    public mutating func apply(
         _ step: RangeRound.Step, epoch: Epoch, isEmpty: Bool
     ) -> Floors? {
         guard epoch == self.epoch else { return nil }

@@ -35,7 +35,7 @@ public struct RangeComparison: Sendable {
         members.filter { member in !answers.contains { $0.replica == member } }
     }
 
-    public mutating func mended(_ key: Bytes) { mending.removeAll { $0 == key } }
+    public mutating func didRepair(_ key: Bytes) { mending.removeAll { $0 == key } }
 
     public mutating func answered(
         _ compared: ComparedRange, _ parts: [KeyPart], by replica: ReplicaID

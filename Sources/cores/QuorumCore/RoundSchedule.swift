@@ -5,7 +5,7 @@ import KVBase
 /// An owner that was away lacks writes, and substitutes need not have them: there may be none, or they were away too. So it
 /// is compared as soon as it is back, and while it is away the others are compared without it.
 struct RoundSchedule: Sendable {
-    private let tuning: RangeKeeper.Tuning
+    private let tuning: AntiEntropyWorker.Tuning
     private(set) var dueAt: Instant
     /// Who may lack writes, or keeps deletes from being let go.
     private(set) var awaited: [ReplicaID]
@@ -15,7 +15,7 @@ struct RoundSchedule: Sendable {
     private var unheard: [ReplicaID] = []
 
     /// What happened before is not known: this may be the owner that was away.
-    init(_ placement: QuorumPlacement, tuning: RangeKeeper.Tuning, now: Instant) {
+    init(_ placement: QuorumPlacement, tuning: AntiEntropyWorker.Tuning, now: Instant) {
         self.tuning = tuning
         awaited = placement.owners
         dueAt = now + tuning.returnTime

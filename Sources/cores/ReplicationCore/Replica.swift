@@ -64,7 +64,7 @@ public struct Replica: Sendable {
     var leadership: Leadership?
     /// `storedByAll` at the end of its last leadership.
     public internal(set) var lastStoredByAll = LogIndex.none
-    public private(set) var mandate = Mandate.none
+    public private(set) var mandate = LeaderLeaseState.none
     /// When `tick` is needed next; `distantFuture` for a replica that only answers.
     public private(set) var deadline = Instant.distantFuture
 
@@ -198,7 +198,7 @@ public struct Replica: Sendable {
         updateRole(now: now, into: &effects)
         flush(into: &effects)
         deadline = nextDeadline
-        mandate = Mandate(
+        mandate = LeaderLeaseState(
             canPropose: isSettled && takesProposals,
             lease: isSettled ? leadership?.lease : nil, tuning: tuning,
             provenAt: stateAge.provenAt)

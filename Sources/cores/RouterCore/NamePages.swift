@@ -45,7 +45,7 @@ extension ClusterMap {
 }
 
 /// A paginated search for Redis keys that match a pattern.
-public struct NameSearch: Sendable {
+public struct KeySearch: Sendable {
     /// Most bytes of a page: names only, so that few have as many.
     private static let pageBytesMax = 8 << 20
 

@@ -75,7 +75,7 @@ public struct QuorumRouter {
     struct Running {
         var work: QuorumWork
         let table: TableID
-        let terms: QuorumTerms
+        let terms: QuorumPolicy
         let group: GroupID
         let shard: ShardID
         /// Nil for a list.

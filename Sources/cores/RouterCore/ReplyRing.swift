@@ -12,7 +12,7 @@ public struct ReplyRing: Sendable {
     public struct Slot: Sendable {
         /// What the owner makes of it: which command it is.
         public var kind: UInt8
-        /// The command is one operation on a name, whatever its kind, and kept meanwhile (`KeptCommands`).
+        /// The command is one operation on a name, whatever its kind, and kept meanwhile (`InFlightHashCommands`).
         public var isKept = false
         /// Operations of the command that are not answered.
         public var remaining: UInt32
@@ -70,14 +70,14 @@ public struct ReplyRing: Sendable {
     }
 
     /// Records the destination of an operation of the slot's command.
-    public mutating func note(_ table: TableID, _ shard: ShardID, in serial: UInt32) {
+    public mutating func recordDestination(_ table: TableID, _ shard: ShardID, in serial: UInt32) {
         let place = place(serial)
         slots[place].table = table
         slots[place].shard = shard
     }
 
     /// Records the size of a node's response to an operation, and returns its table.
-    public mutating func take(_ byteCount: Int, in serial: UInt32) -> TableID {
+    public mutating func recordResponse(_ byteCount: Int, in serial: UInt32) -> TableID {
         let place = place(serial)
         slots[place].answeredBytes += byteCount
         return slots[place].table

@@ -84,7 +84,7 @@ extension RequestRouter {
     private mutating func disown(_ table: TableID, _ index: UInt32) {
         let renewed = withBytes(of: index) { bytes -> Bytes? in
             var reader = ByteReader(bytes)
-            guard let form = try? OperationForm(from: &reader),
+            guard let form = try? OperationEncoding(from: &reader),
                 var update = try? RecordUpdate(form.value)
             else { return nil }
             update.gone = table
@@ -92,7 +92,7 @@ extension RequestRouter {
             update.encode(into: &value)
             var writer = ByteWriter(reserving: bytes.count + 4)
             value.bytes.withUnsafeBytes {
-                writer.writeOperationForm(
+                writer.writeOperationEncoding(
                     group: form.group, shard: form.shard, epoch: form.epoch, code: form.code,
                     flags: form.flags, number: form.number,
                     expected: form.flags.contains(.conditional) ? form.expected : nil,

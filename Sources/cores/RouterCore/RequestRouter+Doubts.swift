@@ -7,7 +7,7 @@ import KVBase
 import ShardCore
 
 /// The outcome of an in-doubt write, as reported by the group's leader.
-public struct WriteFate: Sendable {
+public struct WriteResolution: Sendable {
     /// Those of the `WriteInquiry`.
     public var token: UInt32
     public var serial: UInt32
@@ -27,7 +27,7 @@ public struct WriteFate: Sendable {
 
 /// The replies that a resolution yields, if any: to the write, and to earlier reads of its key,
 /// which get the previous record.
-public struct FateVerdict: Equatable, Sendable {
+public struct ResolvedReplies: Equatable, Sendable {
     public var write: ResponseVerdict
     public var reads: [ResponseVerdict] = []
 }
@@ -127,13 +127,14 @@ extension RequestRouter {
     /// Takes what `node` says of writes, which leads `group` in `term`; returns for each whether its client is to be
     /// answered so. Those that took no effect are sent again.
     public mutating func receive(
-        _ fates: [WriteFate], from node: NodeID, of group: GroupID, in term: Term, now: Instant,
+        _ fates: [WriteResolution], from node: NodeID, of group: GroupID, in term: Term,
+        now: Instant,
         into effects: inout RouterEffects
-    ) -> [FateVerdict] {
+    ) -> [ResolvedReplies] {
         stepTime = now
         var twins = unansweredTwins()
-        let verdicts = fates.map { fate -> FateVerdict in
-            let dropped = FateVerdict(write: .dropped)
+        let verdicts = fates.map { fate -> ResolvedReplies in
+            let dropped = ResolvedReplies(write: .dropped)
             guard fate.token < operations.count else { return dropped }
             let operation = operations[Int(fate.token)]
             guard operation.isUnderWay, operation.isNumbered,
@@ -146,7 +147,7 @@ extension RequestRouter {
             let reads = pass(through: fate.token, in: &twins[hash]!)
             if fate.error == .unavailable {
                 sendAgain(fate.token, now: now)
-                return FateVerdict(write: .held)
+                return ResolvedReplies(write: .held)
             }
             guard fate.error.settlesWrite,
                 reads.isEmpty || fate.hasPrevious && !twins[hash]!.isBlocked
@@ -163,10 +164,10 @@ extension RequestRouter {
                 twins[hash]!.reads = []
                 let answered = reads.map { end($0) }
                 failForAll(fate.token, isAnswered: false, into: &effects)
-                return FateVerdict(write: .dropped, reads: answered)
+                return ResolvedReplies(write: .dropped, reads: answered)
             }
             twins[hash]!.reads = []
-            var verdict = FateVerdict(write: .dropped)
+            var verdict = ResolvedReplies(write: .dropped)
             verdict.reads = reads.map { end($0) }
             failOvertaken(by: fate.token, into: &effects)
             noteAnswer(to: fate.token)
@@ -179,7 +180,7 @@ extension RequestRouter {
     }
 
     /// Goes on to a write; returns the unanswered reads in front of it.
-    private func pass(through write: UInt32, in twins: inout Twins) -> [UInt32] {
+    private func pass(through write: UInt32, in twins: inout SameKeyRequests) -> [UInt32] {
         while twins.next < twins.operations.count {
             let (index, serial) = twins.operations[twins.next]
             twins.next += 1
@@ -206,13 +207,13 @@ extension RequestRouter {
     }
 
     /// By their `twinHash`.
-    private func unansweredTwins() -> [UInt64: Twins] {
-        var twins: [UInt64: Twins] = [:]
+    private func unansweredTwins() -> [UInt64: SameKeyRequests] {
+        var twins: [UInt64: SameKeyRequests] = [:]
         var index = oldest
         while index != PendingOperation.none {
             let operation = operations[Int(index)]
             if operation.code != .list, !operation.isStale {
-                twins[twinHash(index), default: Twins()].add(index, operation)
+                twins[twinHash(index), default: SameKeyRequests()].add(index, operation)
             }
             index = operation.newer
         }
@@ -221,7 +222,7 @@ extension RequestRouter {
 }
 
 /// One client's outstanding requests for one key.
-private struct Twins {
+private struct SameKeyRequests {
     /// In order, each with its serial.
     var operations: [(UInt32, UInt64)] = []
     var haveReads = false

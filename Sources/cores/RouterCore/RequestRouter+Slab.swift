@@ -262,8 +262,8 @@ extension RequestRouter {
         withBytes(of: index) { bytes in
             let keyCount = Int(
                 UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: 16, as: UInt32.self)))
-            let flags = OperationFlags(rawValue: UInt16(bytes[Operation.flagsOffset]))
-            let start = Operation.keyOffset(flags)
+            let flags = OperationFlags(rawValue: UInt16(bytes[ClientOperation.flagsOffset]))
+            let start = ClientOperation.keyOffset(flags)
             return body(UnsafeRawBufferPointer(rebasing: bytes[start..<start + keyCount]))
         }
     }

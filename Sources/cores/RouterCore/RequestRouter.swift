@@ -166,7 +166,7 @@ public struct RequestRouter {
         let leader = map.leader(of: route.location.group)
         let number = number(for: code, leader)
         let byteCount =
-            Operation.headerByteCount + (number == nil ? 0 : RequestNumber.byteCount)
+            ClientOperation.headerByteCount + (number == nil ? 0 : RequestNumber.byteCount)
             + (expected == nil ? 0 : Sequencer.byteCount) + key.count + value.count
         guard pendingBytes + byteCount <= tuning.pendingBytesMax else {
             counters.failed += 1

@@ -5,7 +5,7 @@ import KVBase
 /// A certificate request, sent only to a controller whose certificate has been verified.
 public struct AdmissionRequest: Hashable, Sendable {
     /// The requester's kind of credential. Raw values are part of the wire format.
-    public enum Proof: Hashable, Sendable {
+    public enum Credential: Hashable, Sendable {
         /// A new daemon: number and secret of a `JoinToken`.
         case token(number: UInt64, secret: Bytes)
         /// A user.
@@ -21,11 +21,12 @@ public struct AdmissionRequest: Hashable, Sendable {
     public var identity: Identity
     /// PKCS #10, DER: the public key, signed by its own private key.
     public var signingRequest: Bytes
-    public var proof: Proof
+    public var proof: Credential
     /// Names and addresses at which clients reach it, for the certificate that they are shown. Of routers only.
     public var hosts: [String]
 
-    public init(identity: Identity, signingRequest: Bytes, proof: Proof, hosts: [String] = []) {
+    public init(identity: Identity, signingRequest: Bytes, proof: Credential, hosts: [String] = [])
+    {
         self.identity = identity
         self.signingRequest = signingRequest
         self.proof = proof

@@ -25,7 +25,7 @@ extension User {
     fileprivate func readsAll(_ scope: RecordScope) -> Bool {
         switch scope {
         case .table(let name): rights(on: Bytes(name.utf8)).contains(.read)
-        case .keyspace: CompiledRights(rules).everywhere.contains(.read)
+        case .keyspace: CompiledPermissions(rules).everywhere.contains(.read)
         }
     }
 

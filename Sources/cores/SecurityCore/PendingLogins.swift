@@ -28,7 +28,7 @@ public struct PendingLogins<Connection: AnyObject> {
     ) {
         let id = ObjectIdentifier(connection)
         guard entries[id] == nil else { return }
-        let network = GuessBrake.network(of: host)
+        let network = LoginThrottle.network(of: host)
         ids.append(id)
         entries[id] = Entry(
             connection: connection, network: network, protectedUntil: protectedUntil)
@@ -39,7 +39,7 @@ public struct PendingLogins<Connection: AnyObject> {
     public mutating func move(_ connection: Connection, to host: String) {
         let id = ObjectIdentifier(connection)
         guard let entry = entries[id] else { return }
-        let network = GuessBrake.network(of: host)
+        let network = LoginThrottle.network(of: host)
         decrement(entry.network)
         entries[id]!.network = network
         countByNetwork[network, default: 0] += 1
@@ -68,7 +68,7 @@ public struct PendingLogins<Connection: AnyObject> {
     /// The same for a newcomer that can be refused instead. A protected connection gives way only if its address has
     /// more than the newcomer's would have: otherwise a crowd could displace every login before it completes.
     public mutating func evict(for host: String, now: Instant) -> Connection? {
-        let share = countByNetwork[GuessBrake.network(of: host), default: 0] + 1
+        let share = countByNetwork[LoginThrottle.network(of: host), default: 0] + 1
         let candidates = ids.prefix(Self.candidatesMax).filter { id in
             let entry = entries[id]!
             return entry.protectedUntil <= now || countByNetwork[entry.network]! > share

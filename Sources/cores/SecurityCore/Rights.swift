@@ -22,18 +22,18 @@ public enum OperatorRole: UInt8, Comparable, CaseIterable, Sendable {
 }
 
 /// Permissions on a table, or on a Redis key without one. The bit values are persisted.
-public struct TableRights: OptionSet, Hashable, Sendable {
+public struct TablePermissions: OptionSet, Hashable, Sendable {
     public let rawValue: UInt8
     public init(rawValue: UInt8) { self.rawValue = rawValue }
 
-    public static let read = TableRights(rawValue: 1)
-    public static let write = TableRights(rawValue: 2)
+    public static let read = TablePermissions(rawValue: 1)
+    public static let write = TablePermissions(rawValue: 2)
     /// By name, or by writing to a name that has no table yet.
-    public static let create = TableRights(rawValue: 4)
-    public static let drop = TableRights(rawValue: 8)
-    public static let all: TableRights = [.read, .write, .create, .drop]
+    public static let create = TablePermissions(rawValue: 4)
+    public static let drop = TablePermissions(rawValue: 8)
+    public static let all: TablePermissions = [.read, .write, .create, .drop]
 
-    private static let names: [(name: String, right: TableRights)] = [
+    private static let names: [(name: String, right: TablePermissions)] = [
         ("read", .read), ("write", .write), ("create", .create), ("drop", .drop),
     ]
 
@@ -61,9 +61,9 @@ public struct TableRights: OptionSet, Hashable, Sendable {
 /// Permissions on all names that match a pattern.
 public struct AccessRule: Hashable, Sendable {
     public var pattern: GlobPattern
-    public var rights: TableRights
+    public var rights: TablePermissions
 
-    public init(_ pattern: GlobPattern, _ rights: TableRights) {
+    public init(_ pattern: GlobPattern, _ rights: TablePermissions) {
         self.pattern = pattern
         self.rights = rights
     }
@@ -97,7 +97,7 @@ public struct User: Hashable, Sendable {
         self.rules = rules
     }
 
-    public func rights(on name: Bytes) -> TableRights {
+    public func rights(on name: Bytes) -> TablePermissions {
         rules.reduce(into: []) { rights, rule in
             if !rights.isSuperset(of: rule.rights), rule.pattern.matches(name) {
                 rights.formUnion(rule.rights)
@@ -129,7 +129,8 @@ public struct User: Hashable, Sendable {
         }
         rules = try reader.readList(elementBytesMin: 5) { (reader) throws(DatabaseError) in
             AccessRule(
-                GlobPattern(try reader.readBytes()), TableRights(rawValue: try reader.readUInt8()))
+                GlobPattern(try reader.readBytes()),
+                TablePermissions(rawValue: try reader.readUInt8()))
         }
     }
 }

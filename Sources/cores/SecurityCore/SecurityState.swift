@@ -16,7 +16,7 @@ public enum SecurityMode: UInt8, Sendable {
 }
 
 /// A CA that signs daemon and user certificates.
-public struct Authority: Hashable, Sendable {
+public struct CertificateAuthority: Hashable, Sendable {
     /// The phases of CA rotation. Each starts once all daemons have applied the previous one.
     public enum Phase: UInt8, Sendable {
         /// Trusted, and signs nothing yet.
@@ -72,13 +72,13 @@ public struct SecurityState: Hashable, Sendable {
     public var mode: SecurityMode
     /// Outgoing connections use mTLS. Enabled only once all daemons accept it.
     public var dialsSecurely: Bool
-    public var authorities: [Authority]
+    public var authorities: [CertificateAuthority]
     public var revocations: [Revocation]
     public var users: [User]
 
     public init(
         number: UInt64 = 0, mode: SecurityMode = .open, dialsSecurely: Bool = false,
-        authorities: [Authority] = [], revocations: [Revocation] = [], users: [User] = []
+        authorities: [CertificateAuthority] = [], revocations: [Revocation] = [], users: [User] = []
     ) {
         self.number = number
         self.mode = mode
@@ -93,7 +93,7 @@ public struct SecurityState: Hashable, Sendable {
     }
 
     /// The CA that currently issues certificates.
-    public var signing: Authority? { authorities.first { $0.phase == .signing } }
+    public var signing: CertificateAuthority? { authorities.first { $0.phase == .signing } }
 
     /// With an external CA, the cluster neither issues nor tracks certificates.
     public var hasOperatorsAuthority: Bool { signing?.number == 0 }
@@ -128,7 +128,7 @@ public struct SecurityState: Hashable, Sendable {
         mode = try reader.readEnum()
         dialsSecurely = try reader.readBool()
         authorities = try reader.readList(elementBytesMin: 9) { (reader) throws(DatabaseError) in
-            Authority(
+            CertificateAuthority(
                 number: try reader.readUInt32(), try reader.readEnum(),
                 certificate: try reader.readBytes())
         }

@@ -48,7 +48,7 @@ public struct NodeCommand: Hashable, Sendable {
         /// To each replica that a placement names, or a former one named: hold this shard as it says. Who is not named any
         /// more deletes it. `isFirst`: the replica was made with the table, so that it lacks nothing. Nodes of level 4 do
         /// not know it.
-        case hold(Shard, Partitioning, ReplicaID, QuorumPlacement, QuorumTerms, isFirst: Bool)
+        case hold(Shard, Partitioning, ReplicaID, QuorumPlacement, QuorumPolicy, isFirst: Bool)
         /// To one owner of a shard without a leader that is being restored: for `holdTime`, go on giving its owners these
         /// records; none of `awaited` may lack one. Not durable. Nodes of level 4 do not know it.
         case refill(ShardID, ReplicaID, from: ArchivedRecords, awaited: [ReplicaID])
@@ -271,7 +271,7 @@ public struct NodeCommands: Hashable, Sendable {
                 action = .hold(
                     try Shard(from: &reader), try Partitioning(from: &reader), try reader.read(),
                     try QuorumPlacement(from: &reader),
-                    try QuorumTerms(from: &reader), isFirst: try reader.readBool())
+                    try QuorumPolicy(from: &reader), isFirst: try reader.readBool())
             case 24:
                 action = .refill(
                     try reader.read(), try reader.read(), from: try ArchivedRecords(from: &reader),

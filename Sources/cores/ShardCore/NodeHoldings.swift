@@ -163,7 +163,7 @@ public struct NodeHoldings: Hashable, Sendable {
     /// does not know level 3.
     public var security: Bytes = []
     /// At which it writes, as its hello says: it is not in the frame.
-    public var level = LevelRange.first.lowest
+    public var level = FormatVersionRange.first.lowest
 
     public init(
         cluster: UInt64, node: Node, controllerTerm: Term, isControlled: Bool,

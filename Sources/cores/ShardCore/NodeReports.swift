@@ -19,7 +19,7 @@ public struct NodeRegistration: Hashable, Sendable {
     public var diskPaths: [String]
     /// Of its program, as the node's hello says: they are not in the frame.
     public var version = ""
-    public var levels = LevelRange.first
+    public var levels = FormatVersionRange.first
     /// Not sent: filled in by the controller that receives it.
     public var sighting: Sighting?
 

@@ -65,7 +65,7 @@ public enum ShardCommand: Hashable, Sendable {
     }
 
     /// The level of the cluster from which on a log may hold it.
-    public var level: Level {
+    public var level: FormatVersion {
         switch self {
         case .restore: .fourth
         case .adopt: .fifth
@@ -162,7 +162,7 @@ extension KeyRange {
 
     /// Why a cluster at `level` takes no shard with these bounds, or nil: some command about it would be too
     /// long for a group's log, or some record for the metadata, which takes records of `recordBytesMax`.
-    public func objection(at level: Level, recordBytesMax: Int = .max) -> DatabaseError? {
+    public func objection(at level: FormatVersion, recordBytesMax: Int = .max) -> DatabaseError? {
         let bytes = byteCount
         if bytes + Self.commandBytes > Limits.shardCommandBytesMax(at: level) {
             return DatabaseError(

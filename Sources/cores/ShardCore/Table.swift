@@ -107,7 +107,7 @@ public struct Table: Hashable, Sendable {
     public var acks: WriteAcks
     /// Of a quorum table, for `replicas` copies; it lives on groups that are not led. Nil: a leader
     /// orders the writes of each group.
-    public var quorum: QuorumTerms?
+    public var quorum: QuorumPolicy?
     /// It was an inline hash, so DEL needs only the permission to write. Recorded from format
     /// version 6 on.
     public var isConvertedHash = false
@@ -117,7 +117,7 @@ public struct Table: Hashable, Sendable {
 
     public init(
         id: TableID, name: String, partitioning: Partitioning, engine: EngineKind, replicas: UInt8,
-        state: State, acks: WriteAcks = .majority, quorum: QuorumTerms? = nil
+        state: State, acks: WriteAcks = .majority, quorum: QuorumPolicy? = nil
     ) {
         self.id = id
         self.name = name
@@ -165,7 +165,7 @@ public struct Table: Hashable, Sendable {
         // Newer programs may have more to say behind it.
         var options = ByteReader(try reader.readSlice())
         acks = try options.readEnum()
-        if !options.isAtEnd, try options.readBool() { quorum = try QuorumTerms(from: &options) }
+        if !options.isAtEnd, try options.readBool() { quorum = try QuorumPolicy(from: &options) }
         if !options.isAtEnd { isConvertedHash = try options.readBool() }
     }
 }

@@ -4,7 +4,7 @@ import KVBase
 import QuorumCore
 
 /// Options for a new quorum table. Defaults derive from the replication factor.
-public struct QuorumWish: Hashable, Sendable {
+public struct QuorumTableOptions: Hashable, Sendable {
     public var writes: Int?
     public var reads: Int?
     public var conflicts: Conflicts
@@ -23,8 +23,8 @@ public struct QuorumWish: Hashable, Sendable {
     }
 
     /// A majority each, unless it is said. Throws what to ask for instead.
-    public func terms(copies: Int) throws(DatabaseError) -> QuorumTerms {
-        let terms = QuorumTerms(
+    public func terms(copies: Int) throws(DatabaseError) -> QuorumPolicy {
+        let terms = QuorumPolicy(
             copies: copies, writes: writes ?? copies / 2 + 1, reads: reads ?? copies / 2 + 1,
             conflicts: conflicts, isSloppy: isSloppy, isWeak: isWeak)
         try terms.check()
@@ -56,7 +56,7 @@ public enum TableRequest: Hashable, Sendable {
     case create(
         name: String, partitioning: Partitioning, engine: EngineKind, replicas: UInt8?,
         splitPoints: [Bytes], ifMissing: Bool, acks: WriteAcks = .majority,
-        quorum: QuorumWish? = nil)
+        quorum: QuorumTableOptions? = nil)
     case drop(name: String)
     /// Make a table of the inline hash of that name, which has outgrown its record or is to be used
     /// as a table.
@@ -113,7 +113,7 @@ public enum TableRequest: Hashable, Sendable {
                 replicas: replicas == 0 ? nil : replicas, splitPoints: splits,
                 ifMissing: try reader.readBool(),
                 acks: kind == 5 ? try reader.readEnum() : .majority,
-                quorum: kind == 6 ? try QuorumWish(from: &reader) : nil)
+                quorum: kind == 6 ? try QuorumTableOptions(from: &reader) : nil)
         case 2: self = .drop(name: try reader.readString())
         case 3: self = .confirmMap
         case 4: self = .grow(name: try reader.readString())

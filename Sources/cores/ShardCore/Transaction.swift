@@ -24,7 +24,7 @@ public struct Transaction {
 
     public var watched: [Watched]
     /// In order; each sees what those before it did. No lists, and no transactions.
-    public var operations: [Operation]
+    public var operations: [ClientOperation]
 
     /// Reads to the end, and checks all lengths and counts against `Limits`.
     public init(from reader: inout ByteReader) throws(DatabaseError) {
@@ -38,9 +38,9 @@ public struct Transaction {
             }
             return watched
         }
-        operations = try reader.readList(elementBytesMin: Operation.headerByteCount) {
+        operations = try reader.readList(elementBytesMin: ClientOperation.headerByteCount) {
             (reader) throws(DatabaseError) in
-            let operation = try Operation(from: &reader)
+            let operation = try ClientOperation(from: &reader)
             guard operation.code != .list, operation.code != .transact, operation.code != .lookMany,
                 !operation.flags.contains(.previousImported)
             else {

@@ -56,7 +56,7 @@ public struct Usage: Hashable, Sendable {
 }
 
 /// Usage totals by key, with recent increments.
-public struct UsageBook<Key: Hashable & Comparable & Sendable>: Sendable {
+public struct UsageTotals<Key: Hashable & Comparable & Sendable>: Sendable {
     /// One row of a report.
     public struct Line: Hashable, Sendable {
         public var key: Key
@@ -170,7 +170,7 @@ public struct UsageSpan: Sendable {
         older = newer
     }
 
-    /// True when another one begins, and with it the next of `UsageBook`. `busy`: how long the loop was at work since it
+    /// True when another one begins, and with it the next of `UsageTotals`. `busy`: how long the loop was at work since it
     /// started, in nanoseconds.
     public mutating func turn(now: Instant, busy: UInt64) -> Bool {
         guard now - newer.at >= Self.shortest else { return false }

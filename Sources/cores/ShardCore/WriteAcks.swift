@@ -41,7 +41,7 @@ extension OperationFlags {
     }
 }
 
-extension Operation {
+extension ClientOperation {
     /// Who has to have it. A leader knows what became of a write that depends on the record before it once that is
     /// applied, and a majority has it then.
     public var acks: WriteAcks {

@@ -51,17 +51,17 @@ public struct HashExcerpt: Hashable, Sendable {
     /// that. The deadlines are those of the whole hash.
     public let body: Bytes
     /// The first deadline of these fields.
-    public let end: Moment
+    public let end: Timestamp
 }
 
 extension StoredValue {
     /// The fields of this hash that are asked for and are there at `time`.
     public func excerpt(
-        _ names: FieldNames, at time: Moment
+        _ names: FieldNames, at time: Timestamp
     ) throws(DatabaseError) -> HashExcerpt {
-        let hash = try SmallHash(self)
+        let hash = try InlineHash(self)
         var names = names
-        var end = Moment.never
+        var end = Timestamp.never
         var writer = ByteWriter(reserving: names.areAll ? content.count + 9 : 64)
         writer.write(flags)
         if deadline != .never { writer.write(deadline.milliseconds) }

@@ -43,15 +43,15 @@ public struct RecordUpdate {
     /// Decides alike on every replica. `record`: as of the operation before, nil for none. An error leaves it as it
     /// is. `.malformed` says that it is damaged, here and perhaps nowhere else; any other one is the answer.
     public func apply(
-        to record: StoredValue?, at time: Moment
+        to record: StoredValue?, at time: Timestamp
     ) throws(DatabaseError) -> ValueOutcome {
         switch action {
         case .value(let update): return try apply(update, to: try find(record, at: time), time)
         case .fields(let updates, let options):
             let hash = try find(record, at: time).map { (value) throws(DatabaseError) in
-                try SmallHash(value)
+                try InlineHash(value)
             }
-            return try (hash ?? SmallHash()).apply(updates, options, at: time)
+            return try (hash ?? InlineHash()).apply(updates, options, at: time)
         case .replace(let value, let options):
             var outcome = ValueOutcome(
                 ValueAnswer(existed: try find(record, at: time) != nil))
@@ -81,7 +81,7 @@ public struct RecordUpdate {
             outcome.answer.existed = true
             outcome.effect = .removed
             if !record.isOver(at: time) {
-                let hash = try SmallHash(record)
+                let hash = try InlineHash(record)
                 outcome.effect = try hash.renewed(until: hash.deadline, at: time)
             }
             return outcome
@@ -89,19 +89,19 @@ public struct RecordUpdate {
     }
 
     private func find(
-        _ record: StoredValue?, at time: Moment
+        _ record: StoredValue?, at time: Timestamp
     ) throws(DatabaseError) -> StoredValue? {
         try record?.found(at: time, gone: gone)
     }
 
     private func apply(
-        _ update: ValueUpdate, to present: StoredValue?, _ time: Moment
+        _ update: ValueUpdate, to present: StoredValue?, _ time: Timestamp
     ) throws(DatabaseError) -> ValueOutcome {
         guard let present, present.kind == .hash else {
             return try update.apply(to: present, at: time, isField: false)
         }
         guard !update.readsValue else { throw .wrongKind }
-        let hash = try SmallHash(present)
+        let hash = try InlineHash(present)
         // Its deadline is the hash's own, and nobody looks at its bytes.
         let whole = StoredValue(
             deadline: hash.deadline, content: UnsafeRawBufferPointer(start: nil, count: 0))

@@ -2,7 +2,7 @@
 // hash.
 //
 // Layout, little-endian, behind the flags byte of its record: [deadline 8], content. Content of a string is its
-// bytes, of a claim the id of the table (4), of a hash see `SmallHash`.
+// bytes, of a claim the id of the table (4), of a hash see `InlineHash`.
 
 import KVBase
 
@@ -24,11 +24,11 @@ public struct StoredValue {
 
     public var kind: ValueKind
     /// From the next millisecond on there is nothing here.
-    public var deadline: Moment
+    public var deadline: Timestamp
     public var content: UnsafeRawBufferPointer
 
     public init(
-        kind: ValueKind = .string, deadline: Moment = .never, content: UnsafeRawBufferPointer
+        kind: ValueKind = .string, deadline: Timestamp = .never, content: UnsafeRawBufferPointer
     ) {
         self.kind = kind
         self.deadline = deadline
@@ -42,7 +42,7 @@ public struct StoredValue {
         var reader = ByteReader(bytes)
         let hasDeadline = flags & Self.deadlineFlag != 0
         self.kind = kind
-        deadline = hasDeadline ? Moment(milliseconds: try reader.readUInt64()) : .never
+        deadline = hasDeadline ? Timestamp(milliseconds: try reader.readUInt64()) : .never
         content = try reader.readRaw(reader.remaining)
     }
 
@@ -58,11 +58,12 @@ public struct StoredValue {
     }
 
     /// Its deadline is past.
-    public func isOver(at time: Moment) -> Bool { time > deadline }
+    public func isOver(at time: Timestamp) -> Bool { time > deadline }
 
     /// What a command finds that names this record: nothing once it is over, nor where the table `gone` was.
     /// Throws `.isTable` for any other table.
-    public func found(at time: Moment, gone: TableID = .none) throws(DatabaseError) -> StoredValue?
+    public func found(at time: Timestamp, gone: TableID = .none) throws(DatabaseError)
+        -> StoredValue?
     {
         if isOver(at: time) { return nil }
         guard let table = try table() else { return self }
@@ -99,10 +100,10 @@ extension ByteReader {
 /// A value that is to be stored.
 public struct NewValue: Hashable, Sendable {
     public var kind: ValueKind
-    public var deadline: Moment
+    public var deadline: Timestamp
     public var content: Bytes
 
-    public init(kind: ValueKind = .string, deadline: Moment = .never, content: Bytes) {
+    public init(kind: ValueKind = .string, deadline: Timestamp = .never, content: Bytes) {
         self.kind = kind
         self.deadline = deadline
         self.content = content

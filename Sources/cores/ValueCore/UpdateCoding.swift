@@ -66,7 +66,7 @@ extension ValueUpdate {
             case .dropped: .dropped
             case .kept: .kept
             case .lasting: .lasting(try reader.readUInt64())
-            case .until: .until(Moment(milliseconds: try reader.readUInt64()))
+            case .until: .until(Timestamp(milliseconds: try reader.readUInt64()))
             }
         switch code {
         case .keep: change = .keep
@@ -187,8 +187,8 @@ extension StoredValue {
         case .string:
             guard content.count <= Limits.valueBytesMax else { throw .tooLong(content.count) }
         case .hash:
-            let hash = try SmallHash(self)
-            let written = try hash.renewed(until: hash.deadline, at: Moment(milliseconds: 0))
+            let hash = try InlineHash(self)
+            let written = try hash.renewed(until: hash.deadline, at: Timestamp(milliseconds: 0))
             guard written == .put(NewValue(self)) else {
                 throw DatabaseError(
                     .malformed, "the expiry time of a hash does not match that of its fields")

@@ -6,7 +6,7 @@ extension ValueUpdate {
     /// Decides alike on every replica. `present`: the value as of the update before, nil for none. An error is the
     /// answer, and leaves it as it is. `isField`: of a table or hash, where numbers have errors of their own.
     public func apply(
-        to present: StoredValue?, at time: Moment, isField: Bool
+        to present: StoredValue?, at time: Timestamp, isField: Bool
     ) throws(DatabaseError) -> ValueOutcome {
         let present = present.flatMap { $0.isOver(at: time) ? nil : $0 }
         var outcome = ValueOutcome(ValueAnswer(existed: present != nil))

@@ -9,9 +9,9 @@ public enum Lifetime: Hashable, Sendable {
     case kept
     /// So many milliseconds from the time of the update.
     case lasting(UInt64)
-    case until(Moment)
+    case until(Timestamp)
 
-    func deadline(after old: Moment, at time: Moment) -> Moment {
+    func deadline(after old: Timestamp, at time: Timestamp) -> Timestamp {
         switch self {
         case .dropped: .never
         case .kept: old
@@ -21,7 +21,7 @@ public enum Lifetime: Hashable, Sendable {
     }
 
     /// It sets a deadline that is not to come: the value goes at once.
-    func isOver(at time: Moment) -> Bool {
+    func isOver(at time: Timestamp) -> Bool {
         switch self {
         case .dropped, .kept: false
         case .lasting(let milliseconds): milliseconds == 0
@@ -56,7 +56,7 @@ public struct UpdateOptions: OptionSet, Hashable, Sendable {
         !contains(isThere ? .ifAbsent : .ifPresent)
     }
 
-    func allow(_ deadline: Moment, after old: Moment) -> Bool {
+    func allow(_ deadline: Timestamp, after old: Timestamp) -> Bool {
         !contains(old == .never ? .ifWithDeadline : .ifWithoutDeadline)
             && (!contains(.ifLater) || deadline > old)
             && (!contains(.ifEarlier) || deadline < old)

@@ -71,7 +71,7 @@ final class Tree: @unchecked Sendable {
     func content(
         _ stored: UnsafeRawBufferPointer, of name: UnsafeRawBufferPointer
     ) throws(DatabaseError) -> UnsafeRawBufferPointer {
-        guard let content = SealedValue.open(stored, of: name) else { throw damage(in: name) }
+        guard let content = ChecksummedValue.open(stored, of: name) else { throw damage(in: name) }
         return content
     }
 

@@ -9,7 +9,7 @@ import StorageAPI
 extension TreeStore {
     private static let pieceBytes = 256 << 10
 
-    public func scrub(_ pace: any ScrubPace) throws(DatabaseError) -> Bool {
+    public func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
         guard try readFile(pace) else { return false }
         var next: Bytes? = []
         while let name = next {
@@ -21,7 +21,7 @@ extension TreeStore {
         return true
     }
 
-    private func readFile(_ pace: any ScrubPace) throws(DatabaseError) -> Bool {
+    private func readFile(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
         let file = path + "/data.mdb"
         var descriptor = open(file, O_RDONLY | O_CLOEXEC | __O_DIRECT)
         if descriptor < 0, errno == EINVAL { descriptor = open(file, O_RDONLY | O_CLOEXEC) }

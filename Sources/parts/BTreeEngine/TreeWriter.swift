@@ -84,7 +84,7 @@ extension Tree {
             let found = mdb_get(transaction, database, &key, &data)
             guard found == 0 || found == MDB_NOTFOUND else { return found }
             let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
-            guard let content = found == 0 ? SealedValue.open(data.bytes, of: name) : nothing
+            guard let content = found == 0 ? ChecksummedValue.open(data.bytes, of: name) : nothing
             else {
                 isDamaged = true
                 return 0
@@ -177,7 +177,7 @@ extension Tree {
     private func remains(
         of name: UnsafeRawBufferPointer, _ stored: UnsafeRawBufferPointer, without range: KeyRange
     ) -> Bytes? {
-        guard let bucket = SealedValue.open(stored, of: name) else { return nil }
+        guard let bucket = ChecksummedValue.open(stored, of: name) else { return nil }
         var kept: Bytes = []
         var key = Bytes(name)
         var reader = Bucket.Reader(bucket)
@@ -203,11 +203,11 @@ extension Tree {
     ) -> Int32 {
         var name = MDB_val(key)
         var data = MDB_val()
-        data.mv_size = value.count + SealedValue.checksumBytes
+        data.mv_size = value.count + ChecksummedValue.checksumBytes
         let code = mdb_put(transaction, database, &name, &data, UInt32(MDB_RESERVE))
         guard code == 0 else { return code }
         let place = UnsafeMutableRawBufferPointer(start: data.mv_data, count: data.mv_size)
-        SealedValue.write(value, of: key, to: place)
+        ChecksummedValue.write(value, of: key, to: place)
         return 0
     }
 

@@ -1,5 +1,5 @@
 // The CAs that a daemon knows, for certificates that come without their chain: on an open connection, or in a
-// `PageProof`.
+// `SignedAuthorization`.
 
 /// `current` and `former` ignore validity periods, so a clock that is briefly wrong has no lasting effect.
 public struct Issuers: Sendable {

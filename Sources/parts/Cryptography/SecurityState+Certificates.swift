@@ -4,7 +4,7 @@ import SecurityCore
 
 extension SecurityState {
     /// The authority that has signed it; nil for one of the operator's own, or one that was dropped.
-    public func clustersAuthority(of certificate: Certificate) -> Authority? {
+    public func clustersAuthority(of certificate: Certificate) -> CertificateAuthority? {
         authorities.first {
             $0.number > 0 && Certificate(der: $0.certificate).map(certificate.isSigned) == true
         }

@@ -30,7 +30,7 @@ public enum SecurityStateFile {
             var reader = ByteReader(raw)
             let found = try reader.readUInt64()
             guard found == magic else {
-                throw FormVersion.newer(path, magic: found, known: magic) ?? damage
+                throw EncodingVersion.newer(path, magic: found, known: magic) ?? damage
             }
             do throws(DatabaseError) {
                 let state = try SecurityState(from: &reader)

@@ -28,7 +28,7 @@ public struct ArchiveKeys: Sendable {
         {
             let digits = line.filter { !$0.isWhitespace }
             guard !digits.isEmpty, !digits.hasPrefix("#") else { continue }
-            guard digits.utf8.count == 2 * SealedBlock.keyByteCount,
+            guard digits.utf8.count == 2 * EncryptedBlock.keyByteCount,
                 let secret = try? HexText.decode(digits.lowercased())
             else {
                 throw DatabaseError(
@@ -58,8 +58,8 @@ public struct ArchiveKeys: Sendable {
     }
 
     /// A new line for such a file.
-    public static func draw() -> String {
-        HexText.encode(SecureRandom.bytes(SealedBlock.keyByteCount))
+    public static func generate() -> String {
+        HexText.encode(SecureRandom.bytes(EncryptedBlock.keyByteCount))
     }
 
     /// Of the key that encrypts; 0: none does.

@@ -8,7 +8,7 @@ import ShardCore
 import Synchronization
 
 /// A data backup destination and its encryption keys.
-public final class DataBackupPlace: Sendable {
+public final class DataBackupDestination: Sendable {
     public let store: any ObjectStore
     private let keys: ArchiveKeys
     private let clock: @Sendable () -> UInt64
@@ -57,7 +57,7 @@ public final class DataArchive: Sendable {
     }
 
     public let store: any ObjectStore
-    let seal: ObjectSeal
+    let seal: ObjectEncryption
     /// Milliseconds since 1970, for names of objects.
     let clock: @Sendable () -> UInt64
     let memory = Mutex(Memory())
@@ -71,7 +71,7 @@ public final class DataArchive: Sendable {
     ) {
         self.store = store
         self.clock = clock
-        seal = ObjectSeal(cluster: cluster, keys: keys)
+        seal = ObjectEncryption(cluster: cluster, keys: keys)
     }
 
     /// What was found damaged is tried again.

@@ -19,7 +19,7 @@ struct ObjectWriter {
     private let cipher: BlockCipher
     private let level: Int32
     private var output = ByteWriter()
-    private var blocks: [BlockPlace] = []
+    private var blocks: [BlockLocation] = []
     private var block = ByteWriter()
     private var blockRows: UInt32 = 0
     private var lastKey: Bytes = []
@@ -27,7 +27,7 @@ struct ObjectWriter {
     /// `hasStreams`: what is in it or described by it is of quorum tables, or some of it. `level`:
     /// of compression.
     init(
-        _ id: ObjectID, _ seal: ObjectSeal, hasStreams: Bool, level: Int32 = Zstd.levelDefault
+        _ id: ObjectID, _ seal: ObjectEncryption, hasStreams: Bool, level: Int32 = Zstd.levelDefault
     ) {
         self.id = id
         self.level = level
@@ -58,7 +58,7 @@ struct ObjectWriter {
         }
         if blockRows == 0 {
             blocks.append(
-                BlockPlace(
+                BlockLocation(
                     table: change.table, firstKey: Bytes(change.key), offset: UInt64(output.count),
                     bytes: 0, plainBytes: 0, checksum: 0, rows: 0))
         }

@@ -14,7 +14,7 @@ struct StoredObject {
     let bytes: UInt64
     /// By kind.
     let description: Bytes
-    let blocks: [BlockPlace]
+    let blocks: [BlockLocation]
     private let magic: UInt64
     private let cipher: BlockCipher
     private let source: Source
@@ -24,7 +24,9 @@ struct StoredObject {
     /// Of most objects the whole description comes with the first look.
     private static let tailBytes = 64 << 10
 
-    init(_ name: String, _ seal: ObjectSeal, from source: @escaping Source) throws(DatabaseError) {
+    init(_ name: String, _ seal: ObjectEncryption, from source: @escaping Source)
+        throws(DatabaseError)
+    {
         self.source = source
         tail = try source(.last(Self.tailBytes))
         let trailer = try Trailer(tail, named: name)
@@ -53,8 +55,8 @@ struct StoredObject {
             try ByteReader.decode(contents) { (reader) throws(DatabaseError) in
                 (
                     try reader.readBytes(),
-                    try reader.readList(elementBytesMin: BlockPlace.encodedBytesMin) {
-                        (reader) throws(DatabaseError) in try BlockPlace(from: &reader)
+                    try reader.readList(elementBytesMin: BlockLocation.encodedBytesMin) {
+                        (reader) throws(DatabaseError) in try BlockLocation(from: &reader)
                     }
                 )
             }
@@ -72,7 +74,7 @@ struct StoredObject {
     /// Those that may have rows of the range.
     func blocks(of table: TableID, in range: KeyRange) -> Range<Int> {
         // The first that begins behind what is meant; the one before the first inside may hold its first keys.
-        func first(_ isBehind: (BlockPlace) -> Bool) -> Int {
+        func first(_ isBehind: (BlockLocation) -> Bool) -> Int {
             var (low, high) = (0, blocks.count)
             while low < high {
                 let middle = (low + high) / 2

@@ -16,7 +16,7 @@ struct EtcdImage: Sendable {
     var leases: [LeaseID: EtcdLease] = [:]
     var alive: Set<LeaseID> = []
     var parts: [EtcdMirror.PartSet] = []
-    var controllers: [EtcdPlace] = []
+    var controllers: [EtcdControllerEntry] = []
     var election: EtcdElectionRecord?
 }
 
@@ -101,7 +101,9 @@ struct EtcdImageReader {
                 case .alive(let id): image.alive.insert(id)
                 case .lease(let id): image.leases[id] = try EtcdLease(record.value)
                 case .controller:
-                    if let place = try? EtcdPlace(record.value) { image.controllers.append(place) }
+                    if let place = try? EtcdControllerEntry(record.value) {
+                        image.controllers.append(place)
+                    }
                 case .part(let writer, let sequence, let index):
                     let at = image.parts.firstIndex {
                         $0.writer == writer && $0.sequence == sequence

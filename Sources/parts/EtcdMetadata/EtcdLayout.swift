@@ -5,8 +5,8 @@
 // PREFIX lease/ID             `EtcdLease`; ID in 16 hexadecimal digits, as below
 // PREFIX alive/ID             no value; under the etcd lease of lease ID
 // PREFIX part/WRITER-SEQUENCE/INDEX   changes of a large transaction, see `EtcdPart`
-// PREFIX controller/NAME      `EtcdPlace`; under the lease of that controller's session
-// PREFIX election             `EtcdPlace` of the controller that may act; under the same lease
+// PREFIX controller/NAME      `EtcdControllerEntry`; under the lease of that controller's session
+// PREFIX election             `EtcdControllerEntry` of the controller that may act; under the same lease
 
 import KVBase
 import MetadataCore
@@ -93,7 +93,7 @@ struct EtcdLayout: Hashable, Sendable {
 /// again, so mutations follow each other one by one.
 struct EtcdHead: Hashable, Sendable {
     private static let version: UInt8 = 1
-    /// With a `LevelMark` behind the rest, by which programs that know level 1 only cannot read it.
+    /// With a `FormatVersionMarker` behind the rest, by which programs that know level 1 only cannot read it.
     private static let markedVersion: UInt8 = 2
 
     /// In front of a head that does not count yet: the id of the move that brings the metadata 8, cluster 8.
@@ -148,7 +148,7 @@ struct EtcdHead: Hashable, Sendable {
     /// are, and which is next.
     var staged: Staged?
     /// The marker of the finalized format version. Nil at version 1.
-    var mark: LevelMark?
+    var mark: FormatVersionMarker?
 
     struct Staged: Hashable, Sendable {
         var count: UInt32
@@ -185,7 +185,7 @@ struct EtcdHead: Hashable, Sendable {
             }
             guard version == Self.version || version == Self.markedVersion else {
                 throw version > Self.markedVersion
-                    ? FormVersion.newer(
+                    ? EncodingVersion.newer(
                         "the metadata in etcd", Int(version), known: Int(Self.markedVersion))
                     : DatabaseError(.storageFailed, "the metadata in etcd has version \(version)")
             }
@@ -207,7 +207,7 @@ struct EtcdHead: Hashable, Sendable {
                     .storageFailed, "the metadata head record in etcd is invalid")
             }
             if version == Self.markedVersion {
-                let mark = try LevelMark(try reader.readBytes())
+                let mark = try FormatVersionMarker(try reader.readBytes())
                 _ = try mark.known(in: "the metadata in etcd")
                 head.mark = mark
             }
@@ -330,7 +330,7 @@ enum EtcdPart {
 }
 
 /// A controller's entry in etcd: incarnation (8 bytes), name, client and admin HTTP addresses.
-public struct EtcdPlace: Hashable, Sendable {
+public struct EtcdControllerEntry: Hashable, Sendable {
     /// Generated at each start.
     public var incarnation: UInt64
     public var name: String
@@ -355,7 +355,7 @@ public struct EtcdPlace: Hashable, Sendable {
 
     init(_ bytes: Bytes) throws(DatabaseError) {
         self = try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
-            EtcdPlace(
+            EtcdControllerEntry(
                 incarnation: try reader.readUInt64(), name: try reader.readString(),
                 address: try reader.readString(), adminAddress: try reader.readString())
         }

@@ -41,7 +41,7 @@ public final class EtcdMetadataStore: MetadataStore {
     private let worker: WorkerThread
     private let watcher: EtcdWatcher
     private let answers: EtcdInbox<Result<EtcdAnswer, EtcdFailure>>
-    private let news: EtcdInbox<(UInt64, EtcdWatchNews)>
+    private let news: EtcdInbox<(UInt64, EtcdWatchUpdate)>
     private let clock: () -> Instant
 
     /// Something below changed: `isLoaded`, `outage`, `controllers`, `election`, `fence`.
@@ -120,9 +120,9 @@ public final class EtcdMetadataStore: MetadataStore {
     /// As far as this store has seen it.
     public var state: RevisionedState { mirror.state }
     /// Controllers with a session, by name.
-    public var controllers: [EtcdPlace] { mirror.controllers }
+    public var controllers: [EtcdControllerEntry] { mirror.controllers }
     /// Who may act, and the create revision of the election key.
-    public var election: (place: EtcdPlace, createRevision: UInt64)? {
+    public var election: (place: EtcdControllerEntry, createRevision: UInt64)? {
         mirror.election.map { ($0.place, $0.createRevision) }
     }
 
@@ -381,7 +381,7 @@ public final class EtcdMetadataStore: MetadataStore {
 
     // MARK: The watch
 
-    private func take(_ item: EtcdWatchNews) {
+    private func take(_ item: EtcdWatchUpdate) {
         guard failure == nil else { return }
         switch item {
         case .following: break

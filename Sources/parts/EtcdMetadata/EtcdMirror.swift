@@ -16,7 +16,7 @@ struct EtcdMirror {
     /// The parts of the large mutation that the head names, and of those that may be named next.
     private(set) var parts: [PartSet] = []
     /// Controllers with a session, sorted by name.
-    private(set) var controllers: [EtcdPlace] = []
+    private(set) var controllers: [EtcdControllerEntry] = []
     private(set) var election: EtcdElectionRecord?
     /// The newest mutation made by this store's own writer number.
     private(set) var ownSequence: UInt64 = 0
@@ -173,7 +173,7 @@ struct EtcdMirror {
             takePart(writer, sequence, index, event)
         case .controller(let name):
             controllers.removeAll { $0.name == name }
-            if !event.isDeletion, let place = try? EtcdPlace(event.record.value) {
+            if !event.isDeletion, let place = try? EtcdControllerEntry(event.record.value) {
                 controllers.append(place)
                 controllers.sort { $0.name < $1.name }
             }
@@ -267,19 +267,19 @@ struct EtcdMirror {
 
 /// Who holds the election key.
 struct EtcdElectionRecord: Hashable, Sendable {
-    var place: EtcdPlace
+    var place: EtcdControllerEntry
     /// Names one holding: later transactions compare it.
     var createRevision: UInt64
     var lease: UInt64
 
-    init(place: EtcdPlace, createRevision: UInt64, lease: UInt64) {
+    init(place: EtcdControllerEntry, createRevision: UInt64, lease: UInt64) {
         self.place = place
         self.createRevision = createRevision
         self.lease = lease
     }
 
     init?(_ record: EtcdRecord) {
-        guard let place = try? EtcdPlace(record.value) else { return nil }
+        guard let place = try? EtcdControllerEntry(record.value) else { return nil }
         self.place = place
         createRevision = record.createRevision
         lease = record.lease

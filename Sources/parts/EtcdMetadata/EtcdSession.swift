@@ -25,7 +25,7 @@ public final class EtcdSession {
 
     private let gateway: EtcdGateway
     private let layout: EtcdLayout
-    private let place: EtcdPlace
+    private let place: EtcdControllerEntry
     private let seconds: UInt64
     private let worker: WorkerThread
     private let inbox: EtcdInbox<Beat>
@@ -57,7 +57,7 @@ public final class EtcdSession {
 
     /// `wake` is called on any thread when there is something for `flush` to take.
     public init(
-        settings: EtcdSettings, place: EtcdPlace, seconds: UInt64, earlierLease: UInt64,
+        settings: EtcdSettings, place: EtcdControllerEntry, seconds: UInt64, earlierLease: UInt64,
         wake: @escaping @Sendable () -> Void
     ) throws(DatabaseError) {
         var own = settings
@@ -137,7 +137,8 @@ public final class EtcdSession {
     // MARK: The thread
 
     private static func carryOut(
-        _ beat: inout Beat, _ gateway: EtcdGateway, _ layout: EtcdLayout, _ place: EtcdPlace,
+        _ beat: inout Beat, _ gateway: EtcdGateway, _ layout: EtcdLayout,
+        _ place: EtcdControllerEntry,
         _ seconds: UInt64, campaigns: Bool
     ) throws(EtcdFailure) {
         if beat.lease == 0 {

@@ -78,7 +78,7 @@ public struct EtcdTransfer: Sendable {
     }
 
     private func checkEmpty(
-        _ found: (record: EtcdRecord?, sessions: [EtcdPlace]), _ cluster: UInt64
+        _ found: (record: EtcdRecord?, sessions: [EtcdControllerEntry]), _ cluster: UInt64
     ) throws(DatabaseError) {
         let occupied = DatabaseError(
             .refused,
@@ -220,7 +220,9 @@ public struct EtcdTransfer: Sendable {
         return answer.records.first?.first
     }
 
-    private func head() throws(DatabaseError) -> (record: EtcdRecord?, sessions: [EtcdPlace]) {
+    private func head() throws(DatabaseError) -> (
+        record: EtcdRecord?, sessions: [EtcdControllerEntry]
+    ) {
         let record = try headRecord()
         let page = try failing { () throws(EtcdFailure) in
             try gateway.call(
@@ -229,7 +231,9 @@ public struct EtcdTransfer: Sendable {
                     from: layout.controller, end: EtcdRequest.end(of: layout.controller),
                     limit: 100, revision: 0))
         }
-        let places = try EtcdRangeAnswer(page).records.compactMap { try? EtcdPlace($0.value) }
+        let places = try EtcdRangeAnswer(page).records.compactMap {
+            try? EtcdControllerEntry($0.value)
+        }
         return (record, places)
     }
 

@@ -7,7 +7,7 @@ import Synchronization
 import Threads
 
 /// An update from an etcd watcher.
-enum EtcdWatchNews: Sendable {
+enum EtcdWatchUpdate: Sendable {
     case following
     /// All events of one or more whole revisions, in order.
     case events([EtcdEvent])
@@ -54,13 +54,13 @@ final class EtcdWatcher: Sendable {
 
     private let gateway: EtcdGateway
     private let layout: EtcdLayout
-    private let inbox: EtcdInbox<(UInt64, EtcdWatchNews)>
+    private let inbox: EtcdInbox<(UInt64, EtcdWatchUpdate)>
     private let state = Mutex(State())
     private let worker: WorkerThread
 
     /// News come with the number that `start` returned.
     init(
-        gateway: EtcdGateway, layout: EtcdLayout, inbox: EtcdInbox<(UInt64, EtcdWatchNews)>
+        gateway: EtcdGateway, layout: EtcdLayout, inbox: EtcdInbox<(UInt64, EtcdWatchUpdate)>
     ) throws(DatabaseError) {
         self.gateway = gateway
         self.layout = layout
@@ -104,7 +104,7 @@ final class EtcdWatcher: Sendable {
                 return state.isClosed || state.generation != generation
             }
             if isOver { return }
-            var last: EtcdWatchNews?
+            var last: EtcdWatchUpdate?
             let failure = gateway.stream(
                 EtcdPath.watch,
                 EtcdRequest.watch(
@@ -145,7 +145,7 @@ final class EtcdWatcher: Sendable {
 
     /// Whether etcd holds the history that was followed: a server that was restored from an older backup, or
     /// that stands in another's place, knows the head of that time as something else. Nil: no answer.
-    private func examine(_ anchor: EtcdAnchor) -> EtcdWatchNews? {
+    private func examine(_ anchor: EtcdAnchor) -> EtcdWatchUpdate? {
         let request = EtcdRequest.get(key: layout.head, at: anchor.revision)
         do throws(EtcdFailure) {
             let json = try gateway.call(EtcdPath.range, request)

@@ -172,8 +172,9 @@ extension EtcdMetadataStore {
             changes = keys.map { .delete(key: $0) }
         }
         if !changes.isEmpty { head.revision = head.revision.next() }
-        if case .put(_, let value, _)? = changes.first(where: { $0.key == LevelMark.key }) {
-            head.mark = try LevelMark(value)
+        if case .put(_, let value, _)? = changes.first(where: { $0.key == FormatVersionMarker.key })
+        {
+            head.mark = try FormatVersionMarker(value)
         }
         for change in changes {
             if let objection = EtcdPart.objection(to: change) { throw objection }

@@ -10,7 +10,7 @@ import KVBase
 import StorageAPI
 
 extension LSMStore {
-    func scrub(_ pace: any ScrubPace) throws(DatabaseError) -> Bool {
+    func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
         // Files that are made while this runs are left to the next time.
         for name in liveFiles() {
             // The database is long done with many of them when their turn comes.
@@ -30,17 +30,17 @@ extension LSMStore {
     }
 
     /// False when `pace` ended it.
-    private func check(_ name: String, _ pace: any ScrubPace) throws(DatabaseError) -> Bool {
+    private func check(_ name: String, _ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
         let file = path + (name.hasPrefix("/") ? "" : "/") + name
-        let holder = PaceHolder(pace)
+        let holder = ScrubLimiterBox(pace)
         var message = [CChar](repeating: 0, count: 1_024)
         let result = withExtendedLifetime(holder) {
             var calls = rangekeeper_read_pace(
                 context: Unmanaged.passUnretained(holder).toOpaque(),
                 will_read: { context, bytes in
-                    PaceHolder.of(context).pace.willRead(bytes) ? 1 : 0
+                    ScrubLimiterBox.of(context).pace.willRead(bytes) ? 1 : 0
                 },
-                did_read: { context, bytes in PaceHolder.of(context).pace.didRead(bytes) })
+                did_read: { context, bytes in ScrubLimiterBox.of(context).pace.didRead(bytes) })
             return Int(rangekeeper_check_table(file, &calls, &message, message.count))
         }
         if result == RANGEKEEPER_TABLE_WHOLE { return true }
@@ -54,12 +54,12 @@ extension LSMStore {
 }
 
 /// Passes the rate limiter through a C callback.
-private final class PaceHolder {
-    let pace: any ScrubPace
-    init(_ pace: any ScrubPace) { self.pace = pace }
+private final class ScrubLimiterBox {
+    let pace: any ScrubRateLimiter
+    init(_ pace: any ScrubRateLimiter) { self.pace = pace }
 
-    static func of(_ context: UnsafeMutableRawPointer?) -> PaceHolder {
+    static func of(_ context: UnsafeMutableRawPointer?) -> ScrubLimiterBox {
         guard let context else { preconditionFailure("the context is the holder") }
-        return Unmanaged<PaceHolder>.fromOpaque(context).takeUnretainedValue()
+        return Unmanaged<ScrubLimiterBox>.fromOpaque(context).takeUnretainedValue()
     }
 }

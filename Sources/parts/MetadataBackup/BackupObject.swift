@@ -166,7 +166,7 @@ public struct BackupObject: Hashable, Sendable {
             throw Self.damaged(name, "the checksum of its header does not match")
         }
         guard header.magic == Self.magic else {
-            throw FormVersion.newer(name.subject, magic: header.magic, known: Self.magic)
+            throw EncodingVersion.newer(name.subject, magic: header.magic, known: Self.magic)
                 ?? Self.damaged(name, "it is not in the expected format")
         }
         let closesGap = name.kind == .snapshot && header.from < name.to

@@ -65,7 +65,7 @@ extension BackupVerificationView {
 }
 
 /// Selects a recovery point in a backup.
-public enum BackupMoment: Hashable, Sendable {
+public enum BackupPoint: Hashable, Sendable {
     case newest
     case revision(Revision)
     /// Milliseconds since 1970.
@@ -94,7 +94,7 @@ public enum BackupMoment: Hashable, Sendable {
 extension BackupArchive {
     /// `now`: the wall clock in milliseconds since 1970.
     public func state(
-        at moment: BackupMoment, now: UInt64 = .max,
+        at moment: BackupPoint, now: UInt64 = .max,
         progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
     ) throws(DatabaseError) -> BackupState {
         switch moment {

@@ -34,7 +34,7 @@ struct FormerStore {
         }
         let logs = files("log-")
         if let newest = files("snapshot-").last {
-            (sequence, state) = try SealedFile.read(
+            (sequence, state) = try ChecksummedFile.read(
                 try readFile(newest.path), from: newest.path, [Self.snapshotMagic]
             ) { (reader, _) throws(DatabaseError) in
                 (try reader.readUInt64(), try RevisionedState(from: &reader, now: now))
@@ -104,7 +104,7 @@ struct FormerStore {
     }
 }
 
-extension QuorumFiles {
+extension MetadataRaftFiles {
     /// Turns the directory `older` into the first replica of a group: its state becomes the first image. Nothing
     /// happens when it holds no store.
     ///
@@ -113,7 +113,7 @@ extension QuorumFiles {
     public func convert(
         older: String, name: String, address: String, now: Instant,
         cluster: (RevisionedState) throws(DatabaseError) -> UInt64
-    ) throws(DatabaseError) -> QuorumIdentity? {
+    ) throws(DatabaseError) -> MetadataRaftIdentity? {
         let old = access(older, F_OK) == 0 ? try listDirectory(older) : []
         let holdsStore = old.contains { $0.hasPrefix("log-") || $0.hasPrefix("snapshot-") }
         if let identity = try identity() {
@@ -122,7 +122,7 @@ extension QuorumFiles {
         }
         guard holdsStore else { return nil }
         let state = try FormerStore(older, now: now).state
-        let identity = QuorumIdentity(
+        let identity = MetadataRaftIdentity(
             cluster: try cluster(state), replica: ReplicaID(1), name: name)
         try create(
             identity, image: MetadataImage(founder: name, address: address, state: state))

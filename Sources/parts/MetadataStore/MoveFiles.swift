@@ -27,7 +27,7 @@ public struct MoveFiles: Sendable {
 
     public func move() throws(DatabaseError) -> MetadataMove? {
         guard let bytes = try DurableFile.read(home) else { return nil }
-        return try SealedFile.read(bytes, from: home, [Self.magic]) {
+        return try ChecksummedFile.read(bytes, from: home, [Self.magic]) {
             (reader, _) throws(DatabaseError) in
             try MetadataMove(Bytes(try reader.readRaw(reader.remaining)))
         }
@@ -35,7 +35,7 @@ public struct MoveFiles: Sendable {
 
     /// Durably records a migration. `move` must be complete: its source store must not change
     /// again.
-    public func note(_ move: MetadataMove) throws(DatabaseError) {
+    public func record(_ move: MetadataMove) throws(DatabaseError) {
         var writer = ByteWriter()
         writer.write(Self.magic)
         writer.writeRaw(move.encode())
@@ -50,12 +50,12 @@ public struct MoveFiles: Sendable {
 
     // MARK: Copies of groups
 
-    /// Where this controller's metadata is; see `MetadataPlace.find`. Changes nothing.
+    /// Where this controller's metadata is; see `MetadataStartAction.find`. Changes nothing.
     public func place(
-        configured: MetadataForm, prefix: String, name: String
-    ) throws(DatabaseError) -> MetadataPlace {
+        configured: MetadataBackendKind, prefix: String, name: String
+    ) throws(DatabaseError) -> MetadataStartAction {
         let move = try move()
-        return try MetadataPlace.find(
+        return try MetadataStartAction.find(
             move, configured: configured, prefix: prefix, name: name,
             hasGroup: access(quorum + "/identity", F_OK) == 0,
             hasIncoming: move.map { access(incoming($0) + "/identity", F_OK) == 0 } ?? false)
@@ -63,15 +63,15 @@ public struct MoveFiles: Sendable {
 
     /// Throws `.newer` when a later version wrote in the copy of a group that this controller is to use. Changes
     /// nothing.
-    public func refuseNewer(in place: MetadataPlace) throws(DatabaseError) {
+    public func refuseNewer(in place: MetadataStartAction) throws(DatabaseError) {
         guard case .embedded(let move, adopts: true) = place else {
-            return try QuorumFiles.refuseNewer(in: quorum)
+            return try MetadataRaftFiles.refuseNewer(in: quorum)
         }
-        try QuorumFiles.refuseNewer(in: incoming(move))
+        try MetadataRaftFiles.refuseNewer(in: incoming(move))
     }
 
     /// Brings the directory in step with the place; may be repeated after a crash at any point.
-    public func settle(_ place: MetadataPlace) throws(DatabaseError) {
+    public func settle(_ place: MetadataStartAction) throws(DatabaseError) {
         switch place {
         case .configured, .embedded(_, adopts: false): break
         case .etcd(let move): try retire(move)
@@ -95,8 +95,8 @@ public struct MoveFiles: Sendable {
             throw DatabaseError(
                 .invalidRequest, "\(name) is not among the controllers of the metadata migration")
         }
-        let files = try QuorumFiles(directory: incoming(move))
-        let identity = QuorumIdentity(cluster: move.cluster, replica: own.replica, name: name)
+        let files = try MetadataRaftFiles(directory: incoming(move))
+        let identity = MetadataRaftIdentity(cluster: move.cluster, replica: own.replica, name: name)
         try files.create(identity, image: try MetadataImage(members: move.members, state: state))
         guard let written = try files.identity() else {
             throw DatabaseError(.storageFailed, "\(incoming(move)) has no identity")

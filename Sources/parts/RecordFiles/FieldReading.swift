@@ -33,7 +33,7 @@ struct FieldReading {
     }
 
     private func bytes(
-        of field: Field, _ form: FieldForm, _ name: String, bytesMax: Int,
+        of field: Field, _ form: FieldEncoding, _ name: String, bytesMax: Int,
         _ notes: inout ReadingNotes
     ) throws(FileProblem) -> Bytes {
         if let fault = TextCheck.firstFault(in: field.text) {
@@ -52,7 +52,7 @@ struct FieldReading {
         guard bytes.count <= bytesMax else {
             throw problem(field, "the \(name) has \(bytes.count) bytes; the limit is \(bytesMax)")
         }
-        if form == .mixed, FieldForm.isMarked(field.text) { notes.markedFields.add(line) }
+        if form == .mixed, FieldEncoding.isMarked(field.text) { notes.markedFields.add(line) }
         return bytes
     }
 

@@ -13,8 +13,8 @@ public struct ReadingOptions: Sendable {
     /// Nil: as the file begins.
     public var format: RecordFormat?
     public var columns = RecordColumns()
-    public var keyForm = FieldForm.mixed
-    public var valueForm = FieldForm.mixed
+    public var keyForm = FieldEncoding.mixed
+    public var valueForm = FieldEncoding.mixed
     /// Nil: the one that the names of the columns stand between.
     public var separator: UInt8?
     /// Counts where no byte order mark tells it. Nil: UTF-8, or UTF-16 where it can be nothing else.

@@ -5,11 +5,12 @@ import KVBase
 public struct RecordFileWriter: Sendable {
     public let format: RecordFormat
     public let columns: RecordColumns
-    public let keyForm: FieldForm
-    public let valueForm: FieldForm
+    public let keyForm: FieldEncoding
+    public let valueForm: FieldEncoding
 
     public init(
-        _ format: RecordFormat, columns: RecordColumns, keyForm: FieldForm, valueForm: FieldForm
+        _ format: RecordFormat, columns: RecordColumns, keyForm: FieldEncoding,
+        valueForm: FieldEncoding
     ) {
         self.format = format
         self.columns = columns

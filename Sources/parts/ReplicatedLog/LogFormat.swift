@@ -62,7 +62,7 @@ struct SegmentHeader: Hashable {
             throw DatabaseError(.storageFailed, "\(path): the segment header is damaged")
         }
         guard version <= LogFormat.version else {
-            throw FormVersion.newer(path, Int(version), known: Int(LogFormat.version))
+            throw EncodingVersion.newer(path, Int(version), known: Int(LogFormat.version))
         }
     }
 

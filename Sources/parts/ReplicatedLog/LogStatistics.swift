@@ -22,7 +22,7 @@ public struct LogStatistics: Hashable, Sendable {
 }
 
 /// The latency of log writes, including sync.
-public struct LogPace: Hashable, Sendable {
+public struct LogWriteLatency: Hashable, Sendable {
     /// How long the newest one took that has ended.
     public var newest = Nanoseconds.zero
     /// When that one ended, on the monotonic clock that stands still while the machine is suspended.

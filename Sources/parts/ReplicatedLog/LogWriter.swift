@@ -33,7 +33,7 @@ final class LogWriter: @unchecked Sendable {
     private var failure: DatabaseError?
     private var stopping = false
     private var statistics = LogStatistics()
-    private var pace: LogPace
+    private var pace: LogWriteLatency
     private var isProbeWanted = false
     /// Where the last durable batch ended.
     private var durableSegment: UInt64
@@ -70,7 +70,7 @@ final class LogWriter: @unchecked Sendable {
         batchBytesMax = options.batchBytesMax
         spareFreeBytesMin = options.spareFreeBytesMin
         waitsForRoom = options.waitsForRoom
-        pace = LogPace(endedAt: Instant.monotonic)
+        pace = LogWriteLatency(endedAt: Instant.monotonic)
     }
 
     /// The write under way lacks room or descriptors: waits a moment, and says whether to try again.
@@ -122,7 +122,7 @@ final class LogWriter: @unchecked Sendable {
     var hasRoom: Bool { monitor.locked { queue.count < Self.queueLengthMax } }
     var currentFailure: DatabaseError? { monitor.locked { failure } }
     var currentStatistics: LogStatistics { monitor.locked { statistics } }
-    var currentPace: LogPace { monitor.locked { pace } }
+    var currentPace: LogWriteLatency { monitor.locked { pace } }
     func takeWarning() -> String? { monitor.locked { exchange(&warning, with: nil) } }
     var scrub: LogScrub {
         LogScrub(directory: directory, logID: appender.logID) { [self] in

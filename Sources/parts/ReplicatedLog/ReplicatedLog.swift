@@ -253,7 +253,7 @@ public final class ReplicatedLog {
     /// The error that ended the log.
     public var failure: DatabaseError? { writer.currentFailure }
     public var statistics: LogStatistics { writer.currentStatistics }
-    public var pace: LogPace { writer.currentPace }
+    public var pace: LogWriteLatency { writer.currentPace }
 
     /// For operators, once: recovery has discarded a batch, or somebody has deleted files of this log.
     public func takeWarning() -> String? { recoveryWarning.take() ?? writer.takeWarning() }

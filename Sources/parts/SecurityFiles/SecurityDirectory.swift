@@ -134,7 +134,7 @@ public struct SecurityDirectory: Sendable {
             }
         }
         if let bytes = try bytes(of: .seal, in: directory) {
-            content.seal = SealText.decode(bytes)
+            content.seal = RootSecretText.decode(bytes)
             guard content.seal != nil else {
                 throw damage(
                     .seal, directory,
@@ -200,7 +200,7 @@ extension SecurityDirectory.Content {
     fileprivate func bytes(of file: SecurityDirectory.File) -> Bytes? {
         switch file {
         case .state: state.map { SecurityStateFile.encode($0) }
-        case .seal: seal.map { SealText.encode($0) }
+        case .seal: seal.map { RootSecretText.encode($0) }
         case .host: hostChain.isEmpty ? nil : hostChain.flatMap(\.pem)
         case .key: key?.pem
         case .certificate: chain.isEmpty ? nil : chain.flatMap(\.pem)
@@ -209,12 +209,12 @@ extension SecurityDirectory.Content {
 }
 
 /// The CA root secret as text: 64 hexadecimal digits per secret, as from `openssl rand -hex 32`.
-public enum SealText {
+public enum RootSecretText {
     public static func encode(_ seal: Bytes) -> Bytes {
         var text = ""
         for (index, byte) in seal.enumerated() {
             text += hex(UInt64(byte), count: 2)
-            if index % Seal.secretByteCount == Seal.secretByteCount - 1 { text += "\n" }
+            if index % RootSecret.secretByteCount == RootSecret.secretByteCount - 1 { text += "\n" }
         }
         return Bytes(text.utf8)
     }
@@ -222,7 +222,9 @@ public enum SealText {
     /// Nil for anything else than whole secrets, white space around them aside.
     public static func decode(_ text: Bytes) -> Bytes? {
         let digits = text.filter { ![0x20, 0x09, 0x0A, 0x0D].contains($0) }
-        guard !digits.isEmpty, digits.count % (2 * Seal.secretByteCount) == 0 else { return nil }
+        guard !digits.isEmpty, digits.count % (2 * RootSecret.secretByteCount) == 0 else {
+            return nil
+        }
         var seal: Bytes = []
         for place in stride(from: 0, to: digits.count, by: 2) {
             let pair = String(decoding: digits[place...place + 1], as: UTF8.self).lowercased()

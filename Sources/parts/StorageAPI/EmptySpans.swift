@@ -27,7 +27,7 @@ public struct EmptySpans: Sendable {
     }
 
     /// Records that a scan of the range found only tombstones, `deleted` in number.
-    public mutating func note(_ range: KeyRange, deleted: Int) {
+    public mutating func record(_ range: KeyRange, deleted: Int) {
         guard !range.isEmpty, let end = range.end,
             max(range.start.count, end.count) <= Self.keyBytesMax
         else { return }

@@ -93,7 +93,7 @@ public struct EngineBatch: Sendable {
 
     /// Empties the batch and leaves its operations in the buffer, for another thread to read without a copy. Returns where
     /// they begin there.
-    public mutating func keep() -> Int {
+    public mutating func retainOperations() -> Int {
         defer { (start, count) = (bytes.count, 0) }
         return start
     }

@@ -93,7 +93,7 @@ public protocol StorageEngine: EngineReader {
     /// when `pace` ended it. Throws an error with the fault `.damaged` that names the file where something
     /// is wrong, and others when files cannot be read. On any one thread, beside everything else but
     /// `close`.
-    func scrub(_ pace: any ScrubPace) throws(DatabaseError) -> Bool
+    func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool
 
     /// So much waits for the disk that a further batch might have to wait too. To be asked before batches that can:
     /// each time, for it also tells for how long writes are held back.

@@ -75,7 +75,7 @@ public protocol BaseStore: BaseReader {
     func estimatedBytes(in ranges: [KeyRange]) -> [UInt64]?
     func reclaim(_ ranges: [KeyRange]) throws(DatabaseError)
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) throws(DatabaseError)
-    func scrub(_ pace: any ScrubPace) throws(DatabaseError) -> Bool
+    func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool
     var statistics: EngineStatistics { get }
     func endWaiting()
     func close()

@@ -319,7 +319,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
             return scan
         }
         let end = scan.first ?? scan.stop.map { $0 + [0] } ?? to.map { Bytes($0) }
-        emptySpans.note(KeyRange(start: start, end: end), deleted: scan.deletedInFront)
+        emptySpans.record(KeyRange(start: start, end: end), deleted: scan.deletedInFront)
         return scan.stop
     }
 
@@ -345,7 +345,7 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
         try base.discard(from: from, to: to)
     }
 
-    public final func scrub(_ pace: any ScrubPace) throws(DatabaseError) -> Bool {
+    public final func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool {
         try base.scrub(pace)
     }
 

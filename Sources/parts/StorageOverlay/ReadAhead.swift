@@ -10,7 +10,7 @@ final class ReadAhead {
     /// While a helper is at a key, the owner looks up so many later ones at most: its turn has to end.
     private static let laterKeysMax = 4
 
-    @exclusivity(unchecked) private(set) var pace: ReadAheadPace
+    @exclusivity(unchecked) private(set) var pace: ReadAheadPolicy
     private let helpers: Helpers
     private let base: any BaseStore
     @exclusivity(unchecked) private var last: (round: ReadRound, threads: Int)?
@@ -19,7 +19,7 @@ final class ReadAhead {
 
     init(_ helpers: Helpers, in base: any BaseStore) {
         (self.helpers, self.base) = (helpers, base)
-        pace = ReadAheadPace(processors: helpers.processors)
+        pace = ReadAheadPolicy(processors: helpers.processors)
     }
 
     /// Ends the last round, and begins another one if that pays. Returns how many keys it has.

@@ -8,7 +8,7 @@ public func inParallel<Item: Sendable, Value: Sendable>(
     _ items: [Item], atOnce: Int, progress: @escaping @Sendable (Int) -> Void = { _ in },
     _ body: @escaping @Sendable (Item) -> Value
 ) -> [Value] {
-    let crew = Crew(items, progress, body)
+    let crew = ParallelCalls(items, progress, body)
     var threads: [NamedThread] = []
     for _ in 0..<min(atOnce, items.count) {
         if let thread = try? NamedThread(name: "crew", { crew.work() }) { threads.append(thread) }
@@ -19,7 +19,7 @@ public func inParallel<Item: Sendable, Value: Sendable>(
     return crew.results()
 }
 
-private final class Crew<Item: Sendable, Value: Sendable>: Sendable {
+private final class ParallelCalls<Item: Sendable, Value: Sendable>: Sendable {
     private struct State {
         var next = 0
         var done = 0

@@ -16,12 +16,12 @@ public struct ControllerStanding: Hashable, Sendable {
     public struct Levels: Hashable, Sendable {
         /// Of the controller: what one of an earlier term says does not count any more.
         public var term: Term
-        public var inForce: Level
+        public var inForce: FormatVersion
         /// The next level is about to come into force, and disks are to be marked for it: the number of this
         /// closing, with which a node answers; 0 when none is under way.
         public var closing: UInt64
 
-        public init(term: Term, inForce: Level, closing: UInt64 = 0) {
+        public init(term: Term, inForce: FormatVersion, closing: UInt64 = 0) {
             self.term = term
             self.inForce = inForce
             self.closing = closing

@@ -81,7 +81,7 @@ public enum FrameKind: UInt8, Sendable {
     /// Whoever dialled to whoever accepted: this plain connection is to go on by TLS from the next byte on, and the answer:
     /// whether it does. Who asks says nothing until then.
     case secure = 53
-    /// Either way, by TLS: the sender has a new certificate (`CertificateNews`).
+    /// Either way, by TLS: the sender has a new certificate (`CertificateUpdate`).
     case renewed = 54
     /// Node to node: up to where the changes of groups are stored in the backup of the data (`BackupProgress`).
     case backupProgress = 55
@@ -120,7 +120,7 @@ public enum Frame {
     /// Starts a frame; its body follows, then `end` with the offset that this returns. `levels` stand in
     /// the header of a hello, in two bytes that the first release reads past; they are zero elsewhere.
     public static func begin(
-        _ kind: FrameKind, levels: LevelRange? = nil, in writer: inout ByteWriter
+        _ kind: FrameKind, levels: FormatVersionRange? = nil, in writer: inout ByteWriter
     ) -> Int {
         let start = writer.count
         writer.write(UInt32(0))
@@ -146,7 +146,10 @@ public enum Frame {
     /// Reads the frame at the start of `buffer`; nil when it is not complete yet. `levels` are nil where
     /// the sender said none.
     public static func parse(_ buffer: UnsafeRawBufferPointer) throws(DatabaseError)
-        -> (kind: FrameKind, levels: LevelRange?, body: UnsafeRawBufferPointer, byteCount: Int)?
+        -> (
+            kind: FrameKind, levels: FormatVersionRange?, body: UnsafeRawBufferPointer,
+            byteCount: Int
+        )?
     {
         guard buffer.count >= headerByteCount else { return nil }
         let bodyCount = Int(
@@ -169,7 +172,8 @@ public enum Frame {
             error.reason = .checksumMismatch
             throw error
         }
-        let levels = buffer[10] > 0 ? LevelRange(lowest: buffer[11], highest: buffer[10]) : nil
+        let levels =
+            buffer[10] > 0 ? FormatVersionRange(lowest: buffer[11], highest: buffer[10]) : nil
         let body = UnsafeRawBufferPointer(rebasing: buffer[headerByteCount..<total])
         return (kind, levels, body, total)
     }
@@ -210,13 +214,13 @@ public struct Hello: Hashable, Sendable {
     /// Of the speaker's program, for people; empty for the first release.
     public var version: String
     /// What the speaker can do, and from where on: the finalized format version in its cluster.
-    public var levels: LevelRange
+    public var levels: FormatVersionRange
 
     private static let addressesMax = 2
 
     public init(
         role: Role, cluster: UInt64, node: NodeID = .none, expects: NodeID = .none, name: String,
-        addresses: [String] = [], version: String = "", levels: LevelRange = .own()
+        addresses: [String] = [], version: String = "", levels: FormatVersionRange = .own()
     ) {
         precondition(addresses.count <= Self.addressesMax)
         self.role = role
@@ -244,7 +248,7 @@ public struct Hello: Hashable, Sendable {
     }
 
     /// Reads the body of a frame whose header says `levels`.
-    public init(from reader: inout ByteReader, levels: LevelRange?) throws(DatabaseError) {
+    public init(from reader: inout ByteReader, levels: FormatVersionRange?) throws(DatabaseError) {
         self.levels = levels ?? .first
         role = try reader.readEnum()
         cluster = try reader.readUInt64()

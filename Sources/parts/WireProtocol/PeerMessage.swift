@@ -20,7 +20,7 @@ public struct PeerMessage: Hashable, Sendable {
 
     /// `level`: the highest that the receiver knows. Below 4 it gets no stamps, and so proves no age; below 5 no heartbeat
     /// is brief to it, and so it promises more than it need.
-    public func encode(into writer: inout ByteWriter, for level: Level) {
+    public func encode(into writer: inout ByteWriter, for level: FormatVersion) {
         writer.writeRaw(
             bytesOf: (
                 group.rawValue.littleEndian, from.rawValue.littleEndian, to.rawValue.littleEndian
@@ -37,7 +37,7 @@ public struct PeerMessage: Hashable, Sendable {
 }
 
 extension Message {
-    func encode(into writer: inout ByteWriter, for level: Level) {
+    func encode(into writer: inout ByteWriter, for level: FormatVersion) {
         switch self {
         case .voteRequest(let term, let last, let isPreVote, let leaseReleased):
             writer.write(UInt8(1))

@@ -59,7 +59,7 @@ struct BackupSource {
     }
 
     func show(
-        _ moment: BackupMoment, _ progress: (Int, Int) -> Void
+        _ moment: BackupPoint, _ progress: (Int, Int) -> Void
     ) throws(Failure) -> BackupContentsView {
         try failing { () throws(DatabaseError) in
             let state = try archive.state(at: moment, now: Clock.now, progress: progress)
@@ -76,7 +76,7 @@ struct BackupSource {
 
 extension Invocation {
     /// What `--at` names.
-    func moment() throws(Failure) -> BackupMoment {
+    func moment() throws(Failure) -> BackupPoint {
         guard let text = string("at") else { return .newest }
         if let revision = UInt64(text) { return .revision(Revision(revision)) }
         if let date = Clock.date(text) {

@@ -51,7 +51,7 @@ extension Command {
             examples: [
                 "certs authority --dir /tmp/rk > rangekeeper.pem",
                 "certs authority --next --dir /tmp/rk > rangekeeper.pem",
-            ], run: showAuthorities),
+            ], run: showCAs),
         Command(
             path: ["certs", "revoke"],
             summary: "revoke all certificates of a daemon or user immediately",
@@ -129,7 +129,7 @@ extension Command {
         return .ok
     }
 
-    private static func showAuthorities(_ invocation: Invocation) throws(Failure) -> ExitCode {
+    private static func showCAs(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let status = try Cluster(invocation).call(API.SecurityStatus())
         var authorities = status.authorities
         guard !authorities.isEmpty else {

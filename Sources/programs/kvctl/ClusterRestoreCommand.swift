@@ -79,15 +79,16 @@ extension Command {
     }
 
     /// Nil without a backup of the metadata.
-    private static func carriedOver(_ invocation: Invocation) throws(Failure) -> CarriedOver? {
+    private static func carriedOver(_ invocation: Invocation) throws(Failure) -> InheritedMetadata?
+    {
         guard let source = try BackupSource(invocation) else { return nil }
         let moment = try invocation.moment()
         return try failing { () throws(DatabaseError) in
-            try CarriedOver(try source.archive.state(at: moment, now: Clock.now).records)
+            try InheritedMetadata(try source.archive.state(at: moment, now: Clock.now).records)
         }
     }
 
-    private static func take(_ carried: CarriedOver, _ cluster: Cluster) throws(Failure) {
+    private static func take(_ carried: InheritedMetadata, _ cluster: Cluster) throws(Failure) {
         for setting in carried.settings {
             try cluster.call(API.SetSetting(name: setting.name, value: setting.value))
         }

@@ -61,7 +61,7 @@ extension Command {
             examples: [
                 "data-backup keep --at 10m --note 'before the release' --dir /tmp/rk",
                 "data-backup keep --at 189d8a3c5e1f0000-ffffffff-ffffffff --end --dir /tmp/rk",
-            ], run: keepMoment),
+            ], run: pinRecoveryPoint),
         Command(
             path: ["data-backup", "kit"],
             summary: "list what to keep off-site for disaster recovery",
@@ -75,7 +75,7 @@ extension Command {
                 """,
             examples: ["data-backup key > backup.key"],
             run: { _ in
-                Terminal.data(ArchiveKeys.draw())
+                Terminal.data(ArchiveKeys.generate())
                 return .ok
             }),
         Command(
@@ -136,7 +136,7 @@ extension Command {
 
     // MARK: Recovery points
 
-    private static func keepMoment(_ invocation: Invocation) throws(Failure) -> ExitCode {
+    private static func pinRecoveryPoint(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let request = API.KeepRecoveryPoint(
             at: try invocation.dataMoment(), enabled: !invocation.has("end"),
             value: invocation.string("note"))

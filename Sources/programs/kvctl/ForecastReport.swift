@@ -29,7 +29,7 @@ struct ForecastReport {
                 at: $0.at, until: $0.until, kind: $0.kind, text: $0.text, events: [], nodes: [],
                 groups: [])
         }
-        lines += StoryReport.lines(entries, palette)
+        lines += EventReport.lines(entries, palette)
         guard !forecast.advice.isEmpty else { return lines }
         lines += ["", palette.strong("can be done now") + " (--plan FILE makes a plan)"]
         return lines + forecast.advice.flatMap { ["  \($0.commandLine)", "      \($0.reason)"] }
@@ -136,11 +136,11 @@ struct ForecastComparison: Encodable {
     }
 
     var madeAt: UInt64
-    var forecast: Course
-    var fact: Course
+    var forecast: OutageTimeline
+    var fact: OutageTimeline
     var nodes: [Node]
 
-    init(_ forecast: Forecast, _ fact: Course, _ nodes: [Forecast.Node]) {
+    init(_ forecast: Forecast, _ fact: OutageTimeline, _ nodes: [Forecast.Node]) {
         madeAt = forecast.madeAt
         self.forecast = forecast.course
         self.fact = fact

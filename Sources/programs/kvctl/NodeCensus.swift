@@ -22,7 +22,7 @@ struct NodeCensus {
     /// Asks the nodes at `addresses`, and every further one that they know of.
     init(_ addresses: [String], as identity: ClientIdentity?, timeout: Double) {
         var asked: Set<String> = [""]
-        var seen: Set<NodeHoldings.Speaker> = []
+        var seen: Set<NodeHoldings.RemotePeer> = []
         var waiting = addresses.filter { asked.insert($0).inserted }
         while !waiting.isEmpty {
             let (done, all) = (asked.count - 1 - waiting.count, asked.count - 1)
@@ -104,12 +104,12 @@ struct NodeCensus {
 }
 
 extension NodeHoldings {
-    fileprivate struct Speaker: Hashable {
+    fileprivate struct RemotePeer: Hashable {
         var cluster: UInt64
         var node: NodeID
     }
 
-    fileprivate var speaker: Speaker { Speaker(cluster: cluster, node: node.id) }
+    fileprivate var speaker: RemotePeer { RemotePeer(cluster: cluster, node: node.id) }
 }
 
 /// Where a restore has come to, for the person at the terminal.

@@ -214,7 +214,7 @@ extension Command {
         }
         if invocation.has("incomplete") { arguments["incomplete"] = .bool(true) }
         return MetadataRecovery.Request(
-            caller: ToolGreeting.caller, verb: invocation.command.path.joined(separator: "."),
+            caller: ClientHandshake.caller, verb: invocation.command.path.joined(separator: "."),
             arguments: JSONValue.object(arguments).encoded(pretty: false),
             version: BuildInfo.version, hash: SHA256.digest)
     }
@@ -315,7 +315,7 @@ struct RestoreTarget {
         guard etcd == nil, let signing = state?.signing, signing.number > 0 else { return nil }
         let isKnown = [security, sealCopy].compactMap(\.self).contains { path in
             let seal = try? SecurityDirectory([path]).read().content.seal
-            return seal.flatMap { Seal.signer(for: signing, seal: $0) } != nil
+            return seal.flatMap { RootSecret.signer(for: signing, seal: $0) } != nil
         }
         guard !isKnown else { return nil }
         return
@@ -401,12 +401,12 @@ struct RestoreTarget {
             }
             // What it says of a move is of metadata that is lost.
             try MoveFiles(data: directory).forget()
-            let files = try QuorumFiles(directory: quorum)
+            let files = try MetadataRaftFiles(directory: quorum)
             guard try files.identity() == nil else {
                 throw DatabaseError(.refused, "\(quorum) belongs to a controller already")
             }
             try files.create(
-                QuorumIdentity(cluster: recovered.cluster, replica: replica, name: name),
+                MetadataRaftIdentity(cluster: recovered.cluster, replica: replica, name: name),
                 image: image)
         }
         if owner(of: quorum) != owner(of: directory) {

@@ -24,7 +24,7 @@ extension Command {
                 all daemons connect over mutual TLS (mTLS).
                 """,
             flags: [.toggle("no-wait", "do not wait until all daemons are ready")],
-            examples: ["security accept --dir /tmp/rk"], run: acceptProof),
+            examples: ["security accept --dir /tmp/rk"], run: acceptCertificates),
         Command(
             path: ["security", "require"],
             summary: "require authentication (mTLS or password) on all connections",
@@ -40,7 +40,7 @@ extension Command {
             examples: [
                 "security require --dry-run --dir /tmp/rk", "security require --yes --dir /tmp/rk",
             ],
-            run: requireProof),
+            run: requireAuthentication),
         Command(
             path: ["security", "open"],
             summary: "disable authentication: every connection has full access",
@@ -64,7 +64,7 @@ extension Command {
             run: makeAdmin),
     ]
 
-    private static func acceptProof(_ invocation: Invocation) throws(Failure) -> ExitCode {
+    private static func acceptCertificates(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let cluster = try Cluster(invocation)
         try cluster.call(API.EnableAuthentication())
         var status = try cluster.call(API.SecurityStatus())
@@ -100,7 +100,8 @@ extension Command {
         return .ok
     }
 
-    private static func requireProof(_ invocation: Invocation) throws(Failure) -> ExitCode {
+    private static func requireAuthentication(_ invocation: Invocation) throws(Failure) -> ExitCode
+    {
         let cluster = try Cluster(invocation)
         let names = (invocation.string("without") ?? "").split(separator: ",")
             .map(String.init)

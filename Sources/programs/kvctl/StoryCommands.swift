@@ -77,7 +77,7 @@ extension Command {
                 Terminal.say(
                     "\(Quantity.grouped(story.omitted)) earlier entries omitted: see --limit")
             }
-            return StoryReport.lines(story.entries, palette, ifNone: nothing(invocation))
+            return EventReport.lines(story.entries, palette, ifNone: nothing(invocation))
         }
     }
 
@@ -105,7 +105,7 @@ extension Command {
                 Terminal.say(
                     "\(Quantity.grouped(comparison.omitted)) more differences omitted: see --limit")
             }
-            return StoryReport.differences(comparison, palette)
+            return EventReport.differences(comparison, palette)
         }
     }
 
@@ -152,7 +152,7 @@ extension Command {
 }
 
 /// Formats the event log by day, each headed by its date and time zone.
-enum StoryReport {
+enum EventReport {
     static func lines(
         _ entries: [StoryEntryView], _ palette: Palette, ifNone: String = "nothing happened"
     ) -> [String] {

@@ -101,7 +101,7 @@ extension Command {
         for text in invocation.strings("allow") {
             // Patterns may have the sign too.
             guard let place = text.lastIndex(of: "="),
-                TableRights(text[text.index(after: place)...]) != nil
+                TablePermissions(text[text.index(after: place)...]) != nil
             else {
                 throw invocation.usage(
                     "--allow takes PATTERN=PERMS, such as 'shop:*=read,write', not '\(text)'")

@@ -100,10 +100,10 @@ struct MetadataMaker {
             _ = try image.admit(name: peer.name, address: peer.address)
         }
         if mkdir(directory, 0o755) != 0, errno != EEXIST { fail("cannot make \(directory)") }
-        let files = try QuorumFiles(directory: directory + "/quorum")
+        let files = try MetadataRaftFiles(directory: directory + "/quorum")
         guard try files.identity() == nil else { fail("\(directory) holds metadata already") }
         try files.create(
-            QuorumIdentity(
+            MetadataRaftIdentity(
                 cluster: fleet.controller.cluster, replica: ReplicaID(1), name: peers[0].name),
             image: image)
         row("a controller's data", directory)

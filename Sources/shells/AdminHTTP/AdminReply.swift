@@ -40,7 +40,7 @@ public final class AdminReply: Sendable {
 }
 
 /// The suspended requests of all servers. A server must have none when it stops.
-final class RestingRequests: Sendable {
+final class SuspendedRequests: Sendable {
     private struct State {
         var replies: [AdminReply] = []
         var ending: Handle?

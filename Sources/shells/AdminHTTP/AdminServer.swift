@@ -91,11 +91,11 @@ public struct AdminCertificate: Equatable, Sendable {
 
 /// Serves pages (GET and HEAD) and actions (POST) by exact path. Handlers run on
 /// the server's thread, one at a time, and are quick: they read counters and snapshots, nothing that
-/// waits. A `PatientHandler` responds later; one whose path ends in `/` gets every request below that path.
+/// waits. A `DeferredHandler` responds later; one whose path ends in `/` gets every request below that path.
 public final class AdminServer: @unchecked Sendable {
     public typealias Handler = @Sendable (AdminRequest) -> AdminResponse
     /// Must eventually send a response.
-    public typealias PatientHandler = @Sendable (AdminRequest, AdminReply) -> Void
+    public typealias DeferredHandler = @Sendable (AdminRequest, AdminReply) -> Void
 
     /// The library stops accepting here. The margin is for evicted connections that it has yet to close.
     private static let connectionsMax = UInt32(ConnectionSlots.capacity + 32)
@@ -132,14 +132,14 @@ public final class AdminServer: @unchecked Sendable {
     private final class Router: Sendable {
         let pages: [String: Handler]
         let actions: [String: Handler]
-        let patientActions: [String: PatientHandler]
-        let resting = RestingRequests()
+        let patientActions: [String: DeferredHandler]
+        let resting = SuspendedRequests()
         let slots = ConnectionSlots()
         let form: Form
 
         init(
             form: Form, pages: [String: Handler], actions: [String: Handler],
-            patientActions: [String: PatientHandler]
+            patientActions: [String: DeferredHandler]
         ) {
             self.form = form
             self.pages = pages
@@ -151,7 +151,7 @@ public final class AdminServer: @unchecked Sendable {
     /// Throws `unavailable` when it cannot listen at `address`.
     public init(
         address: SocketAddress, form: Form = .plain, handlers: [String: Handler],
-        actions: [String: Handler] = [:], patientActions: [String: PatientHandler] = [:]
+        actions: [String: Handler] = [:], patientActions: [String: DeferredHandler] = [:]
     ) throws(DatabaseError) {
         let (descriptor, bound) = try BoundSocket.open(address)
         self.address = bound

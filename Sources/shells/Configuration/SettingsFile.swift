@@ -18,7 +18,7 @@ struct SettingsFile {
     }
 
     private(set) var entries: [Entry] = []
-    private(set) var former = FormerReading()
+    private(set) var former = LegacySettingsSyntax()
     /// What is not as it should be, and has no effect.
     private(set) var warnings: [String] = []
 

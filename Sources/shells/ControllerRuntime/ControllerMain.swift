@@ -130,7 +130,7 @@ public enum ControllerMain {
         ) { (settings) throws(DatabaseError) in try ControllerServerSettings(settings).warnings }
         let log = daemon.log.component("controller")
         let metrics = ControllerMetrics(daemon.metrics)
-        let quorumMetrics = QuorumMetrics(daemon.metrics)
+        let quorumMetrics = MetadataRaftMetrics(daemon.metrics)
         let pages = ControllerPages()
         pages.add(to: daemon)
         let backupMetrics = BackupMetrics(daemon.metrics)
@@ -157,7 +157,7 @@ public enum ControllerMain {
                     settings: own, credentials: credentials, loop: loop, log: log, metrics: metrics,
                     quorumMetrics: quorumMetrics, backupMetrics: backupMetrics, pages: pages,
                     registry: daemon.metrics,
-                    beginAnew: { daemon.requestRestart(reason: $0) }
+                    reexecute: { daemon.requestRestart(reason: $0) }
                 ) { error in
                     daemon.requestStop(after: error)
                 }
@@ -203,15 +203,15 @@ struct ControllerServerSettings: Sendable {
     var dataDirectory: String
     var redactsKeys = false
     var core: ControllerSettings
-    var quorum: QuorumNode.Settings
+    var quorum: MetadataRaftNode.Settings
     /// Nil when the metadata is not in etcd.
     var etcd: EtcdNode.Settings?
     /// As the settings say, not as the last move does.
-    var configured: MetadataForm
+    var configured: MetadataBackendKind
     var configuredEtcd: (endpoints: [String], prefix: String)
     /// What this controller keeps about moves, and where the metadata is by it.
     var files: MoveFiles
-    var place: MetadataPlace
+    var place: MetadataStartAction
     /// What this controller would use of etcd at other endpoints, below another prefix.
     var etcdAt: @Sendable ([String], String) throws(DatabaseError) -> EtcdNode.Settings
     var rpcAddress: SocketAddress
@@ -225,7 +225,7 @@ struct ControllerServerSettings: Sendable {
     /// Nil when no backup is asked for.
     var backup: Backup?
     /// Likewise of the data.
-    var dataBackup: DataBackupPlace?
+    var dataBackup: DataBackupDestination?
 
     struct Backup: Sendable {
         var destination: any ObjectStore
@@ -272,7 +272,7 @@ extension ControllerServerSettings {
         let dataPlace =
             settings.isSet("data-backup.to") ? try settings.directory("data-backup.to") : nil
         dataBackup = try dataPlace.map { (place) throws(DatabaseError) in
-            try DataBackupPlace(
+            try DataBackupDestination(
                 place.value, credentials: settings.optionalString("data-backup.credentials"),
                 keyFile: settings.optionalString("data-backup.key"),
                 clock: { EventLoop.wallClockNanoseconds() / 1_000_000 })
@@ -297,7 +297,7 @@ extension ControllerServerSettings {
         guard peers.isEmpty || own != nil else {
             throw Self.refusePeers(settings, "does not name this controller, \(name)")
         }
-        quorum = QuorumNode.Settings(
+        quorum = MetadataRaftNode.Settings(
             name: name,
             address: try settings.address("announce.rpc")?.description ?? own?.address
                 ?? listening.description, peers: peers,
@@ -333,7 +333,9 @@ extension ControllerServerSettings {
     /// Under which the others know the controller whose directory this is; empty when it does not say, nil
     /// for a new one.
     private static func knownName(in data: String) -> String? {
-        if let identity = try? QuorumFiles.identity(in: data + "/quorum") { return identity.name }
+        if let identity = try? MetadataRaftFiles.identity(in: data + "/quorum") {
+            return identity.name
+        }
         return access(data + "/etcd", F_OK) == 0 ? "" : nil
     }
 
@@ -345,10 +347,10 @@ extension ControllerServerSettings {
         }
     }
 
-    var form: MetadataForm { etcd == nil ? .embedded : .etcd }
+    var form: MetadataBackendKind { etcd == nil ? .embedded : .etcd }
 
     /// What to change in the settings, which name a place that the metadata has left; nil when they do not.
-    var staleness: String? { MetadataPlace.objection(to: configured, after: move) }
+    var staleness: String? { MetadataStartAction.objection(to: configured, after: move) }
 
     /// Where others reach this controller.
     var ownAddress: String { quorum.address }
@@ -357,15 +359,16 @@ extension ControllerServerSettings {
         DatabaseError(.invalidRequest, "\(settings.origin("peers")): peers \(why)")
     }
 
-    private static func peers(_ settings: Settings) throws(DatabaseError) -> [QuorumNode.Peer] {
-        var peers: [QuorumNode.Peer] = []
+    private static func peers(_ settings: Settings) throws(DatabaseError) -> [MetadataRaftNode.Peer]
+    {
+        var peers: [MetadataRaftNode.Peer] = []
         for text in settings.list("peers") {
             let parts = text.filter { !$0.isWhitespace }.split(separator: "=").map(String.init)
             guard parts.count == 2 else {
                 throw refusePeers(
                     settings, "is a list of NAME=HOST:PORT separated by commas, not '\(text)'")
             }
-            let peer = QuorumNode.Peer(
+            let peer = MetadataRaftNode.Peer(
                 name: parts[0], address: try SocketAddress.parse(parts[1]).description)
             guard !peers.contains(where: { $0.name == peer.name || $0.address == peer.address })
             else {

@@ -21,7 +21,7 @@ final class ClockLink: RPCConnectionDelegate {
             transport: server.transport, address: address,
             hello: { [unowned server] in server.hello() }, delegate: self)
         didMeasure = { [unowned server] in
-            server.metrics.clockOffset.take(
+            server.metrics.clockOffset.record(
                 $0, from: $1, now: server.loop.now, wallClock: EventLoop.wallClockNanoseconds())
         }
     }
@@ -121,9 +121,9 @@ extension ControllerServer {
                 "issue certificates with OU=NAME, then set security.cluster = NAME on every daemon")
     }
 
-    private var foundations: Foundations? {
+    private var foundations: DeploymentFindings? {
         controller.map { controller in
-            Foundations(
+            DeploymentFindings(
                 machines: controller.machineCount, routers: routers.count,
                 zones: Set(controller.nodes.elements.map(\.record.zone)),
                 // Who runs etcd backs that up.

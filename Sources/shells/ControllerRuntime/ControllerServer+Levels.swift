@@ -13,7 +13,7 @@ import ShardCore
 import WireProtocol
 
 /// What the active controller knows of daemon versions beyond the stored metadata.
-struct LevelState {
+struct DaemonVersions {
     /// Routers by name and address, as they said hello last, and when they were last connected.
     var routers: [String: (hello: Hello, seenAt: Instant)] = [:]
     /// By the name of a controller: the closing for which its copy of the metadata is marked.
@@ -21,7 +21,7 @@ struct LevelState {
     /// Controllers whose answer about that is still to come.
     var asked: Set<String> = []
     /// How far a new cluster has come in this controller's copy, and since when.
-    var founding = (rise: LevelRise(), since: Instant.origin)
+    var founding = (rise: FormatUpgrade(), since: Instant.origin)
 
     /// `connected` routers are there now; the others are remembered for `wait`, or until one of their name is
     /// there: it took the place of one that was at another address.
@@ -39,13 +39,13 @@ extension ControllerServer {
     private static let markTimeout = Nanoseconds.milliseconds(500)
 
     /// As this controller's copy of the metadata has it.
-    var rise: LevelRise {
-        guard let state = home.state else { return LevelRise() }
-        return (try? LevelRise { state.get($0)?.value }) ?? LevelRise(level: .highest)
+    var rise: FormatUpgrade {
+        guard let state = home.state else { return FormatUpgrade() }
+        return (try? FormatUpgrade { state.get($0)?.value }) ?? FormatUpgrade(level: .highest)
     }
 
     /// Must be called at least twice a second.
-    func lookAtLevels() {
+    func checkFormatVersions() {
         let rise = self.rise
         metrics.level.set(Int64(rise.level.rawValue))
         markCopy()
@@ -67,7 +67,7 @@ extension ControllerServer {
         // The first step is not hurried: older daemons that start with this one are to be heard before it.
         guard !isStopping, rise.isFounding, rise.admitted > .first else { return }
         if rise != levels.founding.rise { levels.founding = (rise, loop.now) }
-        if loop.now - levels.founding.since < Self.housekeepingInterval { lookAtLevels() }
+        if loop.now - levels.founding.since < Self.housekeepingInterval { checkFormatVersions() }
     }
 
     /// Every daemon hears of a change at once, and this controller marks its copy of the metadata.
@@ -99,12 +99,12 @@ extension ControllerServer {
         }
     }
 
-    private func controllerDaemons() -> [LevelRise.Daemon] {
+    private func controllerDaemons() -> [FormatUpgrade.Daemon] {
         controllerViews().map { view in
             let isOwn = view.name == settings.core.name
             let greeting = isOwn ? hello() : word(ofController: view.name)
             let marked = isOwn ? quorum?.marked : levels.marked[view.name] ?? 0
-            return LevelRise.Daemon(
+            return FormatUpgrade.Daemon(
                 kind: .controller, name: view.name, version: greeting?.version ?? "",
                 levels: greeting?.levels, isUp: view.reachable,
                 // In etcd the metadata carry the mark themselves.
@@ -122,9 +122,9 @@ extension ControllerServer {
     // MARK: Routers
 
     /// Those that were seen just now, and the others.
-    private func routerDaemons(_ now: Instant) -> [LevelRise.Daemon] {
+    private func routerDaemons(_ now: Instant) -> [FormatUpgrade.Daemon] {
         levels.routers.sorted { $0.key < $1.key }.map { _, router in
-            LevelRise.Daemon(
+            FormatUpgrade.Daemon(
                 kind: .router, name: router.hello.name, version: router.hello.version,
                 levels: router.hello.levels, isUp: router.seenAt == now, marked: nil)
         }

@@ -39,21 +39,21 @@ final class ControllerServer: LoopService {
     let pages: ControllerPages
     private let onFailure: (DatabaseError) -> Void
     /// Begins this program again; told why.
-    let beginAnew: (String) -> Void
-    let home: any MetadataHome
+    let reexecute: (String) -> Void
+    let home: any MetadataBackend
     /// The same, when the metadata is replicated among the controllers.
-    let quorum: QuorumNode?
+    let quorum: MetadataRaftNode?
     private let takeOverDuration: DurationHistogram
     /// Nil when no backup is asked for.
-    private(set) var backup: BackupKeeper?
+    private(set) var backup: BackupManager?
     /// Likewise of the data.
-    private(set) var dataBackup: DataBackupKeeper?
+    private(set) var dataBackup: DataBackupManager?
     /// Not behind the snapshots: nobody acts until this one is done.
     private let jobs: BackgroundJobs
     let maps: MapFeed
     let copies: ClusterCopies
-    let heat: HeatKeeper
-    let desk: ConsoleDesk
+    let heat: HeatStore
+    let desk: ConsoleState
     private let warm: WarmShards
     let transport: RPCTransport
     let keyring: Keyring
@@ -68,23 +68,23 @@ final class ControllerServer: LoopService {
     var ownHost: String?
     /// Rises with every attempt to act: answers of the store to an earlier one are dropped.
     private(set) var attempt: UInt64 = 0
-    /// The leadership (`MetadataHome`) in which this controller acts or is about to.
+    /// The leadership (`MetadataBackend`) in which this controller acts or is about to.
     private var attemptTerm: UInt64?
     private var leadsSince = Instant.origin
     var requesters = Requesters()
-    var auditBook = AuditBook()
+    var auditBook = AuditState()
     var moves = MoveState()
-    var levels = LevelState()
-    var look = SecurityLook()
+    var levels = DaemonVersions()
+    var look = ObservedSecurity()
     var quotaFeed = QuotaFeed()
-    var heirs = HeirCount()
+    var heirs = UnplaceableReplicaCount()
     var routerTargets = TargetMemory()
     var controllerTargets = TargetMemory()
-    var ownSeal = OwnSeal()
-    let passwords: PasswordDesk
+    var ownSeal = RootSecretKeys()
+    let passwords: PasswordQueue
     let securityMetrics: SecurityMetrics
     /// Brings the seal to other controllers.
-    private(set) lazy var courier = SealCourier(self)
+    private(set) lazy var courier = RootSecretClient(self)
     private var lease: LeaseID = .none
     private var connectionsIssued: UInt64 = 0
     private(set) var isStopping = false
@@ -97,9 +97,9 @@ final class ControllerServer: LoopService {
     /// `onFailure` is told once why this process can act no more.
     init(
         settings: ControllerServerSettings, credentials: Credentials, loop: EventLoop,
-        log: ComponentLog, metrics: ControllerMetrics, quorumMetrics: QuorumMetrics,
+        log: ComponentLog, metrics: ControllerMetrics, quorumMetrics: MetadataRaftMetrics,
         backupMetrics: BackupMetrics,
-        pages: ControllerPages, registry: MetricsRegistry, beginAnew: @escaping (String) -> Void,
+        pages: ControllerPages, registry: MetricsRegistry, reexecute: @escaping (String) -> Void,
         onFailure: @escaping (DatabaseError) -> Void
     ) throws(DatabaseError) {
         self.settings = settings
@@ -109,7 +109,7 @@ final class ControllerServer: LoopService {
         self.metrics = metrics
         self.pages = pages
         self.onFailure = onFailure
-        self.beginAnew = beginAnew
+        self.reexecute = reexecute
         // Before the transport's: what the store answers goes out in the same turn.
         var endTurn: () -> Void = {}
         loop.onTurnEnd { endTurn() }
@@ -119,10 +119,10 @@ final class ControllerServer: LoopService {
         jobs = BackgroundJobs(loop)
         maps = MapFeed(loop)
         copies = ClusterCopies(loop)
-        heat = HeatKeeper(directory: settings.dataDirectory, loop: loop, log: log)
-        desk = ConsoleDesk(loop)
+        heat = HeatStore(directory: settings.dataDirectory, loop: loop, log: log)
+        desk = ConsoleState(loop)
         warm = WarmShards(loop)
-        passwords = PasswordDesk(loop)
+        passwords = PasswordQueue(loop)
         securityMetrics = SecurityMetrics(registry)
         var hello: () -> Hello = { preconditionFailure("no connection is made before the start") }
         takeOverDuration = quorumMetrics.takeOver
@@ -131,7 +131,7 @@ final class ControllerServer: LoopService {
             home = try EtcdNode(
                 settings: wanted, loop: loop, log: log, metrics: EtcdMetrics(registry))
         } else {
-            let node = try QuorumNode(
+            let node = try MetadataRaftNode(
                 settings: settings.quorum, loop: loop, transport: transport, log: log,
                 metrics: quorumMetrics, controllerMetrics: metrics, hello: { hello() })
             quorum = node
@@ -155,10 +155,10 @@ final class ControllerServer: LoopService {
                 to: wanted.destination, settings: wanted.settings, loop: loop, log: log,
                 metrics: backupMetrics
             ) { [unowned self] in receive($0) }
-            backup = BackupKeeper(service, loop)
+            backup = BackupManager(service, loop)
         }
         let dataMetrics = DataBackupMetrics(registry)
-        dataBackup = settings.dataBackup.map { DataBackupKeeper($0, metrics: dataMetrics, loop) }
+        dataBackup = settings.dataBackup.map { DataBackupManager($0, metrics: dataMetrics, loop) }
     }
 
     /// Joins the metadata group, and listens.
@@ -324,9 +324,9 @@ final class ControllerServer: LoopService {
         dataBackup?.standDown()
         // Of metadata that moves the last revisions are stored too.
         if !moves.isFrozen { stopBackup() }
-        auditBook = AuditBook()
+        auditBook = AuditState()
         quotaFeed = QuotaFeed()
-        heirs = HeirCount()
+        heirs = UnplaceableReplicaCount()
         metrics.standDown()
         securityMetrics.standDown()
         log.notice(
@@ -433,7 +433,7 @@ final class ControllerServer: LoopService {
         metrics.standDown()
         log.error("can act no more", [LogField("reason", error.message)])
         guard error.fault?.isPassing == true else { return onFailure(error) }
-        loop.schedule(after: Self.lackInterval) { [beginAnew] in beginAnew(error.message) }
+        loop.schedule(after: Self.lackInterval) { [reexecute] in reexecute(error.message) }
     }
 
     private func tick() {
@@ -454,7 +454,7 @@ final class ControllerServer: LoopService {
         metrics.hasLeader.set(home.leader == nil ? 0 : 1)
         metrics.connections.set(Int64(sessions.count))
         compareClocks()
-        lookAtLevels()
+        checkFormatVersions()
         lookAtSecurity()
         sendQuotaShares()
         keepHeat()

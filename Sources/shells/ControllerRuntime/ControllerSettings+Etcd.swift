@@ -11,7 +11,7 @@ import ReplicatedLog
 extension ControllerServerSettings {
     /// Nil when the metadata is not in etcd; throws when the settings contradict each other.
     static func etcd(
-        _ settings: Settings, _ place: MetadataPlace, _ data: String, _ address: String,
+        _ settings: Settings, _ place: MetadataStartAction, _ data: String, _ address: String,
         _ adminAddress: String
     ) throws(DatabaseError) -> EtcdNode.Settings? {
         let endpoints = settings.list("etcd.endpoints")

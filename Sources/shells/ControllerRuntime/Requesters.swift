@@ -10,7 +10,7 @@ struct Requesters {
         case router(ConnectionID, token: UInt32, isRepeatable: Bool)
         case tool(ConnectionID, token: UInt32, table: String?)
         case operation(ConnectionID, token: UInt32)
-        case certificate(CertificateAsker)
+        case certificate(CertificateRequester)
         /// An `OperationRequest` of the controller itself.
         case callback((DatabaseError?) -> Void)
     }

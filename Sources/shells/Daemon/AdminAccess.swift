@@ -56,7 +56,7 @@ struct AdminAccess: Sendable {
                 status: 401)
         }
         do throws(DatabaseError) {
-            let identity = try PageProof.read(
+            let identity = try SignedAuthorization.read(
                 field, isAction ? "POST" : "GET", request.path, state, issuers: issuers, now: now)
             guard let role = state.role(of: identity), role >= wanted else {
                 return .text("\(identity) does not have the role \(wanted.name)\n", status: 403)
@@ -104,7 +104,7 @@ extension DaemonContext {
     /// Proves nothing. Who does not check it hears why this daemon has no other one.
     private static let provisionalCertificate: AdminCertificate = {
         let (key, now) = (PrivateKey(), Int64(EventLoop.wallClockNanoseconds() / 1_000_000_000))
-        let certificate = Signer(seal: Seal.draw(), number: 0).sign(
+        let certificate = Signer(seal: RootSecret.generate(), number: 0).sign(
             hosts: ["not-admitted.invalid"], publicKey: key.publicKey, serial: 1,
             validity: now - 86_400...now + 365 * 86_400)
         return AdminCertificate(key: key.pem, chain: certificate.pem)

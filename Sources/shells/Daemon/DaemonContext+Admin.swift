@@ -28,7 +28,7 @@ extension DaemonContext {
     }
 
     /// Adds an action whose answer comes from another thread, likewise. It says itself who may use it.
-    public func addPatientAction(_ path: String, _ action: @escaping AdminServer.PatientHandler) {
+    public func addPatientAction(_ path: String, _ action: @escaping AdminServer.DeferredHandler) {
         state.withLock { $0.patientActions[path] = action }
     }
 
@@ -146,7 +146,7 @@ extension DaemonContext {
         metrics.gauge(
             "kv_level_highest", "The highest cluster format version that this program supports."
         ) {
-            Double(Level.highest.rawValue)
+            Double(FormatVersion.highest.rawValue)
         }
         for level in LogLevel.allCases {
             let label = MetricLabel("level", level.name)

@@ -41,7 +41,7 @@ public final class DaemonContext: Sendable {
         /// What daemons add to the admin server, by path.
         var pages: [(path: String, page: @Sendable (AdminRequest) -> AdminResponse)] = []
         /// Actions that are answered later, by path.
-        var patientActions: [String: AdminServer.PatientHandler] = [:]
+        var patientActions: [String: AdminServer.DeferredHandler] = [:]
         /// Of controllers: what `POST /alerts` does.
         var alerts: (@Sendable (AdminRequest) -> AdminResponse)?
         var security = SecurityState()
@@ -262,7 +262,7 @@ public final class DaemonContext: Sendable {
         }
         for handler in handlers.reversed() { handler() }
         server?.stop()
-        if request.restarts { beginAnew(daemonLog) }
+        if request.restarts { reexecute(daemonLog) }
         daemonLog.notice("stopped", [LogField("exit_code", request.exitCode)], event: .stopped)
         // Threads may still let go of what they had. Libraries that clean up at an exit would do that beneath them.
         fflush(nil)
@@ -270,7 +270,7 @@ public final class DaemonContext: Sendable {
     }
 
     /// Re-executes the program. Returns only on failure.
-    private func beginAnew(_ log: ComponentLog) {
+    private func reexecute(_ log: ComponentLog) {
         log.notice("restarts")
         ServiceManager.handBack()
         // Listeners, locks and connections end here, whoever opened them.
@@ -316,7 +316,7 @@ public final class DaemonContext: Sendable {
         }
         // Nobody took it when it is the thread of the signals that cannot be.
         if ProcessSignals.isStopPending { exit(0) }
-        if canBeginAnew { beginAnew(daemonLog) }
+        if canBeginAnew { reexecute(daemonLog) }
         exit(1)
     }
 

@@ -172,7 +172,7 @@ extension NodeSettings {
         let backupPlace =
             settings.isSet("data-backup.to") ? try settings.directory("data-backup.to") : nil
         dataBackup = try backupPlace.map { (place) throws(DatabaseError) in
-            try DataBackupPlace(
+            try DataBackupDestination(
                 place.value, credentials: settings.optionalString("data-backup.credentials"),
                 keyFile: settings.optionalString("data-backup.key"),
                 clock: { EventLoop.wallClockNanoseconds() / 1_000_000 })

@@ -40,7 +40,7 @@ struct NodeSettings: Sendable {
     /// Most bytes per second that the check of one disk reads. Above zero.
     var scrubBytesPerSecond: UInt64
     /// Nil: this node stores nothing of a backup of the data.
-    var dataBackup: DataBackupPlace?
+    var dataBackup: DataBackupDestination?
     /// Of changes that wait on disk to be stored there.
     var backupSpoolBytes: UInt64
 }

@@ -45,7 +45,7 @@ extension ControllerConnection {
         let context = try ClientError.of { () throws(DatabaseError) in try trust.context() }
         let socket = try BlockingSocket(address: address, security: context, deadline: deadline)
         var received: Bytes = []
-        let peer = try ToolGreeting.exchange(socket, &received, as: .joiner, deadline: deadline)
+        let peer = try ClientHandshake.exchange(socket, &received, as: .joiner, deadline: deadline)
         guard peer.role == .controller else {
             throw ClientError(
                 .answered(.invalidRequest), "\(address) is a \(peer.role), not a controller")
@@ -53,7 +53,7 @@ extension ControllerConnection {
         var writer = ByteWriter()
         Frame.append(.admission, to: &writer) { request.encode(into: &$0) }
         try socket.send(writer.take(), deadline: deadline)
-        let (kind, body) = try ToolGreeting.readFrame(socket, &received, deadline)
+        let (kind, body) = try ClientHandshake.readFrame(socket, &received, deadline)
         guard kind == .admitted else {
             throw ClientError(.malformed, "\(address) answered with \(kind)")
         }

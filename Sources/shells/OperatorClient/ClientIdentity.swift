@@ -97,7 +97,7 @@ public struct ClientIdentity: Sendable {
 
     /// The field `Authorization` with which this identity asks an admin server for a page, within a minute.
     public func proof(of method: String, _ path: String) -> String {
-        PageProof.make(method, path, certificate, key, now: UInt64(time(nil)))
+        SignedAuthorization.make(method, path, certificate, key, now: UInt64(time(nil)))
     }
 
     /// Whoever has the seal can sign: the files of a controller are good for its cluster however long it was off.
@@ -105,7 +105,7 @@ public struct ClientIdentity: Sendable {
         _ identity: Identity, _ key: PrivateKey, _ content: SecurityDirectory.Content, at now: Int64
     ) -> [Certificate]? {
         guard let seal = content.seal, let authority = content.state?.signing,
-            let signer = Seal.signer(for: authority, seal: seal)
+            let signer = RootSecret.signer(for: authority, seal: seal)
         else { return nil }
         let serial = CertificateSerial.make(
             at: UInt64(now) * 1_000, drawn: SecureRandom.number())

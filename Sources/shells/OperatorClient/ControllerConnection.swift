@@ -18,7 +18,7 @@ public final class ControllerConnection {
         let socket = try BlockingSocket(
             address: address, security: identity?.context, deadline: deadline)
         var received: Bytes = []
-        peer = try ToolGreeting.exchange(socket, &received, deadline: deadline)
+        peer = try ClientHandshake.exchange(socket, &received, deadline: deadline)
         guard peer.role == .controller else {
             throw ClientError(
                 .answered(.invalidRequest), "\(address) is a \(peer.role), not a controller")
@@ -50,7 +50,7 @@ public final class ControllerConnection {
         try socket.send(writer.take(), deadline: deadline)
         var answer: Bytes = []
         while true {
-            let (kind, body) = try ToolGreeting.readFrame(socket, &received, deadline)
+            let (kind, body) = try ClientHandshake.readFrame(socket, &received, deadline)
             guard kind == .adminResponse || kind == .adminPiece, body.count >= 4 else {
                 throw ClientError(.malformed, "\(socket.address) answered with \(kind)")
             }

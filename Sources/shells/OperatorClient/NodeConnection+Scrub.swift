@@ -12,7 +12,7 @@ extension NodeConnection {
         let socket = try BlockingSocket(
             address: address, security: identity?.context, deadline: deadline)
         var received: Bytes = []
-        let peer = try ToolGreeting.exchange(socket, &received, deadline: deadline)
+        let peer = try ClientHandshake.exchange(socket, &received, deadline: deadline)
         guard peer.role == .node else {
             throw ClientError(
                 .answered(.invalidRequest), "\(address) is a \(peer.role), not a node")
@@ -23,7 +23,7 @@ extension NodeConnection {
         }
         try socket.send(writer.take(), deadline: deadline)
         while true {
-            let (kind, body) = try ToolGreeting.readFrame(socket, &received, deadline)
+            let (kind, body) = try ClientHandshake.readFrame(socket, &received, deadline)
             // A node tells whoever is connected about leaders.
             guard kind == .scrubStatus else { continue }
             do throws(DatabaseError) {

@@ -27,7 +27,7 @@ public struct WhoReport {
     /// Per second, of all tables.
     public private(set) var operations = 0.0
     /// Nil when no router tells it.
-    public let answers: AnswerReport?
+    public let answers: ResponseReport?
     public private(set) var tables: [Line] = []
     public private(set) var clients: [Line] = []
 
@@ -36,7 +36,7 @@ public struct WhoReport {
         routers: [DaemonPage], nodes: [DaemonPage], tableNames: [Int: String], limit: Int
     ) {
         self.limit = limit
-        answers = AnswerReport(routers)
+        answers = ResponseReport(routers)
         let (routers, nodes) = (routers.map(\.page), nodes.map(\.page))
         seconds = routers.map { Self.seconds($0) }.max() ?? 0
         var known = tableNames

@@ -66,7 +66,7 @@ public final class ClockOffset: Sendable {
 
     /// Records a round trip to the active controller, named `reference`. `now` and `wallClock` are
     /// the local clocks when the response arrived.
-    public func take(
+    public func record(
         _ trip: RoundTrip, from reference: String, now: Instant, wallClock: UInt64
     ) {
         let there = trip.peerWallClock &+ trip.duration.count / 2
@@ -85,7 +85,7 @@ public final class ClockOffset: Sendable {
 
     /// This daemon is the active controller: its clock is the one to go by.
     public func takeOwn(now: Instant) {
-        take(RoundTrip(duration: .zero, peerWallClock: 0), from: "", now: now, wallClock: 0)
+        record(RoundTrip(duration: .zero, peerWallClock: 0), from: "", now: now, wallClock: 0)
     }
 
     /// In nanoseconds; above zero when this daemon's clock is ahead. Nil when nothing is known.

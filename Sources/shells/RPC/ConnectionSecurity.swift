@@ -25,10 +25,10 @@ extension ConnectionSecurity {
 }
 
 /// The peer of a framed connection.
-public enum Speaker: Hashable, Sendable {
+public enum RemotePeer: Hashable, Sendable {
     /// Has proven nothing, where nothing needs to be proven: may what its hello claims, as it always might.
     case nobody
-    /// `FrameRights` says what it may.
+    /// `FramePermissions` says what it may.
     case member(Identity)
     /// Has no certificate, and may ask for one.
     case joiner

@@ -23,7 +23,7 @@ public final class RPCConnection {
     /// The other side's hello; nil until it came.
     public private(set) var peer: Hello?
     /// Who that is, as far as it was proven.
-    public private(set) var speaker = Speaker.nobody
+    public private(set) var speaker = RemotePeer.nobody
     public weak var delegate: (any RPCConnectionDelegate)?
     public var remoteAddress: SocketAddress { tcp.remoteAddress }
     /// This side's address; nil when the connection does not stand.
@@ -67,9 +67,9 @@ public final class RPCConnection {
     private var isClosed = false
     /// Bytes of a frame that has not come whole.
     private var input: Bytes = []
-    /// Between whom frames go, when `FrameRights` decides over them; nil for nobody's.
+    /// Between whom frames go, when `FramePermissions` decides over them; nil for nobody's.
     private var way: (from: Hello.Role, to: Hello.Role)?
-    /// The newest that the other side has proven; see `CertificateNews`.
+    /// The newest that the other side has proven; see `CertificateUpdate`.
     public private(set) var certificate: Certificate?
     /// This side's own when the handshake began, or the one that was shown since: DER.
     private var shown: Bytes?
@@ -235,7 +235,7 @@ public final class RPCConnection {
     }
 
     /// Disconnects a daemon that does not know `level`. The handshake checks only the level of its own time.
-    public func closeIfOlder(than level: Level) {
+    public func closeIfOlder(than level: FormatVersion) {
         guard let peer, peer.role != .operatorTool, peer.levels.highest < level.rawValue else {
             return
         }
@@ -333,11 +333,11 @@ public final class RPCConnection {
             newest != shown, let binding = tcp.binding
         else { return }
         shown = newest
-        let news = CertificateNews(chain: own.chain.map(\.der), signature: own.key.sign(binding))
+        let news = CertificateUpdate(chain: own.chain.map(\.der), signature: own.key.sign(binding))
         send(.renewed) { news.encode(into: &$0) }
     }
 
-    private func receive(_ news: CertificateNews) throws(DatabaseError) {
+    private func receive(_ news: CertificateUpdate) throws(DatabaseError) {
         let chain = news.chain.compactMap { Certificate(der: $0) }
         guard let binding = tcp.binding, let newest = chain.first, chain.count == news.chain.count,
             case .member(let identity) = speaker, newest.identity == identity,
@@ -466,7 +466,7 @@ extension RPCConnection: TCPConnectionDelegate {
     }
 
     private func receive(
-        _ kind: FrameKind, _ levels: LevelRange?, _ body: UnsafeRawBufferPointer
+        _ kind: FrameKind, _ levels: FormatVersionRange?, _ body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
         switch kind {
         case .hello:
@@ -517,10 +517,10 @@ extension RPCConnection: TCPConnectionDelegate {
             try receive(wishForTLS: try reader.readBool())
         case .renewed where isGreeted:
             var reader = ByteReader(body)
-            try receive(try CertificateNews(from: &reader))
+            try receive(try CertificateUpdate(from: &reader))
         default:
             guard isGreeted else { throw DatabaseError(.malformed, "\(kind) before hello") }
-            if let way, !FrameRights.allow(kind, from: way.from, to: way.to) {
+            if let way, !FramePermissions.allow(kind, from: way.from, to: way.to) {
                 throw DatabaseError(
                     .refused, "\(kind) from \(way.from) to \(way.to) is not allowed")
             }

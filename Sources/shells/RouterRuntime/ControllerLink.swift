@@ -107,7 +107,7 @@ final class ControllerLink {
 
     fileprivate func didMeasure(_ trip: RoundTrip, from place: Int, _ name: String) {
         guard place == acting else { return }
-        router.status.clockOffset.take(
+        router.status.clockOffset.record(
             trip, from: name, now: router.loop.now, wallClock: EventLoop.wallClockNanoseconds())
     }
 
@@ -284,7 +284,8 @@ final class ControllerLink {
             return
         }
         requests[id]!.end = preferred
-        let takesOrigin = connection.peer.map { $0.levels.highest >= Level.sixth.rawValue } ?? false
+        let takesOrigin =
+            connection.peer.map { $0.levels.highest >= FormatVersion.sixth.rawValue } ?? false
         connection.send(.tableRequest) {
             $0.write(id)
             requests[id]!.request.encode(into: &$0)

@@ -49,7 +49,7 @@ extension RouterLoop {
         quorumEffects = QuorumEffects()
         quorumEffects.requests = current.requests
         if current.wantsMapRefresh { controllers.refresh(now: now) }
-        if current.wantsNumber { drawNumber() }
+        if current.wantsNumber { generateNumber() }
         for ending in current.endings {
             answeredKey = ending.key
             // One before it may have ended its client.
@@ -58,7 +58,7 @@ extension RouterLoop {
         }
     }
 
-    private func drawNumber() {
+    private func generateNumber() {
         guard !isDrawingNumber else { return }
         isDrawingNumber = true
         controllers.request(.number) { [unowned self] _ in

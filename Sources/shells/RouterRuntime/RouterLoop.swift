@@ -60,7 +60,7 @@ final class RouterLoop: LoopService {
     var updates = ByteWriter()
     @exclusivity(unchecked) var statistics = RouterStatistics()
     var slowLog = SlowLog()
-    var usage: UsageBooks
+    var usage: UsageTracker
     @exclusivity(unchecked) var meter = ClientMeter()
     @exclusivity(unchecked) var quotas = QuotaLimiter()
     /// The time of the event that is being handled.
@@ -74,7 +74,7 @@ final class RouterLoop: LoopService {
     private var lastSessionSerial: UInt64 = 0
     private var listener: TCPListener?
     /// Who clients are, as the cluster has it.
-    var access: AccessBook
+    var access: AccessPolicy
     var pendingLogins = PendingLogins<ClientSession>()
     var inputBudget = InputBudget()
     private let refused: RefusedClients
@@ -84,7 +84,7 @@ final class RouterLoop: LoopService {
     /// In the numbers of writes.
     private let name = UInt64.random(in: 1...UInt64.max)
     /// In force, as controllers said.
-    private(set) var level = Level.first
+    private(set) var level = FormatVersion.first
     private var effects = RouterEffects()
     /// Sessions with replies to write, and those that may go on, this turn.
     @exclusivity(unchecked) private var dirty: [ClientSession] = []
@@ -136,11 +136,11 @@ final class RouterLoop: LoopService {
         core.setZone(options.zone)
         quorum = QuorumRouter(tuning: options.tuning)
         quorum.setZone(options.zone)
-        access = AccessBook(credentials.state, ownPasswords: options.ownPasswords)
+        access = AccessPolicy(credentials.state, ownPasswords: options.ownPasswords)
         longestDeadline = options.tuning.requestDeadline
         now = loop.now
         startTime = now
-        usage = UsageBooks(now: now)
+        usage = UsageTracker(now: now)
         keyring = Keyring(credentials, loop: loop, log: log)
         descriptorsMax = Int(ProcessMetrics.maxFileDescriptors() ?? 1_024)
         // Before the transport's own hook: what this sends leaves in the same turn.
@@ -332,7 +332,7 @@ final class RouterLoop: LoopService {
         var reader = ByteReader(body)
         let group: GroupID = try reader.read()
         let term: Term = try reader.read()
-        var fates: [WriteFate] = []
+        var fates: [WriteResolution] = []
         var responses: [(write: Response, read: Response, headByteCount: Int)] = []
         while !reader.isAtEnd {
             let serial = try reader.readUInt32()
@@ -340,7 +340,7 @@ final class RouterLoop: LoopService {
             let headByteCount = Int(try reader.readUInt8())
             let hasPrevious = headByteCount > 0
             fates.append(
-                WriteFate(
+                WriteResolution(
                     token: response.token, serial: serial, error: response.error,
                     hasPrevious: hasPrevious))
             var previous = response

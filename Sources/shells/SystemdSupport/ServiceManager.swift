@@ -7,7 +7,7 @@ import KVBase
 
 /// Every call does nothing when the process was not started by systemd. Safe on every thread.
 public enum ServiceManager {
-    private static let handed = Handed.take()
+    private static let handed = ServiceEnvironment.take()
 
     /// Takes over what the service manager put into the environment for this process, and removes it
     /// there: children must neither speak for the service nor take its sockets. To be called before
@@ -75,15 +75,15 @@ public enum ServiceManager {
 }
 
 /// The values that systemd passed in the environment.
-struct Handed: Sendable {
+struct ServiceEnvironment: Sendable {
     var socket: NotifySocket?
     var socketPath: String?
     var watchdogInterval: Nanoseconds?
     var sockets: [ServiceManager.ListeningSocket] = []
 
     /// Reads the variables and removes them.
-    static func take() -> Handed {
-        var handed = Handed()
+    static func take() -> ServiceEnvironment {
+        var handed = ServiceEnvironment()
         var microseconds: UInt64 = 0
         // Only if WATCHDOG_PID names this process.
         if sd_watchdog_enabled(1, &microseconds) > 0 {

@@ -77,8 +77,10 @@ public struct Credentials: Sendable {
     }
 
     /// Of which no more is known.
-    private static func authorities(_ certificates: ArraySlice<Certificate>) -> [Authority] {
-        certificates.map { Authority(number: 0, .signing, certificate: $0.der) }
+    private static func authorities(_ certificates: ArraySlice<Certificate>)
+        -> [CertificateAuthority]
+    {
+        certificates.map { CertificateAuthority(number: 0, .signing, certificate: $0.der) }
     }
 
     // MARK: Reading
@@ -177,15 +179,16 @@ public struct Credentials: Sendable {
     /// A controller takes over the seal that it is given, and founds a closed cluster when it is to. Both are durable
     /// before anything is signed by them.
     private mutating func found() throws(DatabaseError) {
-        try takeSeal()
+        try loadRootSecret()
         guard !unsaved.isEmpty else { return }
         try SecurityDirectory(settings.directories).write(content, unsaved)
         unsaved = []
     }
 
-    private mutating func takeSeal() throws(DatabaseError) {
+    private mutating func loadRootSecret() throws(DatabaseError) {
         if content.seal == nil, let path = settings.seal {
-            guard let bytes = try DurableFile.read(path), let seal = SealText.decode(bytes) else {
+            guard let bytes = try DurableFile.read(path), let seal = RootSecretText.decode(bytes)
+            else {
                 throw DatabaseError(
                     .invalidRequest,
                     "\(path) does not contain a CA root secret: expected 64 hexadecimal digits"
@@ -204,7 +207,7 @@ public struct Credentials: Sendable {
     }
 
     /// All founders make the same of the same seal.
-    private mutating func firstAuthorities() throws(DatabaseError) -> [Authority] {
+    private mutating func firstAuthorities() throws(DatabaseError) -> [CertificateAuthority] {
         guard roots.isEmpty else { return Self.authorities(roots[...]) }
         if content.seal == nil {
             guard settings.foundsAlone else {
@@ -215,13 +218,13 @@ public struct Credentials: Sendable {
                         + " rand -hex 32). To join an existing cluster, set join.token (kvctl"
                         + " join-token --role controller)")
             }
-            content.seal = Seal.draw()
+            content.seal = RootSecret.generate()
             unsaved.insert(.seal)
         }
-        guard let signer = content.seal.flatMap({ Seal.newest($0, number: 1) }) else {
+        guard let signer = content.seal.flatMap({ RootSecret.newest($0, number: 1) }) else {
             preconditionFailure("a seal that was read is one")
         }
-        return [Authority(number: 1, .signing, certificate: signer.certificate.der)]
+        return [CertificateAuthority(number: 1, .signing, certificate: signer.certificate.der)]
     }
 }
 
@@ -302,7 +305,7 @@ extension Credentials {
     }
 
     private static func signer(_ seal: Bytes?, _ state: SecurityState) -> Signer? {
-        seal.flatMap { Seal.signing(in: state, seal: $0) }
+        seal.flatMap { RootSecret.signing(in: state, seal: $0) }
     }
 
     private func isDue(_ seconds: Int64) -> Bool {
@@ -465,7 +468,7 @@ extension Credentials {
     }
 
     /// What the files have now, where `state` names the operator's own authorities as they were at the founding.
-    public var operatorsAuthorities: [Authority]? {
+    public var operatorsAuthorities: [CertificateAuthority]? {
         state.hasOperatorsAuthority && !roots.isEmpty ? Self.authorities(roots[...]) : nil
     }
 
@@ -490,7 +493,7 @@ extension Credentials {
     /// Precondition: there is a key.
     func request(_ claim: Claim) -> AdmissionRequest {
         guard let key = content.key else { preconditionFailure("no key was prepared") }
-        let proof: AdmissionRequest.Proof =
+        let proof: AdmissionRequest.Credential =
             switch claim {
             case .token(let token): .token(number: token.number, secret: token.secret)
             case .membership: .membership

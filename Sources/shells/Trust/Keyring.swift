@@ -31,9 +31,9 @@ public final class Keyring {
     private let clock: () -> UInt64
     private let directory: SecurityDirectory
     private let jobs: BackgroundJobs
-    private let applicant: Applicant
+    private let applicant: CertificateEnroller
     private let figures = Figures()
-    private var refusals = RefusalNotes()
+    private var refusals = RefusalLog()
     private var repeated = RepeatedRefusals()
     private var contexts = Contexts()
     private var observers: [() -> Void] = []
@@ -90,7 +90,7 @@ public final class Keyring {
         self.clock = clock
         directory = SecurityDirectory(credentials.settings.directories, operations: operations)
         jobs = BackgroundJobs(loop)
-        applicant = Applicant(loop: loop, clock: clock)
+        applicant = CertificateEnroller(loop: loop, clock: clock)
         for remark in credentials.remarks { log.warning(remark) }
         if credentials.settings.acceptsOtherClusters {
             log.notice(
@@ -228,7 +228,7 @@ public final class Keyring {
     }
 
     /// Of controllers: keeps a seal that was drawn, or that another one has sent. Durable when it returns.
-    public func keep(seal: Bytes) throws(DatabaseError) {
+    public func store(seal: Bytes) throws(DatabaseError) {
         var content = credentials.content
         content.seal = seal
         try directory.write(content, [.seal])
@@ -381,7 +381,7 @@ public final class Keyring {
 
     private func apply(_ claim: Credentials.Claim, _ addresses: [SocketAddress]) {
         do throws(DatabaseError) {
-            let application = Applicant.Application(
+            let application = CertificateEnroller.Application(
                 request: credentials.request(claim), context: try credentials.context(claim),
                 controllers: addresses,
                 namesOwnAddress: credentials.settings.namesOwnAddress)
@@ -391,7 +391,7 @@ public final class Keyring {
         }
     }
 
-    private func didApply(_ outcome: Applicant.Outcome, _ claim: Credentials.Claim) {
+    private func didApply(_ outcome: CertificateEnroller.Outcome, _ claim: Credentials.Claim) {
         isApplying = false
         switch outcome {
         case .admitted(let admission):

@@ -26,7 +26,7 @@ public struct KeyringSettings: Sendable {
     public var token: String?
     /// Data directory of a controller on the same machine. Who can read its seal needs no token.
     public var controller: String?
-    /// File with the seal, as `SealText` has it. Of controllers.
+    /// File with the seal, as `RootSecretText` has it. Of controllers.
     public var seal: String?
     public var files: Files?
     /// Of routers: the oldest version that Redis clients may use.

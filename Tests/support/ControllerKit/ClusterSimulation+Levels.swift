@@ -17,15 +17,15 @@ extension ClusterSimulation {
         !options.raisesLevels || store.durable.rise.admitted <= nodes[index].highest
     }
 
-    func lookAtLevels() {
+    func checkFormatVersions() {
         guard let controller else { return }
-        let own = LevelRise.Daemon(
+        let own = FormatUpgrade.Daemon(
             kind: .controller, name: "controller-1", version: "", levels: .own(), isUp: true,
             // Its copy of the metadata is marked by what it finds there.
             marked: controller.rise.closing?.number ?? 0)
         tellClock()
         send(.daemons([own]))
-        schedule(.milliseconds(500), .lookAtLevels(life: life))
+        schedule(.milliseconds(500), .checkFormatVersions(life: life))
     }
 
     /// `isGreeting`: on a new connection, in front of everything else.

@@ -31,7 +31,7 @@ extension ClusterSimulation {
             node: node.id, cluster: node.cluster, incarnation: node.incarnation, name: node.name,
             rpcAddress: "\(host):7000", adminAddress: "\(node.name):7001", zone: node.zone,
             isSpare: node.isSpare, diskPaths: ["/a", "/b"])
-        registration.levels = LevelRange(
+        registration.levels = FormatVersionRange(
             lowest: node.levels.onDisk.inForce.rawValue, highest: node.highest.rawValue)
         schedule(
             .microseconds(300), .toController(.register(connection, registration), life: life))

@@ -96,8 +96,8 @@ final class ClusterSimulation {
         /// The newest of each shard that was asked for: it ends those under way.
         var digestsAsked: [ShardID: LogIndex] = [:]
         /// The highest level that its program knows.
-        var highest = Level.highest
-        var levels = NodeLevels(DiskLevels())
+        var highest = FormatVersion.highest
+        var levels = NodeFormatUpgrade(DiskFormatVersions())
         /// News of levels come in the order in which they were sent.
         var hearsAfter = Instant.origin
     }
@@ -126,10 +126,10 @@ final class ClusterSimulation {
             GroupID, ShardCommand, at: Int, incarnation: UInt64, controllerTerm: Term, id: UInt64?)
         case copyChunk(GroupID)
         case digested(Int, incarnation: UInt64, ShardDigest)
-        case lookAtLevels(life: Int)
+        case checkFormatVersions(life: Int)
         /// A node hears what the controller says of levels; its disks are marked.
-        case heard(Int, incarnation: UInt64, Level, closing: UInt64, Term)
-        case marked(Int, incarnation: UInt64, DiskLevels)
+        case heard(Int, incarnation: UInt64, FormatVersion, closing: UInt64, Term)
+        case marked(Int, incarnation: UInt64, DiskFormatVersions)
     }
 
     let options: Options
@@ -253,7 +253,7 @@ final class ClusterSimulation {
         nodes[index].leads = [:]
         nodes[index].digests = [:]
         nodes[index].duties = nil
-        nodes[index].levels = NodeLevels(nodes[index].levels.onDisk)
+        nodes[index].levels = NodeFormatUpgrade(nodes[index].levels.onDisk)
         disconnect(index)
     }
 
@@ -273,7 +273,7 @@ final class ClusterSimulation {
         nodes[index].buried = []
         nodes[index].ranges = [:]
         nodes[index].seenControllerTerm = .none
-        nodes[index].levels = NodeLevels(DiskLevels())
+        nodes[index].levels = NodeFormatUpgrade(DiskFormatVersions())
     }
 
     /// The node starts again with the disks that it had in `copy`.
@@ -359,7 +359,7 @@ final class ClusterSimulation {
             else { return }
             nodes[index].digests[digest.replica] = digest
             beat(index)
-        case .lookAtLevels(let life): if life == self.life { lookAtLevels() }
+        case .checkFormatVersions(let life): if life == self.life { checkFormatVersions() }
         case .heard(let index, let incarnation, let level, let closing, let term):
             guard nodes[index].isRunning, nodes[index].incarnation == incarnation else { return }
             nodes[index].levels.hear(level, closing: closing, term: term)
@@ -391,7 +391,7 @@ final class ClusterSimulation {
         send(.start)
         tellClock()
         schedule(.milliseconds(1), .tick(life: life))
-        if options.raisesLevels { schedule(.milliseconds(1), .lookAtLevels(life: life)) }
+        if options.raisesLevels { schedule(.milliseconds(1), .checkFormatVersions(life: life)) }
     }
 
     func tellClock() { send(.clock(clockOrigin + now.nanoseconds / 1_000_000)) }

@@ -11,7 +11,7 @@ extension ClusterSimulation {
         do throws(DatabaseError) {
             try operation.withRawBytes { (bytes) throws(DatabaseError) in
                 var reader = ByteReader(bytes)
-                let operation = try Operation(from: &reader)
+                let operation = try ClientOperation(from: &reader)
                 guard nodes[index].leads[operation.group] != nil, hasMajority(operation.group),
                     let state = states[operation.group]?.state
                 else { throw DatabaseError(.notLeader, "not leader") }
@@ -37,7 +37,7 @@ extension ClusterSimulation {
             names[name] = NewValue(kind: .table, content: Self.claim(table))
             return
         }
-        let time = Moment(milliseconds: 1)
+        let time = Timestamp(milliseconds: 1)
         let outcome: ValueOutcome
         if let record {
             outcome = try record.content.withRawBytes { (content) throws(DatabaseError) in

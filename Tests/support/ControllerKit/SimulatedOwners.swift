@@ -11,7 +11,7 @@ struct SimulatedRange {
     var shard: Shard
     var placement: QuorumPlacement
     var state: QuorumReplica
-    var terms: QuorumTerms
+    var terms: QuorumPolicy
     /// Heartbeats since it could begin to fill the newcomer.
     var beats = 0
     var filled = Epoch.none
@@ -24,7 +24,7 @@ extension ClusterSimulation {
     private static let fillingBeats = 3
 
     func hold(
-        _ shard: Shard, _ replica: ReplicaID, _ placement: QuorumPlacement, _ terms: QuorumTerms,
+        _ shard: Shard, _ replica: ReplicaID, _ placement: QuorumPlacement, _ terms: QuorumPolicy,
         isFirst: Bool, at index: Int
     ) -> DatabaseError? {
         guard nodes[index].replicas.contains(where: { $0.replica.id == replica }) else {

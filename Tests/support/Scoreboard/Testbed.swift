@@ -7,7 +7,7 @@ import ShardCore
 
 final class Testbed {
     /// Copies run at the rate to which busy nodes throttle them.
-    private static let paces = FleetPaces(
+    private static let paces = FleetTimings(
         election: .milliseconds(235), replica: 24 << 20, shard: 24 << 20)
     /// A step's commands can take a few rounds of heartbeats.
     private static let alertSeconds = 3

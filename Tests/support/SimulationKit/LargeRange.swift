@@ -27,7 +27,7 @@ public struct LargeRange {
 
     private let count: Int
     private var copies: [Copy]
-    private var keeper: RangeKeeper
+    private var keeper: AntiEntropyWorker
     private var now = Instant(nanoseconds: 1_000_000_000)
 
     public init(records count: Int) {
@@ -39,8 +39,8 @@ public struct LargeRange {
                 core: QuorumReplica(id: owner, epoch: Epoch(1), isFirst: true),
                 sums: KeySums(range: .all, leafBits: Self.leafBits, leaves: leaves))
         }
-        keeper = RangeKeeper(
-            of: .all, ShardID(1), terms: QuorumTerms(),
+        keeper = AntiEntropyWorker(
+            of: .all, ShardID(1), terms: QuorumPolicy(),
             placement: QuorumPlacement(epoch: Epoch(1), owners: owners, substitutes: []), now: now)
     }
 
@@ -62,7 +62,7 @@ public struct LargeRange {
         var isOver = false
         while !isOver {
             now = now + .milliseconds(100)
-            var effects: [RangeKeeper.Effect] = []
+            var effects: [AntiEntropyWorker.Effect] = []
             keeper.tick(newestDelete: .zero, now: now, into: &effects)
             while !effects.isEmpty {
                 let batch = effects
@@ -83,7 +83,7 @@ public struct LargeRange {
     // MARK: Owners
 
     private mutating func carry(
-        _ request: QuorumRequest, _ cost: inout Cost, _ effects: inout [RangeKeeper.Effect]
+        _ request: QuorumRequest, _ cost: inout Cost, _ effects: inout [AntiEntropyWorker.Effect]
     ) {
         let answer = QuorumCore.QuorumAnswer(
             number: request.number, epoch: Epoch(1), content: answer(request))

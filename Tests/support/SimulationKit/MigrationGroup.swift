@@ -112,12 +112,12 @@ struct MigrationWrite {
     var key: Bytes
     var sequencer: Sequencer
     /// Nil for a delete.
-    var deadline: Moment?
+    var deadline: Timestamp?
     var record: Bytes?
     /// The record that it found, `.zero` for none. Nil when it did not depend on that.
     var found: Sequencer?
     /// By which it judged.
-    var time: Moment
+    var time: Timestamp
 }
 
 /// What applying the entries behind `start` did.

@@ -31,7 +31,7 @@ struct MigrationOracle {
     struct Version {
         var sequencer: Sequencer
         /// Nil for a delete.
-        var deadline: Moment?
+        var deadline: Timestamp?
         /// Since when somebody knows that it is over, in reads that ended.
         var overSince: Int?
     }

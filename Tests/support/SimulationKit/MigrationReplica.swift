@@ -263,7 +263,7 @@ struct MigrationReplica {
     }
 
     private mutating func write(
-        _ operation: Operation, _ sequencer: Sequencer, _ outcome: inout MigrationOutcome
+        _ operation: ClientOperation, _ sequencer: Sequencer, _ outcome: inout MigrationOutcome
     ) throws(DatabaseError) -> MigrationWrite? {
         let (owned, key) = try locate(operation.shard, operation.epoch, operation.key)
         let time = time(of: sequencer)
@@ -293,7 +293,8 @@ struct MigrationReplica {
     }
 
     private func decide(
-        _ operation: Operation, in owned: OwnedShard, _ sequencer: Sequencer, at time: Moment,
+        _ operation: ClientOperation, in owned: OwnedShard, _ sequencer: Sequencer,
+        at time: Timestamp,
         _ present: MigrationRecord?
     ) throws(DatabaseError) -> WriteDecision {
         guard operation.code == .update || operation.code == .updateName else {
@@ -309,13 +310,13 @@ struct MigrationReplica {
         return try present.withStored(decide)
     }
 
-    private func time(of sequencer: Sequencer) -> Moment {
+    private func time(of sequencer: Sequencer) -> Timestamp {
         state.time(of: sequencer) + (judgesByOwnClock ? 50 : 0)
     }
 
     /// All of a transaction, or nothing when it throws.
     private mutating func transact(
-        _ whole: Operation, _ sequencer: Sequencer, _ outcome: inout MigrationOutcome
+        _ whole: ClientOperation, _ sequencer: Sequencer, _ outcome: inout MigrationOutcome
     ) throws(DatabaseError) -> [MigrationWrite] {
         var reader = ByteReader(whole.value)
         let transaction = try Transaction(from: &reader)
@@ -345,7 +346,8 @@ struct MigrationReplica {
 
     /// What a transaction finds of a key; throws when it cannot rest on that.
     private func version(
-        _ shard: ShardID, _ epoch: Epoch, _ bytes: UnsafeRawBufferPointer, for whole: Operation,
+        _ shard: ShardID, _ epoch: Epoch, _ bytes: UnsafeRawBufferPointer,
+        for whole: ClientOperation,
         _ sequencer: Sequencer
     ) throws(DatabaseError) -> RecordVersion? {
         let (owned, key) = try locate(shard, epoch, bytes)

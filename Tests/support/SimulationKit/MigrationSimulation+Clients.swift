@@ -228,7 +228,7 @@ extension MigrationSimulation {
     /// What this group holds, for a read that asks both.
     private func ownRecord(of key: Bytes, _ group: Int) -> MigrationRecord? {
         let record = groups[group].records[key]
-        let time = Moment(groups[group].state.floor)
+        let time = Timestamp(groups[group].state.floor)
         let isOver =
             record?.version.found(at: time) == .zero && record?.version.isTombstone == false
         return canary == .deadlineFirst && isOver ? nil : record

@@ -74,7 +74,7 @@ struct QuorumMember {
     }
 
     mutating func take(_ step: RangeRound.Step, epoch: Epoch) -> Floors? {
-        state.core.take(step, epoch: epoch, isEmpty: state.records.isEmpty)
+        state.core.apply(step, epoch: epoch, isEmpty: state.records.isEmpty)
     }
 
     mutating func answer(

@@ -28,7 +28,7 @@ public enum QuorumCanary: String, Sendable, CaseIterable {
 }
 
 struct QuorumOptions {
-    var terms: QuorumTerms
+    var terms: QuorumPolicy
     var delayMax: UInt64
     var lossPercent: UInt64
     /// Messages that come again, up to 15 s late.
@@ -53,7 +53,7 @@ struct QuorumOptions {
         let sizes = [(3, 2, 2), (3, 2, 2), (5, 3, 3), (5, 2, 4), (3, 1, 3)]
         let (copies, writes, reads) = canary == nil ? pick(sizes) : sizes[0]
         let kind = random.below(8)
-        terms = QuorumTerms(
+        terms = QuorumPolicy(
             copies: copies, writes: writes, reads: reads, conflicts: kind >= 5 ? .keep : .last,
             isSloppy: kind == 4 || kind == 7)
         delayMax = pick([3, 10, 40])

@@ -5,7 +5,7 @@ import QuorumCore
 
 /// Remembers every write that was ever sent, and what clients were told of them.
 struct QuorumOracle {
-    private let terms: QuorumTerms
+    private let terms: QuorumPolicy
     private var registers: RegisterFloors<Sequencer>
     /// Of `CONFLICTS LAST`, per key: what was written under which sequencer; nil: deleted.
     private var writes: [[Sequencer: Bytes?]]
@@ -15,7 +15,7 @@ struct QuorumOracle {
     /// Values that a put replaced, or may have.
     private var replaced: Set<Bytes> = []
 
-    init(terms: QuorumTerms, keys: Int) {
+    init(terms: QuorumPolicy, keys: Int) {
         self.terms = terms
         registers = RegisterFloors(count: keys, none: .zero)
         writes = Array(repeating: [:], count: keys)

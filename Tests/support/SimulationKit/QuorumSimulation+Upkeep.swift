@@ -4,14 +4,14 @@ import KVBase
 import QuorumCore
 
 struct SimulatedKeeper {
-    var core: RangeKeeper
+    var core: AntiEntropyWorker
     /// Its own numbers of what it asked, by those of the messages. For look-up only.
     var asked: [Int: UInt64] = [:]
 }
 
 extension QuorumSimulation {
     func newKeeper() -> SimulatedKeeper {
-        var tuning = RangeKeeper.Tuning()
+        var tuning = AntiEntropyWorker.Tuning()
         tuning.patience = .milliseconds(30)
         tuning.silenceMax = .seconds(3)
         tuning.mendingMax = 4
@@ -26,14 +26,14 @@ extension QuorumSimulation {
         var terms = options.terms
         if canary == .oneSource { terms.reads = 1 }
         return SimulatedKeeper(
-            core: RangeKeeper(
+            core: AntiEntropyWorker(
                 of: .all, ShardID(1), terms: terms, placement: placement, tuning: tuning,
                 now: instant))
     }
 
     func keep(_ place: Int) throws(Violation) {
         heap.push(.upkeep(place), at: now + (isLoaded ? 10 : 50) + random.below(20))
-        var effects: [RangeKeeper.Effect] = []
+        var effects: [AntiEntropyWorker.Effect] = []
         // Nodes reach level 6 at different times.
         keepers[place].core.resumesCopies = place == 0
         // To the others connections seem to stand.
@@ -70,7 +70,7 @@ extension QuorumSimulation {
         case .floors(let floors): content = .floors(floors)
         case .parts(let parts): content = .parts(parts)
         case .kept(let kept):
-            content = .kept(kept.map { KeptKey(key: $0.0, marks: $0.1) }, end: nil)
+            content = .kept(kept.map { HintedKey(key: $0.0, marks: $0.1) }, end: nil)
         case .page(let page): content = .page(page)
         case .cursor(let key): content = .cursor(key)
         case .adopted: return
@@ -78,14 +78,14 @@ extension QuorumSimulation {
         if canary == .unprovenFloor, placement.isSettled, case .compare(let range) = message.body {
             content = .parts([KeyPart(start: range.range.start)])
         }
-        var effects: [RangeKeeper.Effect] = []
+        var effects: [AntiEntropyWorker.Effect] = []
         keepers[place].core.receive(
             QuorumCore.QuorumAnswer(number: number, epoch: message.epoch, content: content),
             now: instant, into: &effects)
         try carryOut(effects, of: place)
     }
 
-    private func carryOut(_ effects: [RangeKeeper.Effect], of place: Int) throws(Violation) {
+    private func carryOut(_ effects: [AntiEntropyWorker.Effect], of place: Int) throws(Violation) {
         for effect in effects {
             switch effect {
             case .send(let request): send(request, of: place)

@@ -4,7 +4,7 @@ import KVBase
 import ReplicationCore
 
 /// What a client asked, and the newest version that it must not fall behind.
-struct ClientOperation {
+struct RegisterAccess {
     var key: Int
     var value: UInt64
     var floor: UInt64
@@ -13,7 +13,7 @@ struct ClientOperation {
 /// A read that its replica has neither confirmed nor refused.
 struct WaitingRead {
     var token: UInt64
-    var operation: ClientOperation
+    var operation: RegisterAccess
     var mode: ReadMode
     /// True time.
     var came: UInt64
@@ -23,8 +23,8 @@ struct WaitingRead {
 
 enum NodeInput {
     case event(Event)
-    case writes([ClientOperation])
-    case read(ClientOperation, ReadMode)
+    case writes([RegisterAccess])
+    case read(RegisterAccess, ReadMode)
     case change(MembershipChange)
 }
 
@@ -63,10 +63,10 @@ final class SimulatedNode {
     var isApplying = false
     var isFlushing = false
     var timerAt: UInt64 = .max
-    var proposals: [(term: Term, index: LogIndex, operation: ClientOperation)] = []
+    var proposals: [(term: Term, index: LogIndex, operation: RegisterAccess)] = []
     var proposalsHead = 0
     var reads: [WaitingRead] = []
-    var readyReads: [(index: LogIndex, operation: ClientOperation)] = []
+    var readyReads: [(index: LogIndex, operation: RegisterAccess)] = []
     var changes: [(token: UInt64, change: MembershipChange)] = []
     var seenTerm: Term = .none
     var seenCommit: LogIndex = .none

@@ -38,10 +38,10 @@ extension Simulation {
         if replica.role != .leader, age < 500_000_000 { report.followerReads += 1 }
     }
 
-    private func newOperation() -> ClientOperation {
+    private func newOperation() -> RegisterAccess {
         defer { nextValue += 1 }
         let key = Int(clientRandom.below(UInt64(RegisterMachine.keyCount)))
-        return ClientOperation(key: key, value: nextValue, floor: checkers.floor(of: key))
+        return RegisterAccess(key: key, value: nextValue, floor: checkers.floor(of: key))
     }
 
     /// Answers the client whose proposal this entry is, if this node took it.
@@ -65,7 +65,7 @@ extension Simulation {
     }
 
     func serve(
-        _ operation: ClientOperation, mode: ReadMode, _ node: SimulatedNode
+        _ operation: RegisterAccess, mode: ReadMode, _ node: SimulatedNode
     ) throws(Violation) {
         let version = node.machine.versions[operation.key]
         try checkers.read(

@@ -31,7 +31,7 @@ import Testing
 
     @Test func everyValueHasItsRow() throws {
         let levels = FormatNames.declared(
-            by: "Level", in: try Repository.read("Sources/base/KVBase/Level.swift"))
+            by: "FormatVersion", in: try Repository.read("Sources/base/KVBase/FormatVersion.swift"))
         for (type, row) in try inventory().values {
             let declared = FormatNames.declared(by: type, in: try Repository.read(row.file))
             #expect(!declared.isEmpty, "\(type) is not in \(row.file)")

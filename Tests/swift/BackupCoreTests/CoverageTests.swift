@@ -251,7 +251,7 @@ private func event(
     }
 }
 
-@Suite struct MomentTests {
+@Suite struct TimestampTests {
     @Test func timesAreThoseOfTheCalendar() {
         let times: [(UInt64, String)] = [
             (0, "1970-01-01T00:00:00.000Z"), (951_782_400_250, "2000-02-29T00:00:00.250Z"),
@@ -339,7 +339,7 @@ private func event(
     @Test func aMomentThatIsKeptStays() {
         var stored = stored()
         stored.page(1, 45)
-        stored.archive.kept = [KeptMoment(moment: at(15), note: "before the upgrade")]
+        stored.archive.kept = [PinnedRecoveryPoint(moment: at(15), note: "before the upgrade")]
         #expect(Coverage(stored.archive).surplus(before: at(49)) == ["p1", "p2"])
     }
 

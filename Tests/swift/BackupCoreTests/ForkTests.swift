@@ -8,7 +8,7 @@ import Testing
 @testable import BackupCore
 
 /// Both logs, and a backup of them. Each entry but the first one of a term writes a key of its own, at a time of its own.
-private struct Revival {
+private struct QuorumRecoveryPlan {
     static let table = TableID(7)
     static let group = GroupID(1)
     /// When the group goes on.
@@ -114,21 +114,24 @@ private struct Revival {
 @Suite struct ForkTests {
     @Test func eachMomentHasTheWritesOfItsOwnLog() throws {
         for seed in 1...500 as ClosedRange<UInt64> {
-            var revival = Revival(seed: seed)
-            let later = Revival.writes(revival.later)
+            var revival = QuorumRecoveryPlan(seed: seed)
+            let later = QuorumRecoveryPlan.writes(revival.later)
             let now = later[later.count - 1]
 
             let gap = #expect(throws: CoverageGap.self, "seed \(seed)") {
                 try revival.restored(at: now)
             }
-            #expect(gap?.reason == .revived(Revival.group), "seed \(seed)")
-            let ends = Coverage(revival.archive).ends(of: Revival.table, before: .zero)
+            #expect(gap?.reason == .revived(QuorumRecoveryPlan.group), "seed \(seed)")
+            let ends = Coverage(revival.archive).ends(of: QuorumRecoveryPlan.table, before: .zero)
             #expect(ends.map(\.isCut) == [true], "seed \(seed): new pages are asked for at once")
 
-            let first = try #require(revival.later.firstIndex { $0.time == Revival.time })
+            let first = try #require(
+                revival.later.firstIndex { $0.time == QuorumRecoveryPlan.time })
             revival.page(of: revival.later, at: first)
-            let former = Revival.writes(revival.former)
-            for (log, times) in [(former, former), (later, later.filter { $0 >= Revival.time })] {
+            let former = QuorumRecoveryPlan.writes(revival.former)
+            for (log, times) in [
+                (former, former), (later, later.filter { $0 >= QuorumRecoveryPlan.time }),
+            ] {
                 for time in times {
                     let restored = try? revival.restored(at: time)
                     try #require(restored == log.filter { $0 <= time }, "seed \(seed), at \(time)")

@@ -27,15 +27,15 @@ import Testing
     /// While the place is busy names may come before the log does.
     @Test func aCreationThatIsStoredLateCounts() {
         var archive = Archive()
-        _ = archive.note([Self.table(1, "a")], at: Self.moment(100))
-        _ = archive.note([Self.table(2, "a")], at: Self.moment(900))
+        _ = archive.recordTables([Self.table(1, "a")], at: Self.moment(100))
+        _ = archive.recordTables([Self.table(2, "a")], at: Self.moment(900))
         #expect(archive.tables(at: Self.moment(260)).map(\.id) == [TableID(1)])
         archive.sets = [Self.creation(of: 2, at: 250)]
         archive.noteCreations()
         #expect(archive.tables(at: Self.moment(240)).map(\.id) == [TableID(1)])
         #expect(archive.tables(at: Self.moment(260)).map(\.id) == [TableID(2)])
         // Another name is not as old as the table.
-        _ = archive.note([Self.table(2, "b")], at: Self.moment(950))
+        _ = archive.recordTables([Self.table(2, "b")], at: Self.moment(950))
         archive.noteCreations()
         #expect(archive.tables(at: Self.moment(940)).map(\.name) == ["a"])
     }
@@ -43,10 +43,10 @@ import Testing
     /// Names are noted between other work on the backup, which may take minutes: a table can be had for all of its time.
     @Test func aTableHasItsNameFromItsCreationOn() {
         var archive = Archive()
-        _ = archive.note([Self.table(1, "a")], at: Self.moment(100))
+        _ = archive.recordTables([Self.table(1, "a")], at: Self.moment(100))
         // Dropped at 200, and made anew at 250.
         archive.sets = [Self.creation(of: 2, at: 250)]
-        _ = archive.note([Self.table(2, "a"), Self.table(3, "b")], at: Self.moment(900))
+        _ = archive.recordTables([Self.table(2, "a"), Self.table(3, "b")], at: Self.moment(900))
         #expect(archive.tables(at: Self.moment(150)).map(\.id) == [TableID(1)])
         #expect(archive.tables(at: Self.moment(260)).map(\.id) == [TableID(2)])
         #expect(archive.tables(at: Self.moment(900)).map(\.id) == [TableID(2), TableID(3)])

@@ -43,7 +43,7 @@ import Testing
             TableEntry(table: table, since: at(1), until: at(8)),
             TableEntry(table: table, since: at(8)),
         ]
-        archive.kept = [KeptMoment(moment: at(7), note: "before the upgrade")]
+        archive.kept = [PinnedRecoveryPoint(moment: at(7), note: "before the upgrade")]
         return archive
     }
 

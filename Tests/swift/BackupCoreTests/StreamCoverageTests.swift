@@ -17,10 +17,10 @@ private struct Streams {
     static let first = QuorumPlacement(epoch: Epoch(1), owners: ids(1, 2, 3), substitutes: [])
 
     var archive = Archive()
-    let terms: QuorumTerms
+    let terms: QuorumPolicy
     let table: Table
 
-    init(_ terms: QuorumTerms = QuorumTerms()) {
+    init(_ terms: QuorumPolicy = QuorumPolicy()) {
         self.terms = terms
         table = Table(
             id: TableID(7), name: "t", partitioning: Self.partitioning, engine: .lsm, replicas: 3,
@@ -202,13 +202,13 @@ private struct Streams {
     }
 
     @Test func whatOnlyTheAbsentMayHaveIsSaid() {
-        var weak = Streams(QuorumTerms(writes: 1, reads: 1, isWeak: true))
+        var weak = Streams(QuorumPolicy(writes: 1, reads: 1, isWeak: true))
         for (replica, end) in [(1, 90), (2, 90), (3, 40)] as [(UInt32, UInt64)] {
             weak.run(replica, 0, end)
         }
         #expect(weak.copies(40).hasEveryWrite)
         #expect(weak.copies(50).isEnough && !weak.copies(50).hasEveryWrite)
-        var sloppy = Streams(QuorumTerms(isSloppy: true))
+        var sloppy = Streams(QuorumPolicy(isSloppy: true))
         for (replica, end) in [(1, 90), (2, 90), (3, 40), (8, 60)] as [(UInt32, UInt64)] {
             sloppy.run(replica, 0, end, [1: Streams.first.substituting(ids(8))])
         }
@@ -246,7 +246,7 @@ private struct Streams {
     }
 
     @Test func oneThatNobodyNamedHasItsTerms() throws {
-        var streams = Streams(QuorumTerms(conflicts: .keep))
+        var streams = Streams(QuorumPolicy(conflicts: .keep))
         streams.run(1, 0, 90)
         streams.page(2, 10)
         #expect(streams.archive.tables(at: nil) == [streams.table])

@@ -23,9 +23,10 @@ import Testing
         var archive = Archive()
         let both = [Self.table(1, "a"), Self.table(2, "b")]
         let isNew = [
-            archive.note(both, at: Self.moment(100)), archive.note(both, at: Self.moment(200)),
-            archive.note([Self.table(2, "b")], at: Self.moment(300)),
-            archive.note([Self.table(2, "b"), Self.table(3, "a")], at: Self.moment(400)),
+            archive.recordTables(both, at: Self.moment(100)),
+            archive.recordTables(both, at: Self.moment(200)),
+            archive.recordTables([Self.table(2, "b")], at: Self.moment(300)),
+            archive.recordTables([Self.table(2, "b"), Self.table(3, "a")], at: Self.moment(400)),
         ]
         #expect(isNew == [true, false, true, true])
         #expect(Self.id(of: "a", in: archive, at: 50) == TableID(1))
@@ -48,7 +49,7 @@ import Testing
         #expect(archive.unfinished(among: present) == [], "without a catalogue nothing has a name")
         archive.catalogue = "m"
         #expect(archive.unfinished(among: present) == [TableID(9)])
-        _ = archive.note([Self.table(9, "a")], at: Self.moment(200))
+        _ = archive.recordTables([Self.table(9, "a")], at: Self.moment(200))
         #expect(archive.unfinished(among: present) == [])
     }
 

@@ -12,9 +12,9 @@ private func token(_ name: String, hash: Bytes = [1], expiresAt: UInt64? = nil) 
 }
 
 @Suite struct APIStateTests {
-    private func bench(_ level: Level = .sixth) throws -> ControllerBench {
+    private func bench(_ level: FormatVersion = .sixth) throws -> ControllerBench {
         let bench = try ControllerBench()
-        bench.controller.rise = LevelRise(level: level)
+        bench.controller.rise = FormatUpgrade(level: level)
         return bench
     }
 

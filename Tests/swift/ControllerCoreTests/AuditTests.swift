@@ -179,9 +179,9 @@ import Testing
         var store = try store(3)
         let records = store.snapshot.records
         func get(_ key: Bytes) -> MetadataRecord? { records.first { $0.key == key } }
-        let request = MoveMark.Request(
+        let request = MigrationMarker.Request(
             number: 3, caller: "alice@host", address: "127.0.0.1:9", verb: "metadata.migrate")
-        let mark = try MoveMark.transaction(
+        let mark = try MigrationMarker.transaction(
             get, move: [1, 2], request: request, said: "moved", at: 5, hash: SHA256.digest)
         var late = store
         _ = try begin(&late)

@@ -142,10 +142,10 @@ private struct Sample {
         }
     }
 
-    @Test(arguments: [Level.first, .third, .fifth, .sixth])
-    func anEventIsKnownAtEveryLevelAndStoredFromTheSixth(level: Level) throws {
+    @Test(arguments: [FormatVersion.first, .third, .fifth, .sixth])
+    func anEventIsKnownAtEveryLevelAndStoredFromTheSixth(level: FormatVersion) throws {
         let bench = try ControllerBench.threeNodes()
-        bench.controller.rise = LevelRise(level: level)
+        bench.controller.rise = FormatUpgrade(level: level)
         bench.step(.connectionClosed(ConnectionID(1)))
         let entry = try #require(
             bench.store.durable.decisions.last {

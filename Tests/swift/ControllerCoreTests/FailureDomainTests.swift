@@ -30,10 +30,10 @@ import Testing
     ])
     func aNewGroupSpreadsOverZonesThenHosts(nodes: String, expected: [Int]) {
         let sites = locations(nodes).map {
-            ReplicaPlaces.Site(
+            ReplicaPlacer.Site(
                 node: $0.node, zone: $0.location.zone, host: $0.location.host, disks: [.init()])
         }
-        var places = ReplicaPlaces(sites, reservedPercent: 0)
+        var places = ReplicaPlacer(sites, reservedPercent: 0)
         #expect(places.form(count: 3, room: .any).map { Int($0.node.rawValue) } == expected)
     }
 

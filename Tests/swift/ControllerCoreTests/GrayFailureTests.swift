@@ -443,7 +443,7 @@ private final class GrayCluster {
 
     @Test func probationGrowsAcrossChangesOfController() throws {
         let cluster = try GrayCluster()
-        cluster.bench.controller.rise = LevelRise(level: .sixth)
+        cluster.bench.controller.rise = FormatUpgrade(level: .sixth)
         for crashes in 1...5 {
             cluster.restart([3])
             try cluster.changeController()
@@ -459,7 +459,7 @@ private final class GrayCluster {
 
     @Test func probationIsNotStoredWhileARollbackIsPossible() throws {
         let cluster = try GrayCluster()
-        cluster.bench.controller.rise = LevelRise(level: .fifth)
+        cluster.bench.controller.rise = FormatUpgrade(level: .fifth)
         for _ in 0..<2 { cluster.restart([3]) }
         #expect(try cluster.node(3).probation.isActive)
         #expect(cluster.bench.store.durable.probations.isEmpty)
@@ -582,7 +582,7 @@ private final class GrayCluster {
     @Test func aNodeOnProbationGetsReplicasOnlyAsALastResort() throws {
         let cluster = try GrayCluster()
         for _ in 0..<2 { cluster.restart([1]) }
-        func form(_ count: Int, _ room: ReplicaPlaces.Room) -> [UInt32] {
+        func form(_ count: Int, _ room: ReplicaPlacer.Room) -> [UInt32] {
             var places = cluster.bench.controller.places(now: cluster.bench.now)
             return places.form(count: count, room: room).map(\.node.rawValue)
         }
@@ -593,14 +593,14 @@ private final class GrayCluster {
     @Test func aDrainPutsZonesBeforeProbation() {
         func target(spareZone: String, isDue: Bool = false, isOptional: Bool = false) -> UInt32? {
             var sites = ["a", "b", "c", spareZone].enumerated().map {
-                ReplicaPlaces.Site(
-                    node: NodeID(UInt32($0 + 1)), zone: $1, disks: [ReplicaPlaces.Disk()])
+                ReplicaPlacer.Site(
+                    node: NodeID(UInt32($0 + 1)), zone: $1, disks: [ReplicaPlacer.Disk()])
             }
             sites[2].objection = "is on probation"
             (sites[2].isLastResort, sites[2].isReplacementDue) = (true, isDue)
             sites[3].isSpare = true
-            let places = ReplicaPlaces(sites, reservedPercent: 5)
-            let wish = ReplicaPlaces.Wish(
+            let places = ReplicaPlacer(sites, reservedPercent: 5)
+            let wish = ReplicaPlacer.Wish(
                 group: GroupID(1), preference: .share, beside: [NodeID(1), NodeID(2)])
             return (isOptional ? places.withinShares() : places).best(for: wish).place?.node
                 .rawValue

@@ -66,7 +66,7 @@ extension [HeatCell] {
 
 extension HeatHistory {
     /// At the time that it tells of.
-    fileprivate mutating func take(_ record: HeatRecord) { take(record, now: 0) }
+    fileprivate mutating func add(_ record: HeatRecord) { add(record, now: 0) }
 }
 
 extension HeatCount {
@@ -132,7 +132,7 @@ extension HeatCount {
                 continue
             }
             var history = HeatHistory()
-            history.take(read)
+            history.add(read)
             let map = HeatMap(
                 history,
                 HeatMap.Frame(
@@ -215,7 +215,7 @@ extension HeatCount {
         let start: UInt32 = 6_000
         let count = Self.day + 40
         for minute in start..<start + count {
-            history.take(Self.record(minute, [Self.cell("a", "b", reads: 2, time: 10)]))
+            history.add(Self.record(minute, [Self.cell("a", "b", reads: 2, time: 10)]))
         }
         let quarters = history.columns.filter { $0.minutes == 15 }
         #expect(quarters.map(\.start) == [start, start + 15, start + 30])
@@ -224,7 +224,7 @@ extension HeatCount {
         #expect(history.columns.count { $0.minutes == 1 } == Int(count) - 45)
         // What comes late for a time that stands as a quarter of an hour changes nothing.
         let before = history.newestChange
-        history.take(Self.record(start + 3, [Self.cell("c", "d", time: 1)]))
+        history.add(Self.record(start + 3, [Self.cell("c", "d", time: 1)]))
         #expect(history.newestChange == before)
     }
 
@@ -232,7 +232,7 @@ extension HeatCount {
         var history = HeatHistory()
         let quarters = HeatHistory.quartersMax + 100
         for number in 0..<UInt32(quarters) {
-            history.take(Self.record(number * 15, minutes: 15, seconds: 900))
+            history.add(Self.record(number * 15, minutes: 15, seconds: 900))
         }
         #expect(history.columns.count == HeatHistory.quartersMax)
         #expect(history.columns.first?.start == 1_500)
@@ -242,8 +242,8 @@ extension HeatCount {
     @Test func aWrongClockPushesNothingOutForLong() {
         var history = HeatHistory()
         let (now, future): (UInt32, UInt32) = (30_000_000, 90_000_000)
-        for minute in 0..<2 * Self.day { history.take(Self.record(future + minute)) }
-        for minute in 0..<Self.day { history.take(Self.record(now + minute)) }
+        for minute in 0..<2 * Self.day { history.add(Self.record(future + minute)) }
+        for minute in 0..<Self.day { history.add(Self.record(now + minute)) }
         let kept = history.columns.filter { $0.start < future }
         #expect(kept.count == Int(Self.day) && kept.allSatisfy { $0.minutes == 1 })
     }
@@ -255,13 +255,13 @@ extension HeatCount {
         let minutesFrom = start + UInt32(HeatHistory.quartersMax) * 15
         let now = minutesFrom + Self.day
         for minute in stride(from: start, to: minutesFrom, by: 15) {
-            history.take(Self.record(minute, minutes: 15, seconds: 900))
+            history.add(Self.record(minute, minutes: 15, seconds: 900))
         }
-        for minute in minutesFrom..<now { history.take(Self.record(minute)) }
+        for minute in minutesFrom..<now { history.add(Self.record(minute)) }
         let before = history.columns
         for number in 1...UInt32(20) {
-            history.take(Self.record(start - number * 15, minutes: 15, seconds: 900), now: now)
-            history.take(Self.record(Self.day + number), now: now)
+            history.add(Self.record(start - number * 15, minutes: 15, seconds: 900), now: now)
+            history.add(Self.record(Self.day + number), now: now)
         }
         let lost = Set(before).subtracting(history.columns).count
         #expect(lost == 0 && history.columns.count == before.count)
@@ -271,12 +271,12 @@ extension HeatCount {
         var history = HeatHistory()
         let old = HeatTable(id: TableID(1), name: "orders", partitioning: .range)
         let new = HeatTable(id: TableID(2), name: "orders", partitioning: .range)
-        history.take(
+        history.add(
             HeatCount(
                 minute: 15, seconds: 60, cells: [Self.cell("", nil, table: 1, time: 1)],
                 tables: [old]))
         #expect(history.tables(named: "orders") == [old])
-        history.take(
+        history.add(
             HeatCount(
                 minute: 16, seconds: 60, cells: [Self.cell("", nil, table: 2, time: 1)],
                 tables: [new]))
@@ -285,11 +285,11 @@ extension HeatCount {
             table: "orders", from: 15, until: 17, measure: .time, rows: 9, columns: 9)
         #expect(HeatMap(history, frame).rows.map(\.table) == [old.id, new.id])
         for number in 2..<UInt32(HeatHistory.quartersMax + 2) {
-            history.take(Self.record(number * 15, minutes: 15, seconds: 900))
+            history.add(Self.record(number * 15, minutes: 15, seconds: 900))
         }
         #expect(history.table(old.id) == old)
         for minute in 0...Self.day {
-            history.take(Self.record(UInt32(HeatHistory.quartersMax + 2) * 15 + minute))
+            history.add(Self.record(UInt32(HeatHistory.quartersMax + 2) * 15 + minute))
         }
         #expect(history.table(old.id) == nil && history.table(new.id) == nil)
     }
@@ -306,7 +306,7 @@ extension HeatCount {
             world.change()
             for place in copies.indices where world.random.chance(2, in: 3) {
                 let seconds = UInt32(1 + world.random.below(60))
-                copies[place].take(.column(world.column(minute, seconds: seconds)))
+                copies[place].add(.column(world.column(minute, seconds: seconds)))
             }
         }
         // How far each has heard the others.
@@ -316,7 +316,7 @@ extension HeatCount {
             guard asker != other else { continue }
             let (records, through) = copies[other].records(
                 after: heard[asker][other], bytesMax: 1 + Int(world.random.below(5_000)))
-            for record in records.shuffled(using: &world.random) { copies[asker].take(record) }
+            for record in records.shuffled(using: &world.random) { copies[asker].add(record) }
             // An answer that was lost is asked for again.
             if world.random.chance(4, in: 5) { heard[asker][other] = through }
         }
@@ -337,7 +337,7 @@ extension HeatCount {
             for _ in 0..<3 { world.change() }
             let column = world.column(600 + minute)
             sums.append(column.cells.sum)
-            history.take(.column(column))
+            history.add(.column(column))
         }
         for measure in HeatMeasure.allCases {
             for (rows, columns) in [(1, 90), (2, 7), (12, 45), (1_000, 100)] {
@@ -364,15 +364,15 @@ extension HeatCount {
 
     @Test func aSplitShardKeepsItsHistoryByKeys() {
         var history = HeatHistory()
-        history.take(Self.record(0, [Self.cell("a", "z", reads: 100, time: 100)]))
-        history.take(
+        history.add(Self.record(0, [Self.cell("a", "z", reads: 100, time: 100)]))
+        history.add(
             Self.record(
                 1,
                 [
                     Self.cell("a", "m", reads: 10, time: 10),
                     Self.cell("m", "z", reads: 90, time: 90),
                 ]))
-        history.take(Self.record(2, [Self.cell("a", "z", reads: 60, time: 60)]))
+        history.add(Self.record(2, [Self.cell("a", "z", reads: 60, time: 60)]))
         let map = HeatMap(
             history,
             HeatMap.Frame(table: nil, from: 0, until: 3, measure: .reads, rows: 9, columns: 9))
@@ -386,7 +386,7 @@ extension HeatCount {
         let tables = ["orders", "events"].enumerated().map {
             HeatTable(id: TableID(UInt32($0 + 1)), name: $1, partitioning: .range)
         }
-        history.take(
+        history.add(
             HeatCount(
                 minute: 5, seconds: 30,
                 cells: [1, 2].map { Self.cell("", nil, table: $0, time: UInt64($0)) },
@@ -444,7 +444,7 @@ extension HeatCount {
             let count = minute.advance(to: second * 1_000, now: Instant.origin + .seconds(second)) {
                 _ in Self.orders
             }
-            if let count { history.take(count) }
+            if let count { history.add(count) }
             for (node, shard, time) in reports {
                 minute.add(Heat(time: time), to: shard, of: .node(NodeID(node)))
             }
@@ -496,9 +496,9 @@ extension HeatCount {
         var history = HeatHistory()
         let told = [(Self.part(kind, 1), Self.cell("", nil, time: 1))]
         for minute in 1...Self.day + 5 {
-            history.take(.parts(PartsColumn(kind, of: Self.count(minute, told))))
+            history.add(.parts(PartsColumn(kind, of: Self.count(minute, told))))
         }
-        history.take(.parts(PartsColumn(kind, of: Self.count(2, []))), now: Self.day + 5)
+        history.add(.parts(PartsColumn(kind, of: Self.count(2, []))), now: Self.day + 5)
         #expect(history.columns(of: kind).map(\.start) == Array(6...Self.day + 5))
     }
 
@@ -517,7 +517,7 @@ extension HeatCount {
                 try HeatRecord(from: &reader)
             }
             var history = HeatHistory()
-            if let read { history.take(read) } else { refused += 1 }
+            if let read { history.add(read) } else { refused += 1 }
             let frame = Self.frame(Self.part(kind, 1), until: 20, rows: 3)
             #expect(HeatMap(history, frame).rows.count <= 3)
         }
@@ -537,7 +537,7 @@ extension HeatCount {
         }
         let count = minute.advance(to: 120_000, now: .origin + .seconds(60)) { _ in Self.orders }
         var history = HeatHistory()
-        history.take(try #require(count))
+        history.add(try #require(count))
         func amounts(_ client: String?, _ table: String? = nil) -> [[UInt64]] {
             HeatMap(history, Self.frame(client.map { .client($0) }, table: table, until: 2)).rows
                 .map(\.amounts)
@@ -552,12 +552,12 @@ extension HeatCount {
     @Test(arguments: [false, true])
     func aTableIsForgottenWithItsTime(hasColumn: Bool) {
         var history = HeatHistory()
-        history.take(.table(Self.orders), now: hasColumn ? 40_000 : 15)
+        history.add(.table(Self.orders), now: hasColumn ? 40_000 : 15)
         let cells = hasColumn ? [Self.cell("", nil, time: 1)] : []
-        history.take(.column(HeatColumn(start: 15, minutes: 15, seconds: 900, cells)), now: 30)
+        history.add(.column(HeatColumn(start: 15, minutes: 15, seconds: 900, cells)), now: 30)
         for quarter in 2...UInt32(HeatHistory.quartersMax + 1) {
             #expect(history.table(Self.orders.id) == Self.orders)
-            history.take(.column(HeatColumn(start: quarter * 15, minutes: 15, seconds: 900, [])))
+            history.add(.column(HeatColumn(start: quarter * 15, minutes: 15, seconds: 900, [])))
         }
         #expect(history.table(Self.orders.id) == nil)
     }

@@ -78,7 +78,7 @@ import Testing
     /// Disks of 1 TiB, and 600 GiB in the only shard of group 1.
     private func largeGroup(mode: String) -> ClusterSimulation {
         let simulation = Base.cluster(seed: 2)
-        simulation.controller?.rise = LevelRise(level: .sixth)
+        simulation.controller?.rise = FormatUpgrade(level: .sixth)
         simulation.operate(1, .configure(name: "split.bytes", value: "1TiB"))
         simulation.operate(2, .configure(name: "split.large", value: mode))
         for index in simulation.nodes.indices { simulation.nodes[index].freeBytes = 1_000 << 30 }
@@ -112,7 +112,7 @@ import Testing
         var options = Base.options()
         options.settings.releaseAfter = .seconds(2)
         let simulation = Base.cluster(seed: 3, options)
-        simulation.controller?.rise = LevelRise(level: .sixth)
+        simulation.controller?.rise = FormatUpgrade(level: .sixth)
         let leader = try #require(simulation.nodes.firstIndex { $0.leads[GroupID(2)] != nil })
         if hasMissed { simulation.crash(node: leader) }
         simulation.run(for: .seconds(2))

@@ -9,7 +9,7 @@ import Testing
 @testable import ControllerKit
 
 @Suite(.simulation) struct LeaderlessBackupTests {
-    private static let terms = QuorumTerms(copies: 3, writes: 2, reads: 2, conflicts: .keep)
+    private static let terms = QuorumPolicy(copies: 3, writes: 2, reads: 2, conflicts: .keep)
 
     /// With table `q`, unless `isEmpty`.
     private static func cluster(
@@ -27,7 +27,7 @@ import Testing
             1_000,
             .create(
                 name: "q", partitioning: .hash(virtualRanges: 4), engine: .lsm, replicas: nil,
-                splitPoints: [], ifMissing: false, quorum: QuorumWish()))
+                splitPoints: [], ifMissing: false, quorum: QuorumTableOptions()))
         simulation.run(for: .seconds(4))
         return simulation
     }

@@ -14,25 +14,27 @@ import Testing
     private func node(
         _ name: String, highest: UInt8 = 2, lowest: UInt8 = 1, isUp: Bool = true,
         marked: UInt64 = 0, replicas: Int = 1, isIrreplaceable: Bool = false
-    ) -> LevelRise.Daemon {
-        LevelRise.Daemon(
+    ) -> FormatUpgrade.Daemon {
+        FormatUpgrade.Daemon(
             kind: .node, name: name, version: highest == 1 ? "" : "0.2.0",
-            levels: LevelRange(lowest: lowest, highest: highest), isUp: isUp, marked: marked,
+            levels: FormatVersionRange(lowest: lowest, highest: highest), isUp: isUp,
+            marked: marked,
             replicas: replicas, isIrreplaceable: isIrreplaceable)
     }
 
     /// One look at `hours` o'clock.
     private func look(
-        _ rise: LevelRise, _ daemons: [LevelRise.Daemon], at hours: UInt64, isHeld: Bool = false,
+        _ rise: FormatUpgrade, _ daemons: [FormatUpgrade.Daemon], at hours: UInt64,
+        isHeld: Bool = false,
         revision: UInt64 = 7
-    ) -> LevelRise {
+    ) -> FormatUpgrade {
         rise.next(
             daemons, after: Self.day, isHeld: isHeld, clock: 1_000 + hours * 3_600_000,
             revision: Revision(revision), term: Term(1))
     }
 
     @Test func allMustKnowTheNextLevelForADayWithoutABreak() {
-        var rise = LevelRise()
+        var rise = FormatUpgrade()
         rise = look(rise, [node("a"), node("b", highest: 1)], at: 0)
         #expect(rise.phase(isHeld: false) == .mixed)
         rise = look(rise, [node("a"), node("b")], at: 1)
@@ -50,16 +52,16 @@ import Testing
         #expect(look(rise, [node("a", marked: 7), node("b", marked: 6)], at: 46) == rise)
         #expect(look(rise, [node("a", marked: 7), node("b", isUp: false)], at: 46) == rise)
         rise = look(rise, [node("a", marked: 7), node("b", marked: 7)], at: 46)
-        #expect(rise == LevelRise(level: .second) && rise.phase(isHeld: false) == .mixed)
+        #expect(rise == FormatUpgrade(level: .second) && rise.phase(isHeld: false) == .mixed)
         // They know no higher one.
         #expect(look(rise, [node("a"), node("b")], at: 99) == rise)
     }
 
     @Test func holdTurnsRoundAndTheNextAttemptIsAnotherOne() throws {
-        var rise = try LevelRise().finish(
+        var rise = try FormatUpgrade().finish(
             [node("a")], without: [], isHeld: false, revision: Revision(5))
         rise = look(rise, [node("a", marked: 5)], at: 0, isHeld: true)
-        #expect(rise == LevelRise() && rise.phase(isHeld: true) == .held)
+        #expect(rise == FormatUpgrade() && rise.phase(isHeld: true) == .held)
         #expect(throws: DatabaseError.self) {
             try rise.finish([node("a")], without: [], isHeld: true, revision: Revision(8))
         }
@@ -69,9 +71,9 @@ import Testing
     }
 
     @Test func finishNamesWhoIsInTheWay() throws {
-        func refusal(_ daemons: [LevelRise.Daemon], without: [String] = []) -> String? {
+        func refusal(_ daemons: [FormatUpgrade.Daemon], without: [String] = []) -> String? {
             do throws(DatabaseError) {
-                _ = try LevelRise().finish(
+                _ = try FormatUpgrade().finish(
                     daemons, without: without, isHeld: false, revision: Revision(1))
                 return nil
             } catch {
@@ -91,7 +93,7 @@ import Testing
         let lost = [node("a"), node("b", isUp: false, isIrreplaceable: true)]
         #expect(refusal(lost)?.contains("kvctl upgrade finish --without b") == true)
         #expect(refusal(lost, without: ["b"]) == nil)
-        let router = LevelRise.Daemon(
+        let router = FormatUpgrade.Daemon(
             kind: .router, name: "r", version: "", levels: .first, isUp: false, marked: nil)
         #expect(refusal([node("a"), router])?.contains("r (to be upgraded; down)") == true)
         #expect(refusal([node("a"), router], without: ["r"]) == nil)
@@ -126,12 +128,12 @@ import Testing
 
     /// Metadata restored from before the rise.
     @Test func aLevelAtWhichNodesWriteIsInForce() {
-        let rise = look(LevelRise(), [node("a"), node("b", lowest: 2, isUp: false)], at: 0)
-        #expect(rise == LevelRise(level: .second))
+        let rise = look(FormatUpgrade(), [node("a"), node("b", lowest: 2, isUp: false)], at: 0)
+        #expect(rise == FormatUpgrade(level: .second))
     }
 
     @Test func eachStepComesBackFromItsRecords() throws {
-        var steps = [LevelRise()]
+        var steps = [FormatUpgrade()]
         steps.append(look(steps[0], [node("a")], at: 0))
         steps.append(look(steps[1], [node("a")], at: 24))
         steps.append(
@@ -141,12 +143,12 @@ import Testing
                     node("c", isUp: false, replicas: 0),
                 ],
                 without: ["b", "c"], isHeld: false, revision: Revision(9)))
-        steps.append(LevelRise(level: .second))
-        steps.append(LevelRise().founded(in: Term(1)))
+        steps.append(FormatUpgrade(level: .second))
+        steps.append(FormatUpgrade().founded(in: Term(1)))
         for from in steps {
             for to in steps {
                 var records: [Bytes: Bytes] = [:]
-                for change in LevelRise().changes(to: from, version: "0.2.0")
+                for change in FormatUpgrade().changes(to: from, version: "0.2.0")
                     + from.changes(to: to, version: "0.2.0")
                 {
                     if case .put(let key, let value, _) = change {
@@ -157,17 +159,17 @@ import Testing
                 }
                 // A level never falls.
                 guard to.level >= from.level else { continue }
-                #expect(try LevelRise { records[$0] } == to)
+                #expect(try FormatUpgrade { records[$0] } == to)
             }
         }
     }
 
     @Test func oneThatIsNotKnownKeepsAControllerFromActing() throws {
-        func level(_ number: UInt8) throws -> Level {
-            let mark = LevelMark(level: number, version: "0.4.0")
+        func level(_ number: UInt8) throws -> FormatVersion {
+            let mark = FormatVersionMarker(level: number, version: "0.4.0")
             // Later versions have records that are not known here.
-            let later = Level(rawValue: number) == nil ? [Bytes("future/1".utf8)] : []
-            let records = (later + [LevelMark.key]).map {
+            let later = FormatVersion(rawValue: number) == nil ? [Bytes("future/1".utf8)] : []
+            let records = (later + [FormatVersionMarker.key]).map {
                 MetadataRecord(
                     key: $0, value: mark.encode(), createRevision: Revision(3),
                     modRevision: Revision(3), lease: .none)
@@ -179,7 +181,9 @@ import Testing
             ).level
         }
         #expect(try level(2) == .second)
-        let error = #expect(throws: DatabaseError.self) { try level(Level.highest.rawValue + 1) }
+        let error = #expect(throws: DatabaseError.self) {
+            try level(FormatVersion.highest.rawValue + 1)
+        }
         #expect(error?.fault == .newer)
         #expect(error?.message.contains("Install 0.4.0 or later") == true)
     }
@@ -196,13 +200,13 @@ import Testing
 
     // MARK: Time
 
-    private static let controller = LevelRise.Daemon(
+    private static let controller = FormatUpgrade.Daemon(
         kind: .controller, name: "controller-1", version: "", levels: .own(), isUp: true, marked: 0)
 
     /// In a cluster with a router that is still to be upgraded.
     private func upgrading() throws -> ControllerBench {
         let bench = try ControllerBench()
-        let old = LevelRise.Daemon(
+        let old = FormatUpgrade.Daemon(
             kind: .router, name: "r", version: "", levels: .first, isUp: true, marked: nil)
         bench.step(.clock(1_800_000_000_000))
         bench.step(.daemons([Self.controller, old]))
@@ -213,7 +217,7 @@ import Testing
     @Test func aClockThatIsSetEndsNoWait() throws {
         let bench = try upgrading()
         var clock: UInt64 = 1_800_000_000_000
-        func look(after hours: UInt64, shown: UInt64) -> LevelRise.Phase {
+        func look(after hours: UInt64, shown: UInt64) -> FormatUpgrade.Phase {
             bench.now = bench.now + .seconds(hours * 3_600)
             clock += shown * 3_600_000
             bench.step(.clock(clock))
@@ -252,14 +256,14 @@ import Testing
     @Test func aNewClusterWaitsForNoTime() throws {
         let bench = try ControllerBench()
         bench.step(.clock(1_800_000_000_000))
-        for level in Level.allCases.dropFirst() {
+        for level in FormatVersion.allCases.dropFirst() {
             bench.step(.daemons([Self.controller]))
             var marked = Self.controller
             marked.marked = try #require(bench.controller.rise.closing?.number)
             bench.step(.daemons([marked]))
             #expect(bench.controller.level == level)
         }
-        #expect(bench.controller.rise == LevelRise(level: .highest))
+        #expect(bench.controller.rise == FormatUpgrade(level: .highest))
     }
 
     /// Neither a clock that is set, as on a machine that forgets it, nor another controller makes it wait.
@@ -267,7 +271,7 @@ import Testing
         let bench = try ControllerBench()
         var other = Self.controller
         (other.name, other.levels, other.isUp) = ("controller-2", nil, false)
-        func look(at clock: UInt64) -> LevelRise.Phase {
+        func look(at clock: UInt64) -> FormatUpgrade.Phase {
             bench.step(.clock(clock))
             bench.step(.daemons([Self.controller, other]))
             return bench.controller.rise.phase(isHeld: false)
@@ -289,7 +293,7 @@ import Testing
         bench.step(
             .operationRequest(RequestID(1), .configure(name: "upgrade.hold", value: "on")))
         bench.step(.daemons([Self.controller]))
-        #expect(bench.controller.rise == LevelRise())
+        #expect(bench.controller.rise == FormatUpgrade())
     }
 
     @Test func controllersMayDieWhileANewClusterBegins() {
@@ -327,7 +331,7 @@ import Testing
         return simulation
     }
 
-    private static func levels(_ simulation: ClusterSimulation) -> [Level] {
+    private static func levels(_ simulation: ClusterSimulation) -> [FormatVersion] {
         simulation.nodes.filter { $0.id != .none }.map(\.levels.onDisk.inForce)
     }
 
@@ -353,7 +357,7 @@ import Testing
     /// An old node joins, or one goes back to the old program, at each moment: it is waited for, or refused,
     /// and nobody sends it what it does not know.
     @Test(arguments: [2, 3]) func oldProgramsMayComeAtEachMoment(index: Int) {
-        var ends: Set<Level> = []
+        var ends: Set<FormatVersion> = []
         for moment in stride(from: -260, to: 2_500, by: 130) {
             let comment: Comment = "after \(moment) ms"
             let simulation = Self.cluster()

@@ -19,14 +19,14 @@ private final class CopyBench {
     var slowDisks: Set<UInt32> = []
     private let nodes: ClosedRange<UInt32>
 
-    init(spares: UInt32 = 1, level: Level = .sixth, replaces: Bool = true) throws {
+    init(spares: UInt32 = 1, level: FormatVersion = .sixth, replaces: Bool = true) throws {
         bench = try ControllerBench.threeNodes { $0.repairs = false }
         nodes = 1...3 + spares
         for node in nodes.dropFirst(3) {
             bench.register(
                 UInt64(node), ControllerBench.registration("node-\(node)", isSpare: true))
         }
-        bench.controller.rise = LevelRise(level: level)
+        bench.controller.rise = FormatUpgrade(level: level)
         pass(1)
         if replaces { ask(.replace(node: "node-3", group: GroupID(1), with: "node-4")) }
         pass(1)
@@ -83,8 +83,8 @@ private final class CopyBench {
 }
 
 @Suite struct LongCopyTests {
-    @Test(arguments: [Level.fifth, .sixth])
-    func aPauseReachesTheLeaderAndDoesNotTimeOut(level: Level) throws {
+    @Test(arguments: [FormatVersion.fifth, .sixth])
+    func aPauseReachesTheLeaderAndDoesNotTimeOut(level: FormatVersion) throws {
         let cluster = try CopyBench(level: level)
         let hold = NodeCommand.Action.holdFill(GroupID(1), ReplicaID(4))
         cluster.ask(.pause(OperationID(1)))
@@ -95,8 +95,8 @@ private final class CopyBench {
         #expect(cluster.step == .catchingUp)
     }
 
-    @Test(arguments: [Level.fifth, .sixth])
-    func aNewReplicaIsToldItsHealthySources(level: Level) throws {
+    @Test(arguments: [FormatVersion.fifth, .sixth])
+    func aNewReplicaIsToldItsHealthySources(level: FormatVersion) throws {
         let cluster = try CopyBench(level: level)
         func sources(after seconds: Int) -> [UInt32]? {
             cluster.pass(seconds).compactMap { action -> [UInt32]? in
@@ -297,7 +297,7 @@ private final class CopyBench {
     @Test func plansCountVerificationAndParallelDisks() {
         var rates = CopyRates()
         #expect(rates.seconds(toMove: 1 << 30) == nil)
-        let pace = CopyPace(bytesPerSecond: 32 << 20)
+        let pace = CopySpeed(bytesPerSecond: 32 << 20)
         (rates.move, rates.fill) = (pace, pace)
         #expect(rates.seconds(toMove: 1 << 30) == 40)
         rates.didVerify(256 << 20, copiedAt: pace, in: .seconds(1))

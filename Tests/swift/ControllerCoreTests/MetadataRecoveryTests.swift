@@ -358,28 +358,28 @@ extension MetadataRecovery.Request {
     @Test func theLevelNeverFalls() throws {
         let (simulation, older) = Self.cluster(seed: 9)
         simulation.loseControllers()
-        func level(_ records: [MetadataRecord], of node: UInt8) throws -> Level? {
+        func level(_ records: [MetadataRecord], of node: UInt8) throws -> FormatVersion? {
             var holdings = simulation.holdings()
             holdings[0].level = node
             let recovered = try MetadataRecovery.recover(
                 older: records, revision: older.revision, holdings: holdings, clock: 1,
                 origin: "a test", request: .test)
             guard !recovered.findings.contains(where: { $0.kind == "refused" }) else { return nil }
-            let rise = try LevelRise { key in recovered.records.first { $0.key == key }?.value }
-            #expect(rise == LevelRise(level: rise.level), "no upgrade is under way")
+            let rise = try FormatUpgrade { key in recovered.records.first { $0.key == key }?.value }
+            #expect(rise == FormatUpgrade(level: rise.level), "no upgrade is under way")
             return rise.level
         }
         let closing = MetadataRecord(
-            key: LevelRise.closingKey, value: Bytes("7".utf8), createRevision: Revision(1),
+            key: FormatUpgrade.closingKey, value: Bytes("7".utf8), createRevision: Revision(1),
             modRevision: Revision(1), lease: .none)
         #expect(try level(older.records + [closing], of: 1) == .first)
         #expect(try level(older.records, of: 2) == .second)
-        let mark = LevelMark(level: 2, version: "0.2.0")
+        let mark = FormatVersionMarker(level: 2, version: "0.2.0")
         let raised = MetadataRecord(
-            key: LevelMark.key, value: mark.encode(), createRevision: Revision(1),
+            key: FormatVersionMarker.key, value: mark.encode(), createRevision: Revision(1),
             modRevision: Revision(1), lease: .none)
         #expect(try level(older.records + [raised], of: 1) == .second)
-        #expect(try level(older.records, of: Level.highest.rawValue + 1) == nil)
+        #expect(try level(older.records, of: FormatVersion.highest.rawValue + 1) == nil)
     }
 
     @Test func aGroupThatIsNotHeardIsSaidAndKept() throws {

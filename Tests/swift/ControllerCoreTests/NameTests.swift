@@ -168,7 +168,7 @@ import ValueCore
     @Test func noCutPartsNamesThatAreAlikeUpToTheirFirstBrace() {
         func cut(_ key: String, from start: String = "", to end: String? = nil) -> String? {
             let range = KeyRange(start: Bytes(start.utf8), end: end.map { Bytes($0.utf8) })
-            return NameFamily.cut(near: Bytes(key.utf8), in: range).map {
+            return HashTagFamily.cut(near: Bytes(key.utf8), in: range).map {
                 String(decoding: $0, as: UTF8.self)
             }
         }

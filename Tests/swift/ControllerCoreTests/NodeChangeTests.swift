@@ -228,7 +228,7 @@ import Testing
     @Test func whatTheFirstReleaseStoredGoesByTheWallClock() {
         let seconds = lasts(seed: 39) { simulation in
             var transaction = MetadataTransaction()
-            transaction.changes = [.delete(key: ClockMark.key)]
+            transaction.changes = [.delete(key: ClockCheckpoint.key)]
             _ = simulation.store.commit(transaction)
             simulation.clockOrigin += 60_000
             simulation.crashController()

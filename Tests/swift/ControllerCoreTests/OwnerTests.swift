@@ -12,7 +12,8 @@ import Testing
     private typealias Tests = ControllerSimulationTests
 
     private static func create(
-        _ name: String = "q", replicas: UInt8? = nil, wish: QuorumWish = QuorumWish(),
+        _ name: String = "q", replicas: UInt8? = nil,
+        wish: QuorumTableOptions = QuorumTableOptions(),
         partitioning: Partitioning = .hash(virtualRanges: 8), acks: WriteAcks = .majority
     ) -> TableRequest {
         .create(
@@ -62,7 +63,7 @@ import Testing
         #expect(
             simulation.nodes.indices.map { Self.owners(simulation, on: $0) } == [3, 3, 3, 3, 3])
         #expect(state.owners.count == 8)
-        #expect(state.tables.first { $0.name == "q" }?.quorum == QuorumTerms())
+        #expect(state.tables.first { $0.name == "q" }?.quorum == QuorumPolicy())
         let led = state.tables.first { $0.name == "led" }?.id
         #expect(
             state.shards.filter { $0.table == led }.allSatisfy { shard in
@@ -74,9 +75,9 @@ import Testing
     @Test func termsAreRefusedThatDoNotHoldWhatTheyPromise() {
         let simulation = Self.cluster(seed: 2, nodes: 3, isEmpty: true)
         let refused: [(TableRequest, String)] = [
-            (Self.create(wish: QuorumWish(writes: 1)), "may not overlap"),
-            (Self.create(wish: QuorumWish(writes: 3, reads: 1)), "more than half"),
-            (Self.create(wish: QuorumWish(writes: 4)), "from 1 to REPLICAS"),
+            (Self.create(wish: QuorumTableOptions(writes: 1)), "may not overlap"),
+            (Self.create(wish: QuorumTableOptions(writes: 3, reads: 1)), "more than half"),
+            (Self.create(wish: QuorumTableOptions(writes: 4)), "from 1 to REPLICAS"),
             (Self.create(partitioning: .range), "HASH table"),
             (Self.create(acks: .all), "does not accept ACKS"),
             (Self.create(replicas: 6), "1 to 5 replicas"),
@@ -86,7 +87,7 @@ import Testing
             simulation.request(UInt64(10 + place), request)
         }
         simulation.request(
-            30, Self.create("weak", wish: QuorumWish(writes: 1, reads: 1, isWeak: true)))
+            30, Self.create("weak", wish: QuorumTableOptions(writes: 1, reads: 1, isWeak: true)))
         simulation.request(31, Self.create("two", replicas: 2))
         simulation.run(for: .seconds(2))
         for (place, (_, text)) in refused.enumerated() {
@@ -349,7 +350,8 @@ import Testing
 
     /// Two of three owners of a group are gone. `moment`: so long after a replacement there has begun.
     private static func bereft(
-        seed: UInt64, nodes: Int = 6, wish: QuorumWish = QuorumWish(), after moment: UInt64? = nil
+        seed: UInt64, nodes: Int = 6, wish: QuorumTableOptions = QuorumTableOptions(),
+        after moment: UInt64? = nil
     ) throws -> (simulation: ClusterSimulation, group: GroupID, lost: [Int]) {
         let simulation = cluster(seed: seed, nodes: nodes, isEmpty: true)
         simulation.request(1, create(wish: wish))
@@ -402,7 +404,7 @@ import Testing
     }
 
     @Test func nothingIsLostThatIsOnMoreDisksThanAreGone() throws {
-        let (simulation, group, _) = try Self.bereft(seed: 22, wish: QuorumWish(writes: 3))
+        let (simulation, group, _) = try Self.bereft(seed: 22, wish: QuorumTableOptions(writes: 3))
         let controller = try #require(simulation.controller)
         let plan = try controller.planOwnerLoss(of: group, from: nil, now: simulation.now)
         #expect(plan.tables.isEmpty)
@@ -519,7 +521,7 @@ import Testing
     /// What it keeps may be nowhere else.
     @Test func aSubstituteOfASloppyTableStaysUntilAnOperatorSaysSo() throws {
         let simulation = Self.cluster(seed: 19, nodes: 6, isEmpty: true)
-        simulation.request(1, Self.create(wish: QuorumWish(isSloppy: true)))
+        simulation.request(1, Self.create(wish: QuorumTableOptions(isSloppy: true)))
         simulation.run(for: .seconds(12))
         let group = try #require(
             simulation.store.durable.groups.first { !$0.group.isLed && !$0.others.isEmpty })
@@ -557,7 +559,7 @@ import Testing
     @Test(arguments: [0, 120] as [UInt64], [false, true])
     func substitutesMakeRoomForDrains(pause: UInt64, isSloppy: Bool) {
         let simulation = Self.cluster(seed: 23, nodes: 5, isEmpty: true)
-        simulation.request(1, Self.create(wish: QuorumWish(isSloppy: isSloppy)))
+        simulation.request(1, Self.create(wish: QuorumTableOptions(isSloppy: isSloppy)))
         simulation.run(for: .seconds(10))
         #expect(Set(Self.substitutes(simulation)) == [1])
         for index in [0, 1] {
@@ -611,7 +613,7 @@ import Testing
     /// A table on five nodes, and the node of a substitute.
     private static func substituted(isSloppy: Bool) throws -> (ClusterSimulation, index: Int) {
         let simulation = cluster(seed: 25, nodes: 5, isEmpty: true)
-        simulation.request(1, create(wish: QuorumWish(isSloppy: isSloppy)))
+        simulation.request(1, create(wish: QuorumTableOptions(isSloppy: isSloppy)))
         simulation.run(for: .seconds(10))
         let place = try #require(simulation.store.durable.groups.flatMap(\.others).first)
         return (simulation, try #require(simulation.nodes.firstIndex { $0.id == place.node }))
@@ -639,7 +641,7 @@ import Testing
     /// Two of five nodes are lost for good, and the substitute's is the only one left for a third owner.
     @Test func aSubstituteOfASloppyTableThatKeepsNothingMakesRoomForAnOwner() throws {
         let (simulation, group, _) = try Self.bereft(
-            seed: 21, nodes: 5, wish: QuorumWish(isSloppy: true))
+            seed: 21, nodes: 5, wish: QuorumTableOptions(isSloppy: true))
         #expect(simulation.store.durable.groups.first { $0.group.id == group }?.others.count == 1)
         simulation.operate(10, .revive(group, from: nil))
         simulation.run(for: .seconds(60))
@@ -649,7 +651,7 @@ import Testing
 
     @Test func noMaintenanceStopsATableThatWritesToAllOwners() throws {
         let simulation = Self.cluster(seed: 22, nodes: 3, isEmpty: true)
-        simulation.request(1, Self.create(wish: QuorumWish(writes: 3)))
+        simulation.request(1, Self.create(wish: QuorumTableOptions(writes: 3)))
         simulation.run(for: .seconds(5))
         simulation.operate(10, .maintenance(node: "node-1", for: .seconds(60)))
         simulation.run(for: .seconds(1))

@@ -13,7 +13,7 @@ import Testing
         options.raisesLevels = true
         let simulation = ShardOperationTests.cluster(seed: 3, options)
         simulation.run(for: .seconds(30)) { simulation.controller?.level == .highest }
-        try #require(simulation.controller?.level == Level.highest)
+        try #require(simulation.controller?.level == FormatVersion.highest)
         simulation.digestTime = .seconds(3)
         let split = SplitRequest(table: "t", at: Bytes("f".utf8), to: .group(GroupID(2)))
         simulation.operate(1, .split(split))

@@ -36,7 +36,7 @@ import Testing
     @Test func tablesKeepToTheRules() {
         func code(
             _ name: String = "t", _ partitioning: Partitioning = .range, replicas: UInt8? = nil,
-            _ splits: [Bytes] = [], splitBytesMax: Int = 1_000, at level: Level = .highest
+            _ splits: [Bytes] = [], splitBytesMax: Int = 1_000, at level: FormatVersion = .highest
         ) -> ErrorCode? {
             TableRules.objection(
                 to: .create(

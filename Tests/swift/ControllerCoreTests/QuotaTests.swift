@@ -11,9 +11,9 @@ private let shop = QuotaSubject(.user, "shop")
 private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
 
 @Suite struct QuotaTests {
-    private func bench(_ level: Level = .sixth) throws -> ControllerBench {
+    private func bench(_ level: FormatVersion = .sixth) throws -> ControllerBench {
         let bench = try ControllerBench()
-        bench.controller.rise = LevelRise(level: level)
+        bench.controller.rise = FormatUpgrade(level: level)
         return bench
     }
 
@@ -49,14 +49,17 @@ private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
     }
 
     @Test(arguments: [
-        (Level.fifth, QuotaChange.set(shop, requests: 1, bytes: nil), "need format version 6"),
+        (
+            FormatVersion.fifth, QuotaChange.set(shop, requests: 1, bytes: nil),
+            "need format version 6"
+        ),
         (.sixth, .set(shop, requests: 0, bytes: nil), "at least one limit"),
         (.sixth, .set(shop, requests: .max, bytes: nil), "at most 1099511627776 per second"),
         (.sixth, .set(QuotaSubject(.table, "_x"), requests: 1, bytes: 1), "not a valid table"),
         (.sixth, .set(QuotaSubject(.user, "a b"), requests: 1, bytes: 1), "not a valid user"),
         (.sixth, .remove(shop), "has no quota"),
     ])
-    func aRefusalStoresNothing(level: Level, change: QuotaChange, cause: String) throws {
+    func aRefusalStoresNothing(level: FormatVersion, change: QuotaChange, cause: String) throws {
         let bench = try bench(level)
         #expect(refusal(change, bench)?.contains(cause) == true)
         #expect(bench.store.durable.quotas.isEmpty)
@@ -79,7 +82,7 @@ private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
         transaction.put(StoreKey.quota(shop)) { quota.encode(into: &$0) }
         _ = simulation.store.commit(transaction)
         let backup = simulation.store.snapshot
-        #expect(try CarriedOver(backup.records).quotas == [quota])
+        #expect(try InheritedMetadata(backup.records).quotas == [quota])
         _ = try simulation.rebuild(from: backup)
         #expect(simulation.store.durable.quotas == [quota])
     }

@@ -80,7 +80,7 @@ import Testing
     @Test(arguments: [false, true])
     func aReplacedReplicaIsDeletedOnlyWhileItsGroupHasAMajority(hasMajority: Bool) throws {
         let bench = try displaced()
-        bench.controller.rise = LevelRise(level: .second)
+        bench.controller.rise = FormatUpgrade(level: .second)
         if !hasMajority { bench.step(.connectionClosed(ConnectionID(2))) }
         bench.beat(4, node: 4, incarnation: 4)
         bench.controller.leftovers.keep(

@@ -420,7 +420,7 @@ import Testing
     /// What lacks comes back with none of the nodes that are waited for.
     @Test func revivedGroupsGetTheirReplicasWhileRepairWaits() throws {
         let simulation = cluster(seed: 12, nodes: 5) { $0.settings.groupsInitial = 5 }
-        simulation.controller?.rise = LevelRise(level: .second)
+        simulation.controller?.rise = FormatUpgrade(level: .second)
         func groups(on index: Int) -> Set<GroupID> { Set(placed(simulation, on: index)) }
         // Some groups lose two replicas, and either node has one of another group.
         let pairs = (0..<5).flatMap { first in (0..<first).map { (first, $0) } }
@@ -598,7 +598,7 @@ import Testing
         let controller = try #require(simulation.controller)
         var (count, last) = (0, GroupID.none)
         repeat {
-            let found = controller.replicasWithoutHeir(after: last, count: 1, now: simulation.now)
+            let found = controller.unplaceableReplicas(after: last, count: 1, now: simulation.now)
             (count, last) = (count + found.replicas, found.last)
         } while last != .none
         #expect(count == lacking)

@@ -21,7 +21,7 @@ import Testing
     }
 
     private static func asks(
-        _ name: String, _ key: String, _ proof: CertificateRequest.Proof
+        _ name: String, _ key: String, _ proof: CertificateRequest.Credential
     ) -> CertificateRequest {
         CertificateRequest(
             identity: Identity(.node, name), key: Bytes(key.utf8), proof: proof, isPresent: true,
@@ -60,7 +60,7 @@ import Testing
     /// Two machines were given the same token.
     @Test func controllersMayDieWhileATokenIsUsed() {
         let hash = Bytes(repeating: 7, count: 32)
-        let token = CertificateRequest.Proof.token(number: 7, secretHash: hash)
+        let token = CertificateRequest.Credential.token(number: 7, secretHash: hash)
         let rivals = [Self.asks("node-8", "a", token), Self.asks("node-9", "b", token)]
         func issue(_ simulation: ClusterSimulation) {
             let end = simulation.clockOrigin + simulation.now.nanoseconds / 1_000_000 + 1_800_000

@@ -39,7 +39,7 @@ import Testing
             var holdings = NodeHoldings(
                 cluster: 0xC1, node: node, controllerTerm: Term(1), isControlled: false,
                 mapRevision: .none, nodes: [], tables: [], groups: [])
-            holdings.level = Level.third.rawValue
+            holdings.level = FormatVersion.third.rawValue
             if var state {
                 for user in state.users.indices { state.users[user].passwords = [] }
                 var writer = ByteWriter()

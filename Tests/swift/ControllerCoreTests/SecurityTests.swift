@@ -16,13 +16,13 @@ final class SecurityBench {
 
     init(store: SimulatedStore = SimulatedStore(), accepts: Bool = true) throws {
         bench = try ControllerBench(store: store)
-        bench.controller.rise = LevelRise(level: .third)
+        bench.controller.rise = FormatUpgrade(level: .third)
         bench.step(.clock(Self.clock))
         if accepts { try ask(.accept(Self.authority(1))) }
     }
 
-    static func authority(_ number: UInt32) -> Authority {
-        Authority(
+    static func authority(_ number: UInt32) -> CertificateAuthority {
+        CertificateAuthority(
             number: number, number == 1 ? .signing : .coming, certificate: [UInt8(number)])
     }
 
@@ -43,7 +43,7 @@ final class SecurityBench {
 
     @discardableResult
     func certify(
-        _ identity: Identity, _ key: String, _ proof: CertificateRequest.Proof,
+        _ identity: Identity, _ key: String, _ proof: CertificateRequest.Credential,
         isPresent: Bool = false
     ) throws(DatabaseError) -> CertificateGrant {
         issued += 1
@@ -56,7 +56,7 @@ final class SecurityBench {
     }
 
     func objection(
-        _ identity: Identity, _ key: String, _ proof: CertificateRequest.Proof,
+        _ identity: Identity, _ key: String, _ proof: CertificateRequest.Credential,
         isPresent: Bool = false
     ) -> String? {
         do throws(DatabaseError) {
@@ -75,7 +75,7 @@ final class SecurityBench {
     /// A token for a node that ends in half an hour.
     func token(
         _ number: UInt64, kind: Identity.Kind = .node, name: String? = nil
-    ) throws -> CertificateRequest.Proof {
+    ) throws -> CertificateRequest.Credential {
         let hash = Bytes(repeating: UInt8(number), count: 32)
         try ask(
             .issue(
@@ -95,7 +95,7 @@ final class SecurityBench {
     /// What the acting controller hears of the others, and of itself.
     func know(controllers: [String]) {
         let daemons = controllers.map {
-            LevelRise.Daemon(
+            FormatUpgrade.Daemon(
                 kind: .controller, name: $0, version: "", levels: .own(), isUp: true, marked: 0)
         }
         bench.step(.daemons(daemons))
@@ -151,9 +151,9 @@ private let node2 = Identity(.node, "node-2")
     @Test func refusalsNameTheCause() throws {
         let bench = try SecurityBench()
         let (free, named) = (try bench.token(1), try bench.token(2, name: "node-2"))
-        let wrong = CertificateRequest.Proof.token(number: 1, secretHash: [1])
+        let wrong = CertificateRequest.Credential.token(number: 1, secretHash: [1])
         #expect(bench.objection(node1, "a", wrong)?.contains("token is unknown") == true)
-        let unknown = CertificateRequest.Proof.token(number: 9, secretHash: [1])
+        let unknown = CertificateRequest.Credential.token(number: 9, secretHash: [1])
         #expect(bench.objection(node1, "a", unknown)?.contains("token is unknown") == true)
         let router = Identity(.router, "r")
         #expect(
@@ -251,7 +251,7 @@ private let node2 = Identity(.node, "node-2")
 
         bench.know(controllers: ["controller-1"])
         bench.settle([first])
-        for proof in [CertificateRequest.Proof.renewal(issuedAt: nil), .membership] {
+        for proof in [CertificateRequest.Credential.renewal(issuedAt: nil), .membership] {
             #expect(
                 bench.objection(second, "a", proof, isPresent: true)?.contains("does not belong")
                     == true)
@@ -368,7 +368,7 @@ private let node2 = Identity(.node, "node-2")
 @Suite struct SecurityChangeTests {
     @Test func nothingIsStoredBelowItsLevel() throws {
         let bench = try SecurityBench(accepts: false)
-        bench.bench.controller.rise = LevelRise(level: .second)
+        bench.bench.controller.rise = FormatUpgrade(level: .second)
         #expect(
             bench.refusal(.accept(SecurityBench.authority(1)))?.contains("kvctl upgrade status")
                 == true)
@@ -439,7 +439,7 @@ private let node2 = Identity(.node, "node-2")
         #expect(
             bench.refusal(.exchange(SecurityBench.authority(3)))?.contains(
                 "a CA rotation is in progress") == true)
-        func phases() -> [Authority.Phase] { bench.state.authorities.map(\.phase) }
+        func phases() -> [CertificateAuthority.Phase] { bench.state.authorities.map(\.phase) }
         bench.settle([node1])
         #expect(phases() == [.leaving, .signing], "who is away hears of it later")
         #expect(try bench.certify(node1, "a", .renewal(issuedAt: nil)).authority == 2)
@@ -477,7 +477,7 @@ private let node2 = Identity(.node, "node-2")
         let bench = try SecurityBench()
         try bench.certify(node1, "a", .membership, isPresent: true)
         bench.settle([node1])
-        var authorities: [UInt32: Authority.Phase] {
+        var authorities: [UInt32: CertificateAuthority.Phase] {
             Dictionary(uniqueKeysWithValues: bench.state.authorities.map { ($0.number, $0.phase) })
         }
         try bench.ask(.exchange(SecurityBench.authority(2)))
@@ -496,11 +496,11 @@ private let node2 = Identity(.node, "node-2")
     /// Whose files the daemons read themselves.
     @Test func anAuthorityOfTheOperatorsOwnGivesNothingHere() throws {
         let bench = try SecurityBench(accepts: false)
-        let own = Authority(number: 0, .signing, certificate: [9])
+        let own = CertificateAuthority(number: 0, .signing, certificate: [9])
         bench.bench.step(
             .foundSecurity(
                 SecurityState(number: 1, mode: .require, dialsSecurely: true, authorities: [own])))
-        let renewal = CertificateRequest.Proof.renewal(issuedAt: 5)
+        let renewal = CertificateRequest.Credential.renewal(issuedAt: 5)
         #expect(bench.objection(node1, "a", renewal)?.contains("external CA") == true)
         #expect(
             bench.refusal(.exchange(SecurityBench.authority(1)))?.contains("external CA") == true)
@@ -596,11 +596,11 @@ private let node2 = Identity(.node, "node-2")
     @Test func whatACloseClusterWasFoundedWithIsStored() throws {
         let bench = try ControllerBench()
         bench.step(.clock(SecurityBench.clock))
-        let own = LevelRise.Daemon(
+        let own = FormatUpgrade.Daemon(
             kind: .controller, name: "controller-1", version: "", levels: .own(), isUp: true,
             marked: 0)
-        var levels: [Level] = []
-        for _ in Level.allCases.dropFirst() {
+        var levels: [FormatVersion] = []
+        for _ in FormatVersion.allCases.dropFirst() {
             bench.step(.foundSecurity(Self.founded))
             #expect(bench.controller.securityInForce.mode == .require)
             bench.step(.daemons([own]))
@@ -626,8 +626,8 @@ private let node2 = Identity(.node, "node-2")
         bench.step(.clock(SecurityBench.clock))
         bench.step(.foundSecurity(Self.founded))
         bench.step(.operationRequest(RequestID(1), .configure(name: "upgrade.hold", value: "on")))
-        for _ in 0..<2 * Level.allCases.count {
-            let own = LevelRise.Daemon(
+        for _ in 0..<2 * FormatVersion.allCases.count {
+            let own = FormatUpgrade.Daemon(
                 kind: .controller, name: "controller-1", version: "", levels: .own(), isUp: true,
                 marked: bench.controller.rise.closing?.number ?? 0)
             bench.step(.daemons([own]))
@@ -642,7 +642,7 @@ private let node2 = Identity(.node, "node-2")
         let bench = try ControllerBench()
         bench.step(.clock(SecurityBench.clock))
         bench.step(.foundSecurity(Self.founded))
-        let own = LevelRise.Daemon(
+        let own = FormatUpgrade.Daemon(
             kind: .controller, name: "controller-1", version: "", levels: .own(), isUp: true,
             marked: 0)
         func answers(_ effects: [ControllerEffect]) -> [Bool] {

@@ -82,11 +82,11 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
     }
 
     @Test func aRateLimitSlowsTheBackupButNotTheVerification() {
-        let (rates, pace) = (CopyRates(), CopyPace(bytesPerSecond: 1 << 20))
+        let (rates, pace) = (CopyRates(), CopySpeed(bytesPerSecond: 1 << 20))
         #expect(rates.milliseconds(toVerify: 128 << 20, copiedAt: pace) == 1_000)
         #expect(rates.milliseconds(toBackUp: 128 << 20, copiedAt: pace) == 120_000)
         #expect(rates.milliseconds(toBackUp: 0, copiedAt: pace) == 2_000)
-        let sharingTheLimit = CopyPace(bytesPerSecond: 1 << 20, isThrottled: true)
+        let sharingTheLimit = CopySpeed(bytesPerSecond: 1 << 20, isThrottled: true)
         #expect(rates.milliseconds(toVerify: 128 << 20, copiedAt: sharingTheLimit) == 4_000)
     }
 
@@ -119,8 +119,8 @@ private func at(_ milliseconds: UInt64) -> Instant { .origin + .milliseconds(mil
 
     @Test func extremeFiguresDoNotOverflow() throws {
         var rates = CopyRates()
-        rates.move = CopyPace(bytesPerSecond: 0, recordBytes: 0)
+        rates.move = CopySpeed(bytesPerSecond: 0, recordBytes: 0)
         rates.didVerify(8 << 20, copiedAt: rates.move, in: .seconds(1 << 32))
-        #expect(try #require(rates.seconds(toRestore: .max)) > CopyPace.bytesMax)
+        #expect(try #require(rates.seconds(toRestore: .max)) > CopySpeed.bytesMax)
     }
 }

@@ -79,7 +79,7 @@ import Testing
 
     @Test func aLeaderThatCannotReportTransactionsKeepsItsTablesTogether() {
         let simulation = cluster(hasTransactions: false)
-        for highest in [Level.fifth, .sixth] {
+        for highest in [FormatVersion.fifth, .sixth] {
             for id in simulation.nodes.map(\.id) {
                 simulation.controller?.nodes.update(id) { $0.levels?.highest = highest.rawValue }
             }

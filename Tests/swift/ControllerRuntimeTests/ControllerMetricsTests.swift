@@ -9,7 +9,7 @@ import Testing
     /// One that stands by with a full disk could not take over.
     @Test func whoCouldNotTakeOverIsNotReadyAndSaysWhy() {
         let registry = MetricsRegistry()
-        let (metrics, quorum) = (ControllerMetrics(registry), QuorumMetrics(registry))
+        let (metrics, quorum) = (ControllerMetrics(registry), MetadataRaftMetrics(registry))
         #expect(metrics.unreadiness(obstacle: nil) == "no active controller is known")
         metrics.hasLeader.set(1)
         #expect(metrics.unreadiness(obstacle: nil) == nil)

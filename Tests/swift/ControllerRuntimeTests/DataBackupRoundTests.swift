@@ -67,8 +67,8 @@ private final class SmallStore: ObjectStore {
 
     private func keep(
         _ time: UInt64, inUse: Sequencer? = nil, stored: [GroupID: LogIndex] = [:], folds: Int = 1
-    ) throws -> DataBackupKeeper.Summary {
-        try DataBackupKeeper.keep(
+    ) throws -> DataBackupManager.Summary {
+        try DataBackupManager.keep(
             archive, [],
             RetentionClocks(controller: Self.hour, nodes: [], store: nil, newestObject: 0),
             keep: time, inUse: inUse, stored: stored, folds: folds)

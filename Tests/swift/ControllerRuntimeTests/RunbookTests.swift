@@ -38,13 +38,13 @@ import Testing
         """
 
     private func view(
-        _ code: String, _ severity: String = "warning", cases: [Matter.Case] = [],
-        isOver: Bool = false, worst: Matter.Case? = nil, present: [[String: String]] = [],
+        _ code: String, _ severity: String = "warning", cases: [AlertState.Case] = [],
+        isOver: Bool = false, worst: AlertState.Case? = nil, present: [[String: String]] = [],
         standing: (RunbookStep) -> RunbookStep.Standing = { _ in .due }
     ) -> RunbookView {
         RunbookView(
             Runbook(code, page: Self.page, index: "- [\(code)](\(code).md) (\(severity)): down\n"),
-            Matter(
+            AlertState(
                 names: ["node": "a'; b", "operation": "7"], cases: cases, present: present,
                 isOver: isOver,
                 worst: worst ?? cases.first), standing: standing)
@@ -100,15 +100,15 @@ import Testing
 
     @Test func whatIsCriticalComesFirst() {
         let (warning, critical) = (
-            Matter.Case(code: "RK020", severity: "warning", text: "a is down"),
-            Matter.Case(code: "RK010", severity: "critical", text: "group 1 is not served")
+            AlertState.Case(code: "RK020", severity: "warning", text: "a is down"),
+            AlertState.Case(code: "RK010", severity: "critical", text: "group 1 is not served")
         )
         #expect(view("RK020").urgency == "no")
         #expect(view("RK020", cases: [warning]).urgency == "later")
         let both = view("RK020", cases: [warning], worst: critical)
         #expect(both.urgency == "now" && both.first == "RK010")
         #expect(view("RK010", cases: [critical]).first == nil)
-        let alert = Matter.Case(code: "KVDown", text: "KVDown: a")
+        let alert = AlertState.Case(code: "KVDown", text: "KVDown: a")
         #expect(view("KVDown").urgency == "later")
         #expect(view("KVDown", "critical").urgency == "perhaps")
         #expect(view("KVDown", "critical", cases: [alert]).urgency == "now")

@@ -28,8 +28,8 @@ import Testing
         return decision
     }
 
-    private func list(steps: Bool) -> [StoryEntry] {
-        let annals = Annals(
+    private func list(steps: Bool) -> [EventEntry] {
+        let annals = DatedEvents(
             [
                 decision(1, at: 5), decision(2, at: 11, cause: 1),
                 // An operation that somebody asked for, and one that is part of it.
@@ -39,7 +39,7 @@ import Testing
                 decision(6, at: 70, cause: 5, .relief), decision(7, at: 80, operation: 9),
             ], [command(1, "config.set"), command(3, "drain"), command(5, "table.create")], now: 100
         )
-        return StoryEntry.list(annals, steps: steps) { $0 == OperationID(8) ? OperationID(7) : $0 }
+        return EventEntry.list(annals, steps: steps) { $0 == OperationID(8) ? OperationID(7) : $0 }
     }
 
     @Test func aCommandIsToldWithWhatItChanged() {
@@ -56,10 +56,10 @@ import Testing
         let ahead: UInt64 = 86_400_000
         var late = command(2, "drain")
         late.at += ahead
-        let annals = Annals(
+        let annals = DatedEvents(
             [decision(1, at: 15), decision(2, at: 25 + ahead, cause: 2), decision(3, at: 35)],
             [command(1, "config.set"), late], now: now)
-        let entries = StoryEntry.list(annals, steps: false) { $0 }
+        let entries = EventEntry.list(annals, steps: false) { $0 }
         #expect(entries.map(\.at) == [10, 15, 35, 35])
         #expect(entries.map { $0.decisions.map(\.number) } == [[], [1], [2], [3]])
     }
@@ -68,12 +68,12 @@ import Testing
         var late = command(2, "table.create")
         late.at = 900_000
         let decisions = [decision(1, at: 899_000), decision(2, at: 35), decision(3, at: 50)]
-        #expect(Annals(decisions, [late], now: 60).commands.map(\.at) == [35])
+        #expect(DatedEvents(decisions, [late], now: 60).commands.map(\.at) == [35])
     }
 
     @Test func neitherLeadersNorAClockThatWasNeverSetDateOthersBack() {
         let now: UInt64 = 1_800_000_000_000
-        let annals = Annals(
+        let annals = DatedEvents(
             [
                 decision(1, at: now - 20), decision(2, at: now - 25, .leaders),
                 decision(3, at: now - 10), decision(4, at: 7), decision(5, at: now - 5),
@@ -85,7 +85,7 @@ import Testing
     @Test(arguments: [false, true]) func aSlowClockLeavesTheTimesOfOthers(acts: Bool) {
         let hour: UInt64 = 3_600_000
         let hours: [UInt64] = Array(100..<124) + (acts ? [111] : [111, 125])
-        let annals = Annals(
+        let annals = DatedEvents(
             hours.map { decision($0, at: $0 * hour) }, [], now: (acts ? 112 : 126) * hour)
         let wanted: [UInt64] = Array(100..<124) + (acts ? [123] : [123, 125])
         #expect(annals.decisions.map { $0.at / hour } == wanted)
@@ -95,7 +95,9 @@ import Testing
         var leaders = decision(2, at: 10)
         leaders.text = "node-2 leads group 1 instead of node-1"
         #expect(
-            Annals([decision(1, at: 20), leaders], [], now: 30).decisions.map(\.at) == [20, 10])
+            DatedEvents([decision(1, at: 20), leaders], [], now: 30).decisions.map(\.at) == [
+                20, 10,
+            ])
     }
 
     @Test func stepsStandByThemselves() {
@@ -115,14 +117,14 @@ import Testing
     }
 
     @Test func commandsAreFoundByWhatTheyName() {
-        let table = StorySubject.table("orders")
+        let table = EventSubject.table("orders")
         #expect(table.isNamed(by: "table.create", #"{"name":"orders"}"#))
         #expect(!table.isNamed(by: "config.set", #"{"name":"orders"}"#))
         #expect(table.isNamed(by: "apply", #"{"table":"orders","verb":"split"}"#))
         #expect(!table.isNamed(by: "split", #"{"table":"orders2"}"#))
-        #expect(StorySubject.node(NodeID(1), "node-1").isNamed(by: "drain", #"{"node":"node-1"}"#))
-        #expect(StorySubject.group(GroupID(3)).isNamed(by: "transfer", #"{"group":3,"node":"a"}"#))
-        #expect(!StorySubject.group(GroupID(3)).isNamed(by: "transfer", #"{"group":31}"#))
+        #expect(EventSubject.node(NodeID(1), "node-1").isNamed(by: "drain", #"{"node":"node-1"}"#))
+        #expect(EventSubject.group(GroupID(3)).isNamed(by: "transfer", #"{"group":3,"node":"a"}"#))
+        #expect(!EventSubject.group(GroupID(3)).isNamed(by: "transfer", #"{"group":31}"#))
     }
 
     @Test func alertsOfAlertmanagerAreTaken() {

@@ -53,7 +53,7 @@ import Testing
     @Test func aCatalogueMakesTheNextLookQuick() throws {
         var bench = try filled(seed: 3)
         var known = try bench.archive.load()
-        known.kept = [KeptMoment(moment: Bench.at(5), note: "first")]
+        known.kept = [PinnedRecoveryPoint(moment: Bench.at(5), note: "first")]
         try bench.archive.store(catalogue: known)
         bench.write(50)
         let newest = try bench.storeChanges()
@@ -184,7 +184,7 @@ import Testing
         var bench = Bench(seed: 10, keys: try ArchiveKeys(text: Bench.key))
         bench.write(30)
         let name = try bench.storeChanges()
-        let new = ArchiveKeys.draw()
+        let new = ArchiveKeys.generate()
         let both = DataArchive(
             bench.store, keys: try ArchiveKeys(text: "# old\n\(Bench.key)\n\n\(new)\n"), cluster: 9)
         #expect(try both.changeSet(name, in: bench.store).set.parts[0].changes == 30)

@@ -375,7 +375,7 @@ import Testing
         let copy = SampleCluster.copy(of: SampleCluster.fleet())
         let forecast = try ask(copy) { $0.nodes = ["node-0"] }
         var fleet = try SimulatedFleet(
-            copy, paces: FleetPaces(election: .milliseconds(235), replica: 0, shard: 0))
+            copy, paces: FleetTimings(election: .milliseconds(235), replica: 0, shard: 0))
         fleet.begin()
         fleet.kill(0)
         fleet.pass(milliseconds: 30_000)

@@ -23,13 +23,14 @@ enum SampleCluster {
 
     /// As its controller hands it out at the highest level.
     static func copy(of fleet: SimulatedFleet) -> ClusterCopy {
-        let mark = LevelMark(level: Level.highest.rawValue, version: "")
+        let mark = FormatVersionMarker(level: FormatVersion.highest.rawValue, version: "")
         let record = MetadataRecord(
-            key: LevelMark.key, value: mark.encode(), createRevision: Revision(1),
+            key: FormatVersionMarker.key, value: mark.encode(), createRevision: Revision(1),
             modRevision: Revision(1), lease: .none)
         var copy = ClusterCopy(
             of: fleet.controller,
-            fleet.snapshot.records.filter { $0.key != LevelMark.key } + [record], now: fleet.now)
+            fleet.snapshot.records.filter { $0.key != FormatVersionMarker.key } + [record],
+            now: fleet.now)
         if copy.at < madeAt { copy.at = madeAt }
         return copy
     }

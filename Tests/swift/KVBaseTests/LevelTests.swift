@@ -3,18 +3,20 @@ import Testing
 
 struct LevelTests {
     @Test func aMarkComesBackWhateverFollowsIt() throws {
-        let mark = LevelMark(level: 2, version: "0.2.0")
-        #expect(try LevelMark(mark.encode()) == mark)
-        #expect(try LevelMark(mark.encode() + [1, 2, 3]) == mark)
+        let mark = FormatVersionMarker(level: 2, version: "0.2.0")
+        #expect(try FormatVersionMarker(mark.encode()) == mark)
+        #expect(try FormatVersionMarker(mark.encode() + [1, 2, 3]) == mark)
         for count in 0..<mark.encode().count {
-            #expect(throws: DatabaseError.self) { try LevelMark(Bytes(mark.encode()[..<count])) }
+            #expect(throws: DatabaseError.self) {
+                try FormatVersionMarker(Bytes(mark.encode()[..<count]))
+            }
         }
     }
 
     @Test func aLevelAboveTheOwnIsRefusedWithWhatToInstall() throws {
-        let own = LevelMark(level: Level.highest.rawValue, version: "0.2.0")
+        let own = FormatVersionMarker(level: FormatVersion.highest.rawValue, version: "0.2.0")
         #expect(try own.known(in: "/data") == .highest)
-        let newer = LevelMark(level: Level.highest.rawValue + 1, version: "0.4.0")
+        let newer = FormatVersionMarker(level: FormatVersion.highest.rawValue + 1, version: "0.4.0")
         let error = #expect(throws: DatabaseError.self) {
             try newer.known(in: "/data")
         }

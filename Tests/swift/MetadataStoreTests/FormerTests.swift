@@ -108,14 +108,14 @@ import Testing
         let older = directory.path + "/metadata"
         mkdir(older, 0o750)
         directory.write("metadata/\(Self.names.log)", Self.log)
-        func files() throws -> QuorumFiles {
-            try QuorumFiles(directory: directory.path + "/quorum")
+        func files() throws -> MetadataRaftFiles {
+            try MetadataRaftFiles(directory: directory.path + "/quorum")
         }
         // Cut off before the identity: the older form still counts.
         do {
             let interrupted = try files()
             try interrupted.create(
-                QuorumIdentity(cluster: 1, replica: ReplicaID(1), name: "c1"),
+                MetadataRaftIdentity(cluster: 1, replica: ReplicaID(1), name: "c1"),
                 image: MetadataImage(founder: "c1", address: "h:1", state: RevisionedState()))
             unlink(directory.path + "/quorum/identity")
         }
@@ -123,7 +123,7 @@ import Testing
             let found = try #require(
                 try files().convert(
                     older: older, name: "c1", address: "h:1", now: .origin, cluster: { _ in 0xAB }))
-            #expect(found == QuorumIdentity(cluster: 0xAB, replica: ReplicaID(1), name: "c1"))
+            #expect(found == MetadataRaftIdentity(cluster: 0xAB, replica: ReplicaID(1), name: "c1"))
             let opened = try files().open(found, now: .origin)
             defer { opened.log.close() }
             expectAll(opened.image.state, "converted")

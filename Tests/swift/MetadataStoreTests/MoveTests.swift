@@ -15,7 +15,7 @@ import Testing
     private static let comment: Comment = "etcd is not installed (make deps): its form is not tried"
 
     private func move(
-        to: MetadataForm, revision: UInt64 = 9, id: UInt64 = 0xA, prefix: String = "rk/"
+        to: MetadataBackendKind, revision: UInt64 = 9, id: UInt64 = 0xA, prefix: String = "rk/"
     ) -> MetadataMove {
         MetadataMove(
             id: id, to: to, revision: Revision(revision), cluster: 0xC1, at: 12,
@@ -38,7 +38,7 @@ import Testing
     // MARK: The record
 
     @Test func aMoveComesBackFromItsBytes() throws {
-        for to in [MetadataForm.etcd, .embedded] {
+        for to in [MetadataBackendKind.etcd, .embedded] {
             #expect(try MetadataMove(move(to: to).encode()) == move(to: to))
         }
         let bytes = move(to: .embedded).encode()
@@ -52,11 +52,11 @@ import Testing
     // MARK: Where the metadata is
 
     private func find(
-        _ move: MetadataMove?, configured: MetadataForm, prefix: String = "rk/",
+        _ move: MetadataMove?, configured: MetadataBackendKind, prefix: String = "rk/",
         name: String = "c1",
         hasGroup: Bool = false, hasIncoming: Bool = false
-    ) throws(DatabaseError) -> MetadataPlace {
-        try MetadataPlace.find(
+    ) throws(DatabaseError) -> MetadataStartAction {
+        try MetadataStartAction.find(
             move, configured: configured, prefix: prefix, name: name, hasGroup: hasGroup,
             hasIncoming: hasIncoming)
     }
@@ -67,7 +67,7 @@ import Testing
         #expect(try find(away, configured: .embedded, hasGroup: true) == .etcd(away))
         #expect(try find(away, configured: .etcd) == .etcd(away))
         let back = move(to: .embedded)
-        for configured in [MetadataForm.etcd, .embedded] {
+        for configured in [MetadataBackendKind.etcd, .embedded] {
             #expect(
                 try find(back, configured: configured, hasGroup: true, hasIncoming: true)
                     == .embedded(back, adopts: true))
@@ -93,10 +93,11 @@ import Testing
 
     @Test func whoseSettingsNameAnotherPlaceInEtcdObjectsBeforehand() {
         func objection(
-            _ configured: MetadataForm, _ endpoints: [String] = ["http://e:1/", "http://e:2"],
+            _ configured: MetadataBackendKind,
+            _ endpoints: [String] = ["http://e:1/", "http://e:2"],
             prefix: String
         ) -> String? {
-            MetadataPlace.objection(
+            MetadataStartAction.objection(
                 toMoveTo: ["http://e:3", "http://e:1"], "rk/", configured: configured,
                 endpoints: endpoints, prefix: prefix)
         }
@@ -118,11 +119,11 @@ import Testing
     }
 
     @Test func settingsOfTheOldStoreAreNamed() {
-        #expect(MetadataPlace.objection(to: .embedded, after: nil) == nil)
-        #expect(MetadataPlace.objection(to: .etcd, after: move(to: .etcd)) == nil)
-        let away = MetadataPlace.objection(to: .embedded, after: move(to: .etcd))
+        #expect(MetadataStartAction.objection(to: .embedded, after: nil) == nil)
+        #expect(MetadataStartAction.objection(to: .etcd, after: move(to: .etcd)) == nil)
+        let away = MetadataStartAction.objection(to: .embedded, after: move(to: .etcd))
         #expect(away?.contains("etcd.endpoints = http://e:1, etcd.prefix = rk/") == true)
-        let back = MetadataPlace.objection(to: .etcd, after: move(to: .embedded))
+        let back = MetadataStartAction.objection(to: .etcd, after: move(to: .embedded))
         #expect(back?.contains("metadata = embedded") == true)
     }
 
@@ -201,18 +202,18 @@ import Testing
     @Test func aDirectoryFollowsBothWays() throws {
         let directory = TemporaryDirectory()
         let files = MoveFiles(data: directory.path)
-        func place(_ configured: MetadataForm) throws(DatabaseError) -> MetadataPlace {
+        func place(_ configured: MetadataBackendKind) throws(DatabaseError) -> MetadataStartAction {
             try files.place(configured: configured, prefix: "rk/", name: "c2")
         }
         #expect(try place(.embedded) == .configured)
         do {
-            let quorum = try QuorumFiles(directory: files.quorum)
+            let quorum = try MetadataRaftFiles(directory: files.quorum)
             try quorum.create(
-                QuorumIdentity(cluster: 0xC1, replica: ReplicaID(1), name: "c2"),
+                MetadataRaftIdentity(cluster: 0xC1, replica: ReplicaID(1), name: "c2"),
                 image: MetadataImage(founder: "c2", address: "h:1", state: state(2)))
         }
         let away = move(to: .etcd, revision: 3)
-        try files.note(away)
+        try files.record(away)
         for _ in 0..<2 {
             #expect(try place(.embedded) == .etcd(away))
             try files.settle(try place(.embedded))
@@ -224,12 +225,13 @@ import Testing
         #expect(made.range(prefix: []) == state(8).range(prefix: []))
         // Prepared, and not done: the metadata is where it was.
         #expect(try place(.embedded) == .etcd(away))
-        try files.note(back)
+        try files.record(back)
         #expect(try place(.etcd) == .embedded(back, adopts: true))
         for _ in 0..<2 { try files.settle(try place(.etcd)) }
         #expect(try place(.etcd) == .embedded(back, adopts: false))
-        let identity = try QuorumFiles(directory: files.quorum).identity()
-        #expect(identity == QuorumIdentity(cluster: 0xC1, replica: ReplicaID(101), name: "c2"))
+        let identity = try MetadataRaftFiles(directory: files.quorum).identity()
+        #expect(
+            identity == MetadataRaftIdentity(cluster: 0xC1, replica: ReplicaID(101), name: "c2"))
         // What an attempt prepared that came to nothing is never taken.
         _ = try files.prepare(
             move(to: .embedded, revision: 9, id: 0xB), name: "c2", state: state(1))
@@ -239,7 +241,7 @@ import Testing
     @Test func aDamagedNoteIsNamed() throws {
         let directory = TemporaryDirectory()
         let files = MoveFiles(data: directory.path)
-        try files.note(move(to: .etcd))
+        try files.record(move(to: .etcd))
         let path = directory.path + "/home"
         let descriptor = open(path, O_RDWR)
         defer { close(descriptor) }

@@ -19,10 +19,10 @@ import Testing
     private func controller() throws -> (directory: TemporaryDirectory, snapshot: String) {
         let directory = TemporaryDirectory()
         let files = MoveFiles(data: directory.path)
-        try files.note(Self.move)
-        let quorum = try QuorumFiles(directory: files.quorum)
+        try files.record(Self.move)
+        let quorum = try MetadataRaftFiles(directory: files.quorum)
         try quorum.create(
-            QuorumIdentity(cluster: 0xC1, replica: ReplicaID(1), name: "c1"),
+            MetadataRaftIdentity(cluster: 0xC1, replica: ReplicaID(1), name: "c1"),
             image: MetadataImage(founder: "c1", address: "h:1", state: RevisionedState()))
         return (directory, "quorum/snapshot-0000000000000001")
     }
@@ -80,7 +80,7 @@ import Testing
                 directory.write(name, rotten)
                 let error = #expect(throws: DatabaseError.self, "bit \(bit) of \(name)") {
                     try look(directory)
-                    let files = try QuorumFiles(directory: directory.path + "/quorum")
+                    let files = try MetadataRaftFiles(directory: directory.path + "/quorum")
                     guard let identity = try files.identity() else { return }
                     try files.open(identity, now: .origin).log.close()
                 }

@@ -15,11 +15,11 @@ struct QuorumFaults {
 }
 
 /// One controller: its replica while it runs, and its disk.
-final class SimulatedController: QuorumOutlet {
+final class SimulatedController: MetadataRaftOutlet {
     let id: ReplicaID
     let name: String
     unowned let world: QuorumWorld
-    var store: QuorumMetadataStore?
+    var store: RaftMetadataStore?
     /// Rises with every start: what an earlier life sent off does not come back to the next one.
     private(set) var life = 0
     private(set) var failure: DatabaseError?
@@ -57,7 +57,7 @@ final class SimulatedController: QuorumOutlet {
         let restored = RestoredState(
             hardState: hardState, applied: image.position, membership: image.membership,
             entries: entries, compacted: compacted)
-        store = QuorumMetadataStore(
+        store = RaftMetadataStore(
             replica: MetadataReplica(
                 id: id, image: image, restored: restored, tuning: MetadataReplica.tuning,
                 seed: world.random.next(), now: world.now),

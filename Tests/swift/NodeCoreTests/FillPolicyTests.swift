@@ -200,9 +200,9 @@ struct FillPolicyTests {
     @Test func aJournalOutlastsTheRebootOfAMemberOnly() {
         let members = Membership(voters: [Member(replica: ReplicaID(1), node: NodeID(1))])
         var readers = JournalReaders()
-        readers.keep(after: LogIndex(9), for: ReplicaID(1), now: at(0))
-        readers.keep(after: .none, for: ReplicaID(1), now: at(0))
-        readers.keep(after: LogIndex(5), for: ReplicaID(2), now: at(0))
+        readers.retain(after: LogIndex(9), for: ReplicaID(1), now: at(0))
+        readers.retain(after: .none, for: ReplicaID(1), now: at(0))
+        readers.retain(after: LogIndex(5), for: ReplicaID(2), now: at(0))
         #expect(readers.oldestPosition == LogIndex(5))
         readers.expire(members, now: at(600))
         #expect(readers.oldestPosition == LogIndex(9))

@@ -131,9 +131,9 @@ import Testing
         let keys: [Bytes] = [[1], [2], [3, 3]]
         // All under one hash: a collision.
         for (position, key) in keys.enumerated() {
-            key.withUnsafeBytes { touched.note($0, hash: 42, .put(at: position)) }
+            key.withUnsafeBytes { touched.record($0, hash: 42, .put(at: position)) }
         }
-        keys[1].withUnsafeBytes { touched.note($0, hash: 42, .deleted) }
+        keys[1].withUnsafeBytes { touched.record($0, hash: 42, .deleted) }
         func effect(_ key: Bytes) -> TouchedKeys.Effect? {
             key.withUnsafeBytes { touched.effect(on: $0, hash: 42) }
         }
@@ -149,7 +149,7 @@ import Testing
         var touched = TouchedKeys()
         func note(_ key: Bytes, _ effect: TouchedKeys.Effect) {
             // Two hashes for all keys.
-            key.withUnsafeBytes { touched.note($0, hash: UInt64(key[0] % 2), effect) }
+            key.withUnsafeBytes { touched.record($0, hash: UInt64(key[0] % 2), effect) }
         }
         func effects() -> [TouchedKeys.Effect?] {
             (0..<8 as Range<UInt8>).map { first in
@@ -180,7 +180,7 @@ import Testing
         func hash(_ number: Int) -> UInt64 { UInt64(number % 50) }
         func note(_ numbers: Range<Int>, _ effect: TouchedKeys.Effect) {
             for number in numbers {
-                key(number).withUnsafeBytes { touched.note($0, hash: hash(number), effect) }
+                key(number).withUnsafeBytes { touched.record($0, hash: hash(number), effect) }
             }
         }
         func areAll(_ numbers: Range<Int>, _ effect: TouchedKeys.Effect?) -> Bool {
@@ -204,7 +204,7 @@ import Testing
     @Test func aDeletedRangeForgetsWhatWasWrittenBefore() {
         var touched = TouchedKeys()
         func note(_ key: Bytes) {
-            key.withUnsafeBytes { touched.note($0, hash: stableHash($0), .put(at: 1)) }
+            key.withUnsafeBytes { touched.record($0, hash: stableHash($0), .put(at: 1)) }
         }
         func isWritten(_ key: Bytes) -> Bool {
             key.withUnsafeBytes { touched.effect(on: $0, hash: stableHash($0)) } == .put(at: 1)

@@ -5,41 +5,41 @@ import Testing
 
 private let mebibyte: UInt64 = 1 << 20
 
-@Suite struct IOPaceTests {
+@Suite struct IORateControllerTests {
     @Test func thePaceFallsToTheFloorAndRisesAgain() {
-        var pace = IOPace()
+        var pace = IORateController()
         func adjust(_ strains: UInt32...) {
             for strain in strains { pace.observe(strain: strain) }
             pace.adjust(used: pace.rate)
         }
         pace.observe(strain: 50)
-        #expect(pace.rate == IOPace.cautious)
+        #expect(pace.rate == IORateController.cautious)
         for _ in 0..<10 { adjust(50) }
-        for _ in 0..<10 where pace.rate > IOPace.floor {
+        for _ in 0..<10 where pace.rate > IORateController.floor {
             let last = pace.rate
             adjust(300)
             #expect(pace.rate < last)
         }
-        #expect(pace.rate == IOPace.floor)
+        #expect(pace.rate == IORateController.floor)
         // Just below the bound it stays; below that it rises a little at a time.
         adjust(90)
-        #expect(pace.rate == IOPace.floor)
+        #expect(pace.rate == IORateController.floor)
         adjust(70)
         #expect(pace.rate == 18 * mebibyte)
         // One bad moment between two changes counts.
         adjust(200, 10)
-        #expect(pace.rate == IOPace.floor)
+        #expect(pace.rate == IORateController.floor)
         adjust(0)
-        #expect(pace.rate == 4 * IOPace.floor)
+        #expect(pace.rate == 4 * IORateController.floor)
     }
 
     @Test func anUnusedRateDoesNotGrowBesideClients() {
-        var pace = IOPace()
+        var pace = IORateController()
         for _ in 0..<100 {
             pace.observe(strain: 10)
             pace.adjust(used: 0)
         }
-        #expect(pace.rate == IOPace.cautious)
+        #expect(pace.rate == IORateController.cautious)
         pace.adjust(used: 0)
         #expect(pace.rate == IOBudget.unlimited)
     }
@@ -95,9 +95,10 @@ private let mebibyte: UInt64 = 1 << 20
             return disk.run([.move], strain: isRemote ? 0 : strain, peer: peer)[0]
         }
         _ = run(300)
-        #expect(isNear(run(300), IOPace.floor) && disk.budget.isThrottled(.move))
+        #expect(isNear(run(300), IORateController.floor) && disk.budget.isThrottled(.move))
         // A chunk on the event loop lasts less than 20 ms.
-        #expect(UInt64(IOGrant(rate: IOPace.floor).chunkBytes) < IOPace.floor / 50)
+        #expect(
+            UInt64(IOGrant(rate: IORateController.floor).chunkBytes) < IORateController.floor / 50)
         _ = run(10)
         #expect(isNear(run(10), 64 * mebibyte) && !disk.budget.isThrottled(.move))
     }

@@ -9,14 +9,18 @@ import Testing
         substitutes: [ReplicaID(5)])
 
     /// Those of `up` that take the role.
-    private func keepers(_ placement: QuorumPlacement, _ level: Level, up: [UInt32]) -> [UInt32] {
+    private func keepers(_ placement: QuorumPlacement, _ level: FormatVersion, up: [UInt32])
+        -> [UInt32]
+    {
         let replicas = up.map { ReplicaID($0) }
         return up.filter { number in
             placement.isKeeper(ReplicaID(number), at: level) { replicas.contains($0) }
         }
     }
 
-    @Test(arguments: [Level.fifth, .sixth]) func theFirstOwnerThatIsUpIsTheKeeper(level: Level) {
+    @Test(arguments: [FormatVersion.fifth, .sixth]) func theFirstOwnerThatIsUpIsTheKeeper(
+        level: FormatVersion
+    ) {
         #expect(keepers(settled, level, up: [1, 2, 3, 4, 5]) == [1])
         #expect(keepers(settled, level, up: [2, 3, 5]) == [2])
         #expect(keepers(settled, level, up: [4, 5]).isEmpty)

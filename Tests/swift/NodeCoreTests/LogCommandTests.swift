@@ -93,8 +93,8 @@ import ValueCore
     }
 
     /// What the doors let through at a level can be logged there: shard bounds at their edge.
-    @Test(arguments: Level.allCases)
-    func whatAGroupTakesFitsItsLog(level: Level) throws {
+    @Test(arguments: FormatVersion.allCases)
+    func whatAGroupTakesFitsItsLog(level: FormatVersion) throws {
         let most = min(
             2 * Limits.keyBytesMax, Limits.shardCommandBytesMax(at: level) - 256)
         let low = Bytes(repeating: 1, count: most / 2)
@@ -114,7 +114,7 @@ import ValueCore
     @Test func aRestoreIsLoggedOnceAllProgramsKnowIt() throws {
         let records = ArchivedRecords(cluster: 1, table: TableID(3), moment: .zero)
         let command = LogCommand.shard(.restore(owned([1], [2]).shard, .range, from: records))
-        for level in Level.allCases where level < .fourth {
+        for level in FormatVersion.allCases where level < .fourth {
             let error = #expect(throws: DatabaseError.self) {
                 try command.encoded(for: GroupID(1), at: level)
             }

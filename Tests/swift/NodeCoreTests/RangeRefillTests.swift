@@ -75,7 +75,7 @@ private func at(_ time: UInt64) -> Sequencer { Sequencer(time: time, counter: 0,
 
     private func store(
         _ refill: inout RangeRefill, on replicas: [UInt32], _ placement: QuorumPlacement,
-        _ terms: QuorumTerms = QuorumTerms(), awaited: [ReplicaID] = []
+        _ terms: QuorumPolicy = QuorumPolicy(), awaited: [ReplicaID] = []
     ) {
         _ = refill.due(in: placement, now: .origin)
         for replica in replicas {
@@ -109,7 +109,7 @@ private func at(_ time: UInt64) -> Sequencer { Sequencer(time: time, counter: 0,
 
     @Test func everyReadOfAWeakTableFindsIt() {
         var refill = begun()
-        let weak = QuorumTerms(writes: 1, reads: 1, isWeak: true)
+        let weak = QuorumPolicy(writes: 1, reads: 1, isWeak: true)
         store(&refill, on: [1, 2], settled, weak)
         #expect(refill.cursor == [])
         store(&refill, on: [3], settled, weak)

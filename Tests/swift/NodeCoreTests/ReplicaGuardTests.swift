@@ -18,7 +18,7 @@ struct ReplicaGuardTests {
 
     @Test func aConversionMayBePendingUntilTheShardHasRecords() {
         var pending = PendingConversions()
-        func mayInclude(_ isConverted: Bool?, _ level: Level = .sixth) -> Bool {
+        func mayInclude(_ isConverted: Bool?, _ level: FormatVersion = .sixth) -> Bool {
             pending.mayInclude(ShardID(1), range: .all, isConvertedHash: isConverted, level: level)
         }
         #expect(mayInclude(true) && mayInclude(nil) && mayInclude(false, .fifth))

@@ -105,7 +105,7 @@ private struct QueueModel {
     private mutating func serve(_ read: RequestQueue.Read) {
         read.operation.withUnsafeBytes { bytes in
             var reader = ByteReader(bytes)
-            guard let operation = try? Operation(from: &reader) else {
+            guard let operation = try? ClientOperation(from: &reader) else {
                 Issue.record("the operation of a read was lost")
                 return
             }
@@ -575,7 +575,7 @@ private struct QueueModel {
 @Suite struct PostponedRequestsTests {
     @Test func onlyWhatIsForTheSameKeyWaitsBehindThem() throws {
         func withOperation<R>(
-            _ code: OperationCode, _ key: Bytes, _ body: (Operation) -> R
+            _ code: OperationCode, _ key: Bytes, _ body: (ClientOperation) -> R
         ) throws -> R {
             var writer = ByteWriter()
             key.withUnsafeBytes {
@@ -585,7 +585,7 @@ private struct QueueModel {
             }
             return try writer.bytes.withUnsafeBytes {
                 var reader = ByteReader($0)
-                return body(try Operation(from: &reader))
+                return body(try ClientOperation(from: &reader))
             }
         }
         var requests = PostponedRequests()
@@ -638,12 +638,12 @@ private struct QueueModel {
         var requests = PostponedRequests()
         try writer.bytes.withUnsafeBytes {
             var reader = ByteReader($0)
-            requests.append(try Operation(from: &reader), .noOne)
+            requests.append(try ClientOperation(from: &reader), .noOne)
         }
         let kept = try #require(requests.first?.operation)
         let flags = try kept.withUnsafeBytes {
             var reader = ByteReader($0)
-            return try Operation(from: &reader).flags
+            return try ClientOperation(from: &reader).flags
         }
         #expect(flags == .wantsPrevious)
     }
@@ -660,7 +660,7 @@ private struct QueueModel {
         var answers = UnconfirmedAnswers()
         let early = answers.ask(GroupID(1))
         #expect(answers.answer(early, isError: false) == .keep)
-        answers.keep([1, 2], for: waiter(early))
+        answers.hold([1, 2], for: waiter(early))
         let (told, response) = answers.confirm(early) ?? (.noOne, [])
         #expect(told.confirmation == early && UInt32(truncatingIfNeeded: told.token) == 7)
         #expect(response == [1, 2])
@@ -675,7 +675,7 @@ private struct QueueModel {
         var answers = UnconfirmedAnswers()
         let early = answers.ask(GroupID(1))
         _ = answers.answer(early, isError: false)
-        answers.keep([1], for: waiter(early))
+        answers.hold([1], for: waiter(early))
         #expect(answers.refuse(early)?.confirmation == early)
         let late = answers.ask(GroupID(1))
         #expect(answers.refuse(late) == nil)
@@ -685,7 +685,7 @@ private struct QueueModel {
         #expect(answers.refuse(failed) == nil)
         let other = answers.ask(GroupID(2))
         _ = answers.answer(other, isError: false)
-        answers.keep([1], for: waiter(other))
+        answers.hold([1], for: waiter(other))
         #expect(answers.refuseAll(of: GroupID(1)).isEmpty)
         #expect(answers.refuseAll(of: GroupID(2)).count == 1)
         #expect(answers.count == 0)

@@ -28,10 +28,10 @@ import Testing
 
     @Test func aWriteThatIsNotThereNeverTookEffectIfTheOneBeforeItIsKnown() {
         var settled = SettledWrites(isWhole: false)
-        settled.note(number(3))
-        settled.note(number(4, router: 8))
-        settled.note(number(5))
-        settled.note(
+        settled.record(number(3))
+        settled.record(number(4, router: 8))
+        settled.record(number(5))
+        settled.record(
             SettledWrites.Outcome(error: nil, found: true, sequencer: .zero, previous: nil),
             of: number(5))
         #expect(
@@ -42,15 +42,15 @@ import Testing
     @Test func aReplicaThatAppliedAllKnowsAll() {
         var settled = SettledWrites(isWhole: true)
         #expect(fates(settled, [(1, 0)]) == ["never"])
-        settled.note(number(1))
+        settled.record(number(1))
         #expect(fates(settled, [(1, 0), (2, 0)]) == ["unknown", "never"])
     }
 
     @Test func whatAnUpdateAnsweredIsToldOrNothing() throws {
         var settled = SettledWrites(isWhole: true)
         func note(_ serial: UInt32, _ answer: Bytes) {
-            settled.note(number(serial))
-            settled.note(
+            settled.record(number(serial))
+            settled.record(
                 SettledWrites.Outcome(
                     error: nil, found: true, sequencer: .zero, answer: answer, previous: nil),
                 of: number(serial))
@@ -75,17 +75,17 @@ import Testing
         var settled = SettledWrites(isWhole: isWhole)
         func flood() {
             for serial in 1...70_000 as ClosedRange<UInt32> {
-                settled.note(number(serial, router: 8))
+                settled.record(number(serial, router: 8))
             }
         }
         flood()
         #expect(fates(settled, [(1, 0)]) == [isWhole ? "never" : "unknown"])
-        settled.note(number(1))
-        settled.note(number(2))
+        settled.record(number(1))
+        settled.record(number(2))
         flood()
         #expect(fates(settled, [(3, 2), (2, 1), (1, 0)]) == ["never", "unknown", "unknown"])
         for router in 100...100_000 as ClosedRange<UInt64> {
-            settled.note(number(1, router: router))
+            settled.record(number(1, router: router))
         }
         #expect(fates(settled, [(3, 2), (1, 0)]) == ["unknown", "unknown"], "too many routers")
     }
@@ -93,7 +93,7 @@ import Testing
     /// Old writes are forgotten, and then nobody claims to know what was before them.
     @Test func memoryIsBounded() {
         var settled = SettledWrites(isWhole: true)
-        for serial in 1...100_000 as ClosedRange<UInt32> { settled.note(number(serial)) }
+        for serial in 1...100_000 as ClosedRange<UInt32> { settled.record(number(serial)) }
         #expect(
             fates(settled, [(200_000, 99_000), (200_000, 1), (1, 0)])
                 == ["never", "unknown", "unknown"])

@@ -132,7 +132,8 @@ struct ShardImportTests {
         var (state, hints) = (try importing(), ImportHints())
         func completes(_ command: LogCommand) throws -> Bool {
             hints = try restarted(hints)
-            return hints.trackRevival(command, effect: try state.apply(command, sequencer: .zero))
+            return hints.trackQuorumRecovery(
+                command, effect: try state.apply(command, sequencer: .zero))
         }
         let mark = LogCommand.sourceRevived(shard.id, shard.epoch)
         let last: LogCommand =

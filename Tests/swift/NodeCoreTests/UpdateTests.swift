@@ -39,7 +39,7 @@ import ValueCore
 
     private func with<R>(
         _ code: OperationCode, _ value: Bytes, flags: OperationFlags = [],
-        expected: Sequencer? = nil, _ body: (Operation) throws -> R
+        expected: Sequencer? = nil, _ body: (ClientOperation) throws -> R
     ) throws -> R {
         var writer = ByteWriter()
         key.withUnsafeBytes { key in
@@ -51,7 +51,7 @@ import ValueCore
         }
         return try writer.bytes.withUnsafeBytes { bytes in
             var reader = ByteReader(bytes)
-            return try body(try Operation(from: &reader))
+            return try body(try ClientOperation(from: &reader))
         }
     }
 
@@ -76,7 +76,7 @@ import ValueCore
             try (record ?? []).withUnsafeBytes { bytes in
                 try owned.decide(
                     operation, sequencer: sequencer(time),
-                    at: Moment(milliseconds: time), routedKey: operation.key,
+                    at: Timestamp(milliseconds: time), routedKey: operation.key,
                     record: record.flatMap { _ in StoredRecord(bytes) })
             }
         }
@@ -86,7 +86,7 @@ import ValueCore
         let add = encoded(ValueUpdate(.add(5)))
         let present = record(60, "10", until: 100)
         let alive = try update(add, at: 100, in: shard(), present)
-        let sum = NewValue(deadline: Moment(milliseconds: 100), content: Bytes("15".utf8))
+        let sum = NewValue(deadline: Timestamp(milliseconds: 100), content: Bytes("15".utf8))
         #expect(alive.effect == .putNew(sum) && alive.previous == sequencer(60))
         let over = try update(add, at: 101, in: shard(), present)
         #expect(over.effect == .putNew(NewValue(content: Bytes("5".utf8))))
@@ -153,11 +153,11 @@ import ValueCore
     {
         let isThere = time == 100
         let version = RecordVersion(
-            sequencer: sequencer(60), isTombstone: false, deadline: Moment(milliseconds: 100))
+            sequencer: sequencer(60), isTombstone: false, deadline: Timestamp(milliseconds: 100))
         func decide(_ expected: Sequencer?) throws -> WriteDecision {
             try with(.put, [1], flags: .wantsPrevious, expected: expected) { operation in
                 try shard().decide(
-                    operation, sequencer: sequencer(time), at: Moment(milliseconds: time),
+                    operation, sequencer: sequencer(time), at: Timestamp(milliseconds: time),
                     routedKey: operation.key, asksPrevious: true,
                     present: { () throws(DatabaseError) in version })
             }
@@ -175,7 +175,7 @@ import ValueCore
         func standing(_ deadline: UInt64, _ time: ReadTime) -> ReadTime.Standing {
             time.standing(
                 of: StoredValue(
-                    deadline: Moment(milliseconds: deadline),
+                    deadline: Timestamp(milliseconds: deadline),
                     content: UnsafeRawBufferPointer(start: nil, count: 0)))
         }
         #expect(standing(99, time) == .over)
@@ -185,8 +185,8 @@ import ValueCore
         let late = ReadTime(floor: state.floor, clock: 1)
         #expect(standing(99, late) == .over && standing(100, late) == .there)
         // A shard that was taken over brings a later time than an operation has that was logged before.
-        #expect(state.time(of: sequencer(90)) == Moment(milliseconds: 100))
-        #expect(state.time(of: sequencer(110)) == Moment(milliseconds: 110))
+        #expect(state.time(of: sequencer(90)) == Timestamp(milliseconds: 100))
+        #expect(state.time(of: sequencer(110)) == Timestamp(milliseconds: 110))
     }
 
     @Test func aLeaderReadsUpdatesBeforeItLogsThem() throws {

@@ -12,16 +12,16 @@ import Testing
     func shortStallsAddUp(period: Int, stalled: UInt32) {
         var meter = VitalsMeter(cpuTime: .seconds(7), now: at(0))
         for time in stride(from: 0, through: 1_000, by: period) { meter.noteWakeUp(at: at(time)) }
-        let vitals = meter.take(cpuTime: .milliseconds(7_100), now: at(1_000))
+        let vitals = meter.sample(cpuTime: .milliseconds(7_100), now: at(1_000))
         #expect(vitals == NodeVitals(window: .seconds(1), cpu: 100, stalled: stalled))
     }
 
     @Test func aStallCountsOnceIfTheWindowEndsBeforeTheWakeUp() {
         var meter = VitalsMeter(cpuTime: .zero, now: at(0))
         meter.noteWakeUp(at: at(0))
-        #expect(meter.take(cpuTime: .zero, now: at(3_000)).stalled == 990)
-        #expect(meter.take(cpuTime: .zero, now: at(3_000)) == NodeVitals(window: .zero))
+        #expect(meter.sample(cpuTime: .zero, now: at(3_000)).stalled == 990)
+        #expect(meter.sample(cpuTime: .zero, now: at(3_000)) == NodeVitals(window: .zero))
         meter.noteWakeUp(at: at(3_000))
-        #expect(meter.take(cpuTime: .zero, now: at(3_020)).stalled == 0)
+        #expect(meter.sample(cpuTime: .zero, now: at(3_020)).stalled == 0)
     }
 }

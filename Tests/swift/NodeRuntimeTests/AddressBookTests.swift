@@ -13,7 +13,7 @@ import Testing
             book.revision = Revision(revision)
             return book
         }
-        let unwritten = UnwrittenBook()
+        let unwritten = PendingAddressBook()
         #expect((1...1_000).filter { unwritten.put(book($0)) } == [1])
         #expect(unwritten.take()?.revision == Revision(1_000))
         // One that comes while it is being written is written next.

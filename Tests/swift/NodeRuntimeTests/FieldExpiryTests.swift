@@ -21,7 +21,7 @@ import ValueCore
 
     /// Of a leader with this clock, in milliseconds: no sequencer is below one that was applied.
     private func present(_ clock: UInt64) -> UInt64 {
-        max(clock, Moment(fixture.store.state.floor).milliseconds)
+        max(clock, Timestamp(fixture.store.state.floor).milliseconds)
     }
 
     /// What a leader answers, as `GroupReplica.takeRead` has it.
@@ -52,7 +52,7 @@ import ValueCore
             return try body.withUnsafeBytes { body in
                 let value = try StoredValue(
                     flags: body[0], UnsafeRawBufferPointer(rebasing: body[1...]))
-                return try SmallHash(value).size(at: Moment(milliseconds: 0)).fields > 0
+                return try InlineHash(value).size(at: Timestamp(milliseconds: 0)).fields > 0
             }
         }
     }

@@ -53,7 +53,7 @@ final class FullEngine: StorageEngine {
     func snapshot() throws(DatabaseError) -> any EngineSnapshot { try engine.snapshot() }
     func checkpoint() throws(DatabaseError) { try engine.checkpoint() }
     func reclaim(_ ranges: [KeyRange]) {}
-    func scrub(_ pace: any ScrubPace) throws(DatabaseError) -> Bool { true }
+    func scrub(_ pace: any ScrubRateLimiter) throws(DatabaseError) -> Bool { true }
     var isHeldUp: Bool { isFull }
     var statistics: EngineStatistics { engine.statistics }
     func endWaiting() {}

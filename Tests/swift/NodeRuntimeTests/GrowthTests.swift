@@ -61,13 +61,13 @@ private func raw(_ text: String) -> UnsafeRawBufferPointer {
         }
     }
 
-    private func value(_ text: String, until deadline: Moment = .never) -> NewValue {
+    private func value(_ text: String, until deadline: Timestamp = .never) -> NewValue {
         NewValue(deadline: deadline, content: Bytes(text.utf8))
     }
 
     /// The claim sees what was written before it in its entry, and is seen by what comes behind it.
     @Test func fieldsBecomeRecordsAndTheNameAClaim() throws {
-        let end = Moment(milliseconds: 110)
+        let end = Timestamp(milliseconds: 110)
         try fixture.write(
             operation(
                 .fields([set("a", "1"), set("b", "2", .until(end)), set("c", "3", .lasting(1))])),

@@ -21,7 +21,7 @@ import ValueCore
         {
             var update = ByteWriter()
             ValueUpdate(
-                .add(7), deadline.map { .until(Moment(milliseconds: $0)) } ?? .dropped
+                .add(7), deadline.map { .until(Timestamp(milliseconds: $0)) } ?? .dropped
             ).encode(into: &update)
             try fixture.write(fixture.bytes(.update, key, update.bytes), at: 100)
         }

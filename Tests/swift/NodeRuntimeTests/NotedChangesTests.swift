@@ -21,7 +21,7 @@ extension StoreFixture {
             try body(store)
         }
         let changes = store.changes
-        let start = changes.batch.keep()
+        let start = changes.batch.retainOperations()
         return AppliedChanges(
             batches: changes.batch.takeKept(), noted: changes.noted,
             parts: [

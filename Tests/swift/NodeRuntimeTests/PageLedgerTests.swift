@@ -81,7 +81,7 @@ import Testing
         #expect(try look(ledger, demand()) == Look(nil, 0, wasAsked: false))
         let large = RecordChange(
             table: table, key: [7], sequencer: .zero,
-            record: Bytes(repeating: 0, count: Int(PageBook.changedBytesMin) + 1))
+            record: Bytes(repeating: 0, count: Int(PageIndex.changedBytesMin) + 1))
         ledger.note(run(), ChangeList([large]))
         #expect(try look(ledger, demand()) == Look(range(5, nil), 1, wasAsked: false))
     }

@@ -34,7 +34,7 @@ import Testing
                 .hold(
                     shard, .hash(virtualRanges: 2),
                     QuorumPlacement(epoch: Epoch(1), owners: [ReplicaID(1)], substitutes: []),
-                    QuorumTerms(copies: 1, writes: 1, reads: 1, conflicts: conflicts),
+                    QuorumPolicy(copies: 1, writes: 1, reads: 1, conflicts: conflicts),
                     isFirst: true)
             ])
         }

@@ -67,7 +67,7 @@ import WireProtocol
         try frames.read { (reader, _) throws(DatabaseError) in
             while !reader.isAtEnd {
                 _ = try reader.readUInt32()
-                left.append(Bytes(try Operation(from: &reader).bytes))
+                left.append(Bytes(try ClientOperation(from: &reader).bytes))
             }
         }
         #expect(left == zip(operations, answers).filter { $1 == nil }.map(\.0))
@@ -136,7 +136,7 @@ import WireProtocol
     @Test func oneRoundTakesSoManyBytes() throws {
         let count = try answers(Array(repeating: get("a"), count: 5_000)).count { $0 != nil }
         let requestBytes = 4 + get("a").count
-        #expect(count == (LanePace.laneBytesMax + requestBytes - 1) / requestBytes)
+        #expect(count == (LaneScheduler.laneBytesMax + requestBytes - 1) / requestBytes)
         #expect(outcome.yield.left == 0)
     }
 }

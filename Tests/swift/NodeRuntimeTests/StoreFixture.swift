@@ -64,10 +64,10 @@ final class StoreFixture {
         return writer.take()
     }
 
-    func with<R>(_ bytes: Bytes, _ body: (Operation) throws -> R) throws -> R {
+    func with<R>(_ bytes: Bytes, _ body: (ClientOperation) throws -> R) throws -> R {
         try bytes.withUnsafeBytes { bytes in
             var reader = ByteReader(bytes)
-            return try body(try Operation(from: &reader))
+            return try body(try ClientOperation(from: &reader))
         }
     }
 

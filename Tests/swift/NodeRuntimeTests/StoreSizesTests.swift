@@ -32,7 +32,7 @@ private final class Surveyed {
                     guard let bytes else { return store.changes.batch.delete(key: key) }
                     Bytes(repeating: 1, count: bytes).withUnsafeBytes {
                         var value = StoredValue(content: $0)
-                        value.deadline = Moment(milliseconds: deadline)
+                        value.deadline = Timestamp(milliseconds: deadline)
                         store.changes.put(key, hash: stableHash(key), fixture.at(2), value)
                     }
                 }
@@ -46,7 +46,7 @@ private final class Surveyed {
 
     func tick(at time: UInt64 = 0) {
         store.sizes.track(store.state, in: store.id)
-        store.sizes.tick(at: Moment(milliseconds: time))
+        store.sizes.tick(at: Timestamp(milliseconds: time))
         collect()
     }
 
@@ -102,7 +102,7 @@ private final class Surveyed {
             found.bytes += UInt64(key.count + value.count)
             let record = StoredRecord(value)
             if record?.isTombstone == false { found.records += 1 }
-            if record?.isThere(at: Moment(milliseconds: time)) == true { found.live += 1 }
+            if record?.isThere(at: Timestamp(milliseconds: time)) == true { found.live += 1 }
             return true
         }
         return found
@@ -144,7 +144,7 @@ struct StoreSizesTests {
         try world.run(.advance(shard.id, shard.epoch, from: [], to: nil))
         #expect(world.survey() == 0)
         let owned = try #require(world.shards.first)
-        let digestion = try ShardDigestion(owned, in: world.store, disk: 0, floor: .zero)
+        let digestion = try ShardDigestScan(owned, in: world.store, disk: 0, floor: .zero)
         for step in 0...10 {
             if step == deletesAt { try world.write([deleted], bytes: nil) }
             // Other changes of the group's state must not discard the counts.
@@ -344,7 +344,7 @@ struct StoreSizesTests {
         #expect(world.swept.isEmpty)
         #expect(world.survey(at: 11) == 0 && world.swept == [first])
         let range = world.store.sizes.firstExpiredRange(
-            from: world.key(0), at: Moment(milliseconds: 11))
+            from: world.key(0), at: Timestamp(milliseconds: 11))
         #expect(range == KeyRange(start: world.key(100), end: world.key(110)))
     }
 

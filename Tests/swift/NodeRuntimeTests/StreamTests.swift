@@ -46,7 +46,7 @@ private final class Owner {
                 epoch: Self.epoch, owners: Self.owners, substitutes: [])
             try log(
                 shard.id,
-                .hold(shard, Self.partitioning, placement, QuorumTerms(), isFirst: true), at: 1)
+                .hold(shard, Self.partitioning, placement, QuorumPolicy(), isFirst: true), at: 1)
         }
     }
 
@@ -73,7 +73,7 @@ private final class Owner {
             group: store.backedUpGroup, before: before,
             terms: before.term == Term(1) ? [] : [position], through: position.index, mark: mark,
             events: changes.events.map { $0.inStream(of: store.replica) })
-        let start = changes.batch.keep()
+        let start = changes.batch.retainOperations()
         let part = AppliedChanges.Part(
             run: run, start: start, noted: 0..<changes.noted.count,
             floors: changes.notedFloors)
@@ -222,7 +222,7 @@ private final class Owner {
         let coverage = Coverage(try archive.load())
         let table = Table(
             id: Owner.table, name: "t", partitioning: Owner.partitioning, engine: .lsm, replicas: 3,
-            state: .active, quorum: QuorumTerms())
+            state: .active, quorum: QuorumPolicy())
         #expect(coverage.span(of: table)?.upperBound.time == 401_000_000)
         guard seed % 2 == 0 else {
             archive.foldAll()

@@ -135,7 +135,7 @@ import ValueCore
             ValueUpdate(.add(1)), ValueUpdate(.add(1)), ValueUpdate(.add(.max)),
             ValueUpdate(.add(1), .kept, .ifAbsent), ValueUpdate(.add(1), .lasting(4)),
             ValueUpdate(.remove), ValueUpdate(.remove), ValueUpdate(.keep, .lasting(4)),
-            ValueUpdate(.keep, .lasting(0)), ValueUpdate(.keep, .until(Moment(milliseconds: 3))),
+            ValueUpdate(.keep, .lasting(0)), ValueUpdate(.keep, .until(Timestamp(milliseconds: 3))),
         ]
         for time in stride(from: 10 as UInt64, to: 40, by: 3) {
             var operations: [(String) -> Bytes] = []

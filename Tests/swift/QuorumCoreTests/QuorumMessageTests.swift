@@ -64,7 +64,7 @@ import Testing
             .key(.refused(DatabaseError(.tooLarge, "no"))),
             .floors(Floors(sealed: Self.second, agreed: Self.first)),
             .parts([KeyPart(start: [1], sum: 2, count: 3)]),
-            .kept([KeptKey(key: [1], marks: [Self.first, Self.second])], end: [2]),
+            .kept([HintedKey(key: [1], marks: [Self.first, Self.second])], end: [2]),
             .kept([], end: nil), .cursor(nil), .cursor([]), .cursor([3]),
             .page(
                 RecordPage(

@@ -22,7 +22,7 @@ private struct Bench {
     ) {
         for place in replicas.indices { replicas[place].adopt(placement.epoch) }
         operation = QuorumOperation(
-            goal, terms: QuorumTerms(isSloppy: isSloppy), placement: placement,
+            goal, terms: QuorumPolicy(isSloppy: isSloppy), placement: placement,
             patience: .milliseconds(100), deadline: now + .milliseconds(1_000), now: now)
     }
 

@@ -83,12 +83,12 @@ import Testing
     }
 
     @Test func termsThatPromiseTooMuchAreRefused() throws {
-        try QuorumTerms().check()
-        try QuorumTerms(copies: 5, writes: 2, reads: 4).check()
-        try QuorumTerms(copies: 3, writes: 1, reads: 1, isWeak: true).check()
+        try QuorumPolicy().check()
+        try QuorumPolicy(copies: 5, writes: 2, reads: 4).check()
+        try QuorumPolicy(copies: 3, writes: 1, reads: 1, isWeak: true).check()
         for (writes, reads) in [(1, 2), (2, 1), (3, 1), (4, 2), (2, 0)] {
             #expect(throws: DatabaseError.self, "WRITE \(writes) READ \(reads)") {
-                try QuorumTerms(copies: 3, writes: writes, reads: reads).check()
+                try QuorumPolicy(copies: 3, writes: writes, reads: reads).check()
             }
         }
     }
@@ -103,7 +103,7 @@ import Testing
         #expect(filling.withdrawn().sets == first.sets)
         let switched = filling.switched()
         #expect(switched.newcomer == nil && switched.readers == switched.sets[1])
-        let terms = QuorumTerms()
+        let terms = QuorumPolicy()
         #expect(!switched.mayFinish(stored: [ReplicaID(1), ReplicaID(4)], terms))
         #expect(switched.mayFinish(stored: [ReplicaID(1), ReplicaID(2)], terms))
         let last = switched.finished()
@@ -114,7 +114,7 @@ import Testing
     /// What holds for the terms holds among those that are left, too.
     @Test func ownersThatAreLostLeaveTogether() throws {
         for terms in [(3, 2, 2), (3, 1, 3), (5, 3, 3), (5, 2, 4), (4, 4, 3)].map({
-            QuorumTerms(copies: $0, writes: $1, reads: $2)
+            QuorumPolicy(copies: $0, writes: $1, reads: $2)
         }) {
             try terms.check()
             for left in 1...terms.copies { try terms.among(left).check() }
@@ -126,8 +126,8 @@ import Testing
         let adding = left.filling(ReplicaID(4), for: .none)
         #expect(adding.newcomer == ReplicaID(4) && adding.sets == [replicas(3), replicas(3, 4)])
         let added = adding.switched()
-        #expect(!added.mayFinish(stored: replicas(4), QuorumTerms()))
-        #expect(added.mayFinish(stored: replicas(3), QuorumTerms()))
+        #expect(!added.mayFinish(stored: replicas(4), QuorumPolicy()))
+        #expect(added.mayFinish(stored: replicas(3), QuorumPolicy()))
         #expect(added.finished().sets == [replicas(3, 4)])
 
         let filling = first.filling(ReplicaID(4), for: ReplicaID(1))

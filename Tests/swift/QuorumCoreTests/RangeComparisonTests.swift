@@ -93,7 +93,7 @@ private struct Copy {
             }
             for key in comparison.mending {
                 keys.append(key)
-                comparison.mended(key)
+                comparison.didRepair(key)
             }
         }
         return (keys.sorted { compareBytes($0, $1) < 0 }, count)

@@ -25,7 +25,7 @@ import Testing
     @Test(arguments: RecordFormat.allCases, 1...60 as ClosedRange<UInt64>)
     func everyRecordComesBack(format: RecordFormat, seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
-        let forms: [FieldForm] = [.mixed, .base64, .hex]
+        let forms: [FieldEncoding] = [.mixed, .base64, .hex]
         var options = ReadingOptions()
         options.keyForm = forms[Int(random.below(3))]
         options.valueForm = forms[Int(random.below(3))]
@@ -83,8 +83,8 @@ import Testing
     }
 
     @Test func marksTellWhetherTheSameWasRead() throws {
-        func mark(_ records: [FileRecord]) -> ReadingMark {
-            records.reduce(into: ReadingMark()) { $0.pass($1) }
+        func mark(_ records: [FileRecord]) -> ReadCheckpoint {
+            records.reduce(into: ReadCheckpoint()) { $0.pass($1) }
         }
         let (a, b) = (record("a", "1"), record("b", "2"))
         #expect(mark([a, b]) == mark([a, b]))

@@ -329,9 +329,9 @@ private struct LeadershipModel {
             }
             nodes[place].applied += 1
             let number = entry.request.operation.number!
-            nodes[place].settled.note(number)
+            nodes[place].settled.record(number)
             if nodes[place].leads > entry.term {
-                nodes[place].settled.note(
+                nodes[place].settled.record(
                     SettledWrites.Outcome(
                         error: nil, found: true, sequencer: .zero,
                         previous: SettledWrites.PreviousRecord(

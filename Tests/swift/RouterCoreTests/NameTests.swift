@@ -71,14 +71,14 @@ import ValueCore
     }
 
     @Test func aSearchGoesFromItsPrefixOnUntilThereIsNoMore() {
-        var search = NameSearch(GlobPattern(Bytes("user:[12]*".utf8)))
+        var search = KeySearch(GlobPattern(Bytes("user:[12]*".utf8)))
         #expect(search.query.from == Bytes("user:".utf8) && search.query.to == Bytes("user;".utf8))
         let names = ["user:1", "user:3", "user:11"].map { record($0) }
         #expect(search.receive(names, hasMore: true) { $0.key == names[0].key })
         #expect(search.query.from == names[2].key && search.query.isFromExclusive)
         #expect(!search.receive([record("user:2")], hasMore: false) { _ in false })
         #expect(search.names == [Bytes("user:11".utf8), Bytes("user:2".utf8)])
-        #expect(NameSearch(GlobPattern(Bytes("*".utf8))).query.to == nil)
+        #expect(KeySearch(GlobPattern(Bytes("*".utf8))).query.to == nil)
     }
 
     @Test func aListedNameIsATableWhileItClaimsIt() {

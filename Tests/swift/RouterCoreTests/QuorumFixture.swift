@@ -13,7 +13,7 @@ struct QuorumFixture {
     var map = ClusterMap()
     var now = Instant(nanoseconds: 1_000_000_000)
     var placement: QuorumPlacement
-    let terms: QuorumTerms
+    let terms: QuorumPolicy
     /// By shard and replica.
     private var replicas: [ShardID: [ReplicaID: QuorumReplica]] = [:]
     private var records: [ShardID: [ReplicaID: [Bytes: QuorumRecord]]] = [:]
@@ -27,7 +27,7 @@ struct QuorumFixture {
     static let group = GroupID(1)
     static let shards = [ShardID(1), ShardID(2)]
 
-    init(_ terms: QuorumTerms = QuorumTerms(), hasNumber: Bool = true) {
+    init(_ terms: QuorumPolicy = QuorumPolicy(), hasNumber: Bool = true) {
         self.terms = terms
         placement = QuorumPlacement(
             epoch: Epoch(1), owners: (1...3).map { ReplicaID($0) }, substitutes: [ReplicaID(4)])

@@ -105,7 +105,7 @@ struct RouterFixture {
             let before = seen.count
             while !reader.isAtEnd {
                 guard let token = try? reader.readUInt32(),
-                    let operation = try? Operation(from: &reader)
+                    let operation = try? ClientOperation(from: &reader)
                 else {
                     Issue.record("a frame that cannot be read")
                     return
@@ -172,10 +172,10 @@ struct RouterFixture {
     /// `node` answers an inquiry, with one fate for each write.
     mutating func answer(
         _ inquiry: WriteInquiry, from node: NodeID, _ fates: [ErrorCode?], hasPrevious: Bool = false
-    ) -> [FateVerdict] {
+    ) -> [ResolvedReplies] {
         router.receive(
             zip(inquiry.writes, fates).map {
-                WriteFate(
+                WriteResolution(
                     token: $0.token, serial: $0.serial, error: $1,
                     hasPrevious: $0.wantsPrevious && hasPrevious)
             }, from: node, of: inquiry.group, in: inquiry.term, now: now, into: &effects)

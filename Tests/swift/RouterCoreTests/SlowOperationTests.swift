@@ -75,8 +75,8 @@ import Testing
     @Test func theRingKnowsTheTableOfEachCommand() {
         var ring = ReplyRing()
         let (first, second) = (ring.open(kind: 1, now: .origin), ring.open(kind: 1, now: .origin))
-        ring.note(TableID(3), ShardID(7), in: first)
-        ring.note(TableID(4), ShardID(8), in: second)
+        ring.recordDestination(TableID(3), ShardID(7), in: first)
+        ring.recordDestination(TableID(4), ShardID(8), in: second)
         let tables = [10, 5].map { ring.take($0, in: second) }
         #expect(tables == [TableID(4), TableID(4)])
         #expect(ring[second].answeredBytes == 15 && ring[first].answeredBytes == 0)

@@ -82,7 +82,7 @@ import Testing
         plan = TransactionPlan()
         watch("ww", .zero, route(1, 1), in: &plan)
         add("a", "", route(1, 1), to: &plan)
-        let rest = Limits.atomicBytesMax - plan.encode().count - Operation.headerByteCount - 1
+        let rest = Limits.atomicBytesMax - plan.encode().count - ClientOperation.headerByteCount - 1
         let value = String(repeating: "v", count: rest)
         var full = plan
         add("a", value, route(1, 1), to: &full)

@@ -7,7 +7,7 @@ import Testing
     private let day: UInt64 = 24 * 3_600 * 1_000
 
     @Test func tellsThoseOfTheLastDay() {
-        var clients = UnprovenClients()
+        var clients = UnauthenticatedClients()
         clients.note("10.0.0.8", "default", at: 1_000)
         clients.note("10.0.0.7", "app\"", at: 2_000)
         clients.note("10.0.0.8", "default", at: 3_000)
@@ -22,7 +22,7 @@ import Testing
     }
 
     @Test func holdsSoManyOnly() {
-        var clients = UnprovenClients()
+        var clients = UnauthenticatedClients()
         for number in 0..<11_000 { clients.note("host-\(number)", "u", at: 1) }
         #expect(clients.text(at: 2).split(separator: "{").count == 10_001)
     }

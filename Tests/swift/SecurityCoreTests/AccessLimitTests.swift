@@ -38,7 +38,7 @@ import Testing
     }
 
     @Test func oversizedUserNamesShareOneRecord() {
-        var brake = GuessBrake()
+        var brake = LoginThrottle()
         let long = String(repeating: "n", count: 1_000)
         brake.failed(long + "1", from: address, now: .origin)
         #expect(brake.wait(for: long + "2", from: address, now: .origin) > .zero)

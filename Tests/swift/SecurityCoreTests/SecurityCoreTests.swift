@@ -70,11 +70,11 @@ struct UserTests {
     }
 
     @Test func rightsAsText() {
-        #expect(TableRights("read,write") == [.read, .write])
-        #expect(TableRights("all")?.text == "all")
-        #expect(TableRights("write,read")?.text == "read,write")
-        #expect(TableRights("reed") == nil)
-        #expect(TableRights("") == nil)
+        #expect(TablePermissions("read,write") == [.read, .write])
+        #expect(TablePermissions("all")?.text == "all")
+        #expect(TablePermissions("write,read")?.text == "read,write")
+        #expect(TablePermissions("reed") == nil)
+        #expect(TablePermissions("") == nil)
     }
 
     @Test func rolesRise() {
@@ -88,8 +88,8 @@ struct SecurityStateTests {
     private let state = SecurityState(
         number: 9, mode: .accept, dialsSecurely: true,
         authorities: [
-            Authority(number: 1, .leaving, certificate: [1, 2]),
-            Authority(number: 2, .signing, certificate: []),
+            CertificateAuthority(number: 1, .leaving, certificate: [1, 2]),
+            CertificateAuthority(number: 2, .signing, certificate: []),
         ],
         revocations: [Revocation(identity: Identity(.node, "node-2"), through: 1_000)],
         users: [
@@ -118,10 +118,10 @@ struct SecurityStateTests {
     }
 
     @Test(arguments: [
-        AdmissionRequest.Proof.token(number: 3, secret: [1, 2]), .password([9]),
+        AdmissionRequest.Credential.token(number: 3, secret: [1, 2]), .password([9]),
         .renewal(certificate: [4]), .membership,
     ])
-    func readsRequests(_ proof: AdmissionRequest.Proof) throws {
+    func readsRequests(_ proof: AdmissionRequest.Credential) throws {
         let request = AdmissionRequest(
             identity: Identity(.router, "r1"), signingRequest: [5, 6], proof: proof,
             hosts: ["r1.example", "10.0.0.7"])

@@ -153,7 +153,7 @@ import Testing
                     id: 17,
                     action: .hold(
                         shard, .hash(virtualRanges: 8), ReplicaID(4), placement,
-                        QuorumTerms(conflicts: .keep),
+                        QuorumPolicy(conflicts: .keep),
                         isFirst: true)),
                 NodeCommand(
                     id: 18,
@@ -317,7 +317,8 @@ import Testing
             name: "t", partitioning: .range, engine: .lsm, replicas: nil, splitPoints: [],
             ifMissing: false, acks: .all)
         let wishes = [
-            QuorumWish(), QuorumWish(writes: 1, reads: 3, conflicts: .keep, isSloppy: true),
+            QuorumTableOptions(),
+            QuorumTableOptions(writes: 1, reads: 3, conflicts: .keep, isSloppy: true),
         ]
         let leaderless = wishes.map {
             TableRequest.create(
@@ -332,10 +333,12 @@ import Testing
     }
 
     @Test func aTableWithoutALeaderAsksForMajoritiesUnlessItSaysSo() throws {
-        #expect(try QuorumWish().terms(copies: 5) == QuorumTerms(copies: 5, writes: 3, reads: 3))
         #expect(
-            try QuorumWish(writes: 3).terms(copies: 3) == QuorumTerms(writes: 3))
-        #expect(throws: DatabaseError.self) { try QuorumWish(writes: 1).terms(copies: 3) }
+            try QuorumTableOptions().terms(copies: 5)
+                == QuorumPolicy(copies: 5, writes: 3, reads: 3))
+        #expect(
+            try QuorumTableOptions(writes: 3).terms(copies: 3) == QuorumPolicy(writes: 3))
+        #expect(throws: DatabaseError.self) { try QuorumTableOptions(writes: 1).terms(copies: 3) }
     }
 
     @Test func tablesWithOptionsSayMoreBehindTheirState() throws {
@@ -355,7 +358,7 @@ import Testing
             try roundTrip(table(acks), { $0.encode(into: &$1) }, decode)
         }
         var leaderless = table(.majority)
-        leaderless.quorum = QuorumTerms(copies: 5, writes: 4, reads: 3, isSloppy: true)
+        leaderless.quorum = QuorumPolicy(copies: 5, writes: 4, reads: 3, isSloppy: true)
         try roundTrip(leaderless, { $0.encode(into: &$1) }, decode)
         var converted = table(.majority)
         converted.isConvertedHash = true
@@ -380,7 +383,7 @@ import Testing
                 expected: expected, key: nothing, value: nothing)
             return try writer.bytes.withUnsafeBytes { bytes in
                 var reader = ByteReader(bytes)
-                return try Operation(from: &reader).acks
+                return try ClientOperation(from: &reader).acks
             }
         }
         #expect(try acks(.put, .acksLeader) == .leader)
@@ -406,7 +409,7 @@ import Testing
         }
         try writer.bytes.withUnsafeBytes { bytes in
             var reader = ByteReader(bytes)
-            let operation = try Operation(from: &reader)
+            let operation = try ClientOperation(from: &reader)
             #expect(reader.isAtEnd)
             #expect(operation.group == GroupID(1))
             #expect(operation.shard == ShardID(2))
@@ -436,7 +439,7 @@ import Testing
             }
             return writer.bytes.withUnsafeBytes { bytes in
                 var reader = ByteReader(bytes)
-                return (try? Operation(from: &reader)) != nil
+                return (try? ClientOperation(from: &reader)) != nil
             }
         }
         #expect(isRead(key: Limits.keyBytesMax, value: valueBytesMax))
@@ -462,7 +465,7 @@ import Testing
         #expect(throws: Never.self) {
             try writer.bytes.withUnsafeBytes { bytes in
                 var reader = ByteReader(bytes)
-                _ = try Operation(from: &reader)
+                _ = try ClientOperation(from: &reader)
             }
         }
     }
@@ -479,7 +482,7 @@ import Testing
         #expect(throws: DatabaseError.self) {
             try bytes.withUnsafeBytes { bytes in
                 var reader = ByteReader(bytes)
-                _ = try Operation(from: &reader)
+                _ = try ClientOperation(from: &reader)
             }
         }
     }
@@ -495,7 +498,7 @@ import Testing
             }
             let isRead = writer.bytes.withUnsafeBytes { bytes in
                 var reader = ByteReader(bytes)
-                return (try? Operation(from: &reader)) != nil
+                return (try? ClientOperation(from: &reader)) != nil
             }
             #expect(isRead == isTaken, "\(code)")
         }

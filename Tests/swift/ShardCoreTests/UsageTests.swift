@@ -12,7 +12,7 @@ import Testing
     }
 
     @Test func theBusiestAreToldFirstAndTheRestTogether() {
-        var book = UsageBook<Int>()
+        var book = UsageTotals<Int>()
         for (key, operations) in [(1, 5), (2, 10), (3, 1), (1, 1)] {
             book.add(usage(UInt64(operations)), to: key)
         }
@@ -23,7 +23,7 @@ import Testing
     }
 
     @Test func whoTakesMostIsToldAlsoWhenItComesToAFullBook() {
-        var book = UsageBook<Int>(countMax: 10)
+        var book = UsageTotals<Int>(countMax: 10)
         for round in 1...6 {
             for key in 0..<50 { book.add(usage(key == 33 && round > 2 ? 100 : 1), to: key) }
             if round % 2 == 0 { book.turn() }
@@ -36,7 +36,7 @@ import Testing
 
     @Test(arguments: 0...5, [2, 5, 9] as [UInt64])
     func whoComesBackHasWhatItUsedSince(spans: Int, operations: UInt64) {
-        var book = UsageBook<Int>()
+        var book = UsageTotals<Int>()
         book.add(usage(5), to: 1)
         for _ in 0..<spans { book.turn() }
         book.add(usage(operations), to: 1)
@@ -45,7 +45,7 @@ import Testing
 
     /// What is told is never empty just because a span begins.
     @Test func whatIsOverIsForgotten() {
-        var book = UsageBook<Int>()
+        var book = UsageTotals<Int>()
         book.add(usage(5), to: 1)
         book.turn()
         #expect(book.busiest(9).lines.map(\.usage.operations) == [5])

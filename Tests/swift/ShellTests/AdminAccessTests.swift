@@ -34,7 +34,7 @@ import Testing
     private func proof(_ identity: Identity, _ method: String, _ path: String) -> String {
         let certificate = authority.signer.sign(
             identity, publicKey: key.publicKey, serial: 1, validity: 0...4_000_000_000)
-        return PageProof.make(method, path, certificate, key, now: now)
+        return SignedAuthorization.make(method, path, certificate, key, now: now)
     }
 
     @Test func pagesAreOpenAsTheSettingsSay() {

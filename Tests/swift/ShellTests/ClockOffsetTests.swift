@@ -18,12 +18,12 @@ import WireProtocol
         let clock = ClockOffset()
         #expect(clock.value(at: at(1)) == nil)
         // The other side looked at its clock when half of the time was over.
-        clock.take(
+        clock.record(
             trip(.milliseconds(10), there: Self.wall), from: "c", now: at(1),
             wallClock: Self.wall + 5_000_000 + 700)
         #expect(clock.value(at: at(1)) == 700)
         let behind = ClockOffset()
-        behind.take(
+        behind.record(
             trip(.milliseconds(10), there: Self.wall), from: "c", now: at(1),
             wallClock: Self.wall - 2_000_000_000)
         #expect(behind.value(at: at(1)) == -2_005_000_000)
@@ -34,7 +34,7 @@ import WireProtocol
         let tripMillis: [UInt64] = [9, 3, 40, 8, 7, 7, 7, 7]
         for (index, millis) in tripMillis.enumerated() {
             let there = Self.wall + at(UInt64(index)).nanoseconds
-            clock.take(
+            clock.record(
                 trip(.milliseconds(millis), there: there), from: "c", now: at(UInt64(index)),
                 wallClock: there + millis * 500_000 + UInt64(index))
         }
@@ -42,7 +42,7 @@ import WireProtocol
         // Two more, and the shortest is out of the window.
         for index in 8..<10 as Range<UInt64> {
             let there = Self.wall + at(index).nanoseconds
-            clock.take(
+            clock.record(
                 trip(.milliseconds(20), there: there), from: "c", now: at(index),
                 wallClock: there + 10_000_000 + index)
         }
@@ -51,10 +51,10 @@ import WireProtocol
 
     @Test func anotherControllersClockBeginsAnew() {
         let clock = ClockOffset()
-        clock.take(
+        clock.record(
             trip(.milliseconds(1), there: Self.wall), from: "one", now: at(1),
             wallClock: Self.wall + 500_000)
-        clock.take(
+        clock.record(
             trip(.milliseconds(8), there: Self.wall), from: "two", now: at(2),
             wallClock: Self.wall + 4_000_000 + 33)
         #expect(clock.value(at: at(2)) == 33)
@@ -66,7 +66,7 @@ import WireProtocol
     @Test func aSlowAnswerMakesNoRightClockWrong() {
         let clock = ClockOffset()
         let time = Self.wall + 10_000_000
-        clock.take(
+        clock.record(
             trip(.milliseconds(10), there: Self.wall), from: "c", now: at(1), wallClock: time)
         #expect(clock.reference(time, at: at(1)) == time)
         #expect(clock.reference(time + 20_000_000, at: at(1)) == time - 5_000_000)
@@ -76,7 +76,7 @@ import WireProtocol
         let clock = ClockOffset()
         #expect(clock.bounded(Self.wall, at: at(1)) == Self.wall)
         let hours = 2 * 3_600 * 1_000_000_000 as UInt64
-        clock.take(
+        clock.record(
             trip(.zero, there: Self.wall), from: "c", now: at(1), wallClock: Self.wall + hours)
         #expect(clock.reference(Self.wall + hours, at: at(1)) == Self.wall)
         #expect(
@@ -85,7 +85,7 @@ import WireProtocol
         // A clock that is behind, or ahead within the bound, counts as it is.
         for offset in [-5_000_000_000, 200_000_000] as [Int64] {
             let there = Self.wall &- UInt64(bitPattern: offset)
-            clock.take(
+            clock.record(
                 trip(.zero, there: there), from: "\(offset)", now: at(2), wallClock: Self.wall)
             #expect(clock.reference(Self.wall, at: at(2)) == there)
             #expect(clock.bounded(Self.wall, at: at(2)) == Self.wall)
@@ -96,11 +96,11 @@ import WireProtocol
         let clock = ClockOffset()
         let (second, day) = (1_000_000_000 as UInt64, 86_400_000_000_000 as UInt64)
         let bound = ClockOffset.warningBound.count
-        clock.take(trip(.zero, there: Self.wall), from: "c", now: at(0), wallClock: Self.wall)
+        clock.record(trip(.zero, there: Self.wall), from: "c", now: at(0), wallClock: Self.wall)
         var time = Self.wall + second
         #expect(clock.bounded(time + day, at: at(1)) == time + bound)
         // The sample from before has the shorter round trip, and counts no more.
-        clock.take(
+        clock.record(
             trip(.milliseconds(2), there: time - 1_000_000), from: "c", now: at(1),
             wallClock: time + day)
         #expect(clock.value(at: at(1)) == Int64(day))
@@ -114,16 +114,16 @@ import WireProtocol
     /// The monotonic clock has stood still for an hour.
     @Test func aPausedMachineCatchesUpWithTheNextAnswerOrWithout() {
         let clock = ClockOffset()
-        clock.take(trip(.zero, there: Self.wall), from: "c", now: at(0), wallClock: Self.wall)
+        clock.record(trip(.zero, there: Self.wall), from: "c", now: at(0), wallClock: Self.wall)
         let time = Self.wall + at(3_600).nanoseconds
         #expect(clock.bounded(time, at: at(30)) == time)
-        clock.take(trip(.milliseconds(2), there: time), from: "c", now: at(1), wallClock: time)
+        clock.record(trip(.milliseconds(2), there: time), from: "c", now: at(1), wallClock: time)
         #expect(clock.bounded(time, at: at(1)) == time)
     }
 
     @Test func anAbsurdClockOfAControllerEndsNobody() {
         let clock = ClockOffset()
-        clock.take(trip(.zero, there: .max), from: "c", now: at(1), wallClock: Self.wall)
+        clock.record(trip(.zero, there: .max), from: "c", now: at(1), wallClock: Self.wall)
         #expect(clock.reference(Self.wall, at: at(1)) == .max)
         #expect(clock.bounded(Self.wall, at: at(1)) == Self.wall)
     }
@@ -131,7 +131,7 @@ import WireProtocol
     /// A controller without a clock of its own says 1970; then the own clock is set back.
     @Test func absurdClocksOverflowNothing() {
         let clock = ClockOffset()
-        clock.take(trip(.zero, there: 0), from: "c", now: at(1), wallClock: Self.wall)
+        clock.record(trip(.zero, there: 0), from: "c", now: at(1), wallClock: Self.wall)
         #expect(clock.bounded(Self.wall - 1, at: at(1)) == ClockOffset.warningBound.count)
     }
 

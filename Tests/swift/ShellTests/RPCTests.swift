@@ -36,7 +36,7 @@ private final class Silent: TCPConnectionDelegate {
 @Suite struct RPCTests {
     private static func hello(
         _ name: String, role: Hello.Role = .node, cluster: UInt64 = 0,
-        levels: LevelRange = .own()
+        levels: FormatVersionRange = .own()
     ) -> Hello {
         Hello(role: role, cluster: cluster, name: name, levels: levels)
     }
@@ -134,8 +134,8 @@ private final class Silent: TCPConnectionDelegate {
     }
 
     @Test func levelsThatShareNothingAreRefusedByName() throws {
-        let new = Self.hello("node-2", levels: LevelRange(lowest: 3, highest: 4))
-        let old = Self.hello("node-1", levels: LevelRange(lowest: 1, highest: 2))
+        let new = Self.hello("node-2", levels: FormatVersionRange(lowest: 3, highest: 4))
+        let old = Self.hello("node-1", levels: FormatVersionRange(lowest: 1, highest: 2))
         for (server, client) in [(new, old), (old, new)] {
             let (accepted, dialled) = try meet(server, client)
             #expect(accepted.opened + dialled.opened == 0)
@@ -148,8 +148,8 @@ private final class Silent: TCPConnectionDelegate {
     }
 
     @Test func levelsThatMeetAndToolsAreTaken() throws {
-        let server = Self.hello("node-2", levels: LevelRange(lowest: 2, highest: 4))
-        let range = LevelRange(lowest: 1, highest: 2)
+        let server = Self.hello("node-2", levels: FormatVersionRange(lowest: 2, highest: 4))
+        let range = FormatVersionRange(lowest: 1, highest: 2)
         for client in [
             Self.hello("node-1", levels: range),
             Self.hello("someone", role: .operatorTool, levels: .first),

@@ -156,7 +156,7 @@ private final class Talker: RPCConnectionDelegate {
                 Self.rights.first { $0.from == sender && $0.to == receiver }?.kinds
                 .contains(kind) ?? false
             let row = "\(kind) from \(sender) to \(receiver)"
-            #expect(FrameRights.allow(kind, from: sender, to: receiver) == isAllowed, "\(row)")
+            #expect(FramePermissions.allow(kind, from: sender, to: receiver) == isAllowed, "\(row)")
             let talker = Talker()
             talker.says = [kind]
             let hello = Hello(role: sender, cluster: 1, name: "\(sender)")
@@ -211,7 +211,7 @@ private final class Talker: RPCConnectionDelegate {
     func eachIsWhoItProves(_ role: Hello.Role) throws {
         let dialling = try meet(member(.controller), member(role), as: role)
         #expect(dialling.connection?.speaker == .member(Identity(.controller, "controller")))
-        let speaker = Self.identity(role).map { Speaker.member($0) } ?? .joiner
+        let speaker = Self.identity(role).map { RemotePeer.member($0) } ?? .joiner
         #expect(listening.connection?.speaker == speaker)
     }
 

@@ -72,19 +72,19 @@ private final class ManagerSocket {
             "LISTEN_FDNAMES": "",
         ]
         for (name, value) in variables { setenv(name, value, 1) }
-        let handed = Handed.take()
+        let handed = ServiceEnvironment.take()
         #expect(handed.watchdogInterval == .seconds(3))
         try #require(handed.socket != nil)
         for name in variables.keys { #expect(getenv(name) == nil, "\(name)") }
         handed.socket?.send("READY=1")
         #expect(manager.receive() == "READY=1")
-        #expect(Handed.take().socket == nil)
+        #expect(ServiceEnvironment.take().socket == nil)
     }
 
     @Test func aWatchdogOfAnotherProcessIsNotOurs() {
         setenv("WATCHDOG_USEC", "3000000", 1)
         setenv("WATCHDOG_PID", "1", 1)
-        #expect(Handed.take().watchdogInterval == nil)
+        #expect(ServiceEnvironment.take().watchdogInterval == nil)
         #expect(getenv("WATCHDOG_USEC") == nil)
     }
 }

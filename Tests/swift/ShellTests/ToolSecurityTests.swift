@@ -99,7 +99,9 @@ private final class Controller: RPCConnectionDelegate {
         ]
         content.state = SecurityState(
             number: 1, mode: .require,
-            authorities: [Authority(number: 1, .signing, certificate: signer.certificate.der)])
+            authorities: [
+                CertificateAuthority(number: 1, .signing, certificate: signer.certificate.der)
+            ])
         content.seal = seal
         try SecurityDirectory([directory.path]).write(
             content, Set(SecurityDirectory.File.allCases))
@@ -116,7 +118,7 @@ private final class Controller: RPCConnectionDelegate {
         #expect(identity.identity == Identity(.user, "anna"))
         try withController { address in
             let speaker = try ask(address, as: identity)
-            #expect(speaker == "\(Speaker.member(Identity(.user, "anna")))")
+            #expect(speaker == "\(RemotePeer.member(Identity(.user, "anna")))")
         }
     }
 
@@ -152,7 +154,7 @@ private final class Controller: RPCConnectionDelegate {
         let identity = try ClientIdentity(directory: directory.path)
         try withController(plain: true) { address in
             let speaker = try ask(address, as: nil)
-            #expect(speaker == "\(Speaker.nobody)")
+            #expect(speaker == "\(RemotePeer.nobody)")
             #expect {
                 try ask(address, as: identity)
             } throws: { "\($0)".contains("speaks plain text") }
@@ -189,7 +191,7 @@ private final class Controller: RPCConnectionDelegate {
         let identity = try ClientIdentity(directory: directory.path)
         try withController { address in
             let speaker = try ask(address, as: identity)
-            #expect(speaker == "\(Speaker.member(Identity(.controller, "c1")))")
+            #expect(speaker == "\(RemotePeer.member(Identity(.controller, "c1")))")
         }
     }
 

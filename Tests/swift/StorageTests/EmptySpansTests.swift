@@ -26,7 +26,7 @@ import Testing
             case 2:
                 // A scan from `key` found the next record, or the end.
                 let next = present.filter { $0 >= key }.min()
-                spans.note(
+                spans.record(
                     KeyRange(start: [key], end: next.map { [$0] } ?? [255, 0]), deleted: 100)
             default:
                 let start = Bytes([key]).withUnsafeBytes { spans.start(for: $0) }
@@ -43,11 +43,11 @@ import Testing
     @Test func noRangeIsCutAtALongKey() {
         let long = Bytes(repeating: 5, count: 1 << 20)
         var spans = EmptySpans()
-        spans.note(KeyRange(start: [1], end: long), deleted: 100)
-        spans.note(KeyRange(start: long, end: [9]), deleted: 100)
+        spans.record(KeyRange(start: [1], end: long), deleted: 100)
+        spans.record(KeyRange(start: long, end: [9]), deleted: 100)
         #expect(spans.isEmpty)
-        spans.note(KeyRange(start: [1], end: [3]), deleted: 100)
-        spans.note(KeyRange(start: [4], end: [9]), deleted: 100)
+        spans.record(KeyRange(start: [1], end: [3]), deleted: 100)
+        spans.record(KeyRange(start: [4], end: [9]), deleted: 100)
         var batch = EngineBatch()
         batch.put(long, [])
         spans.apply(batch)
@@ -58,11 +58,11 @@ import Testing
 
     @Test func shortRangesOnlyMakeKnownOnesLonger() {
         var spans = EmptySpans()
-        spans.note(KeyRange(start: [1], end: [2]), deleted: 3)
+        spans.record(KeyRange(start: [1], end: [2]), deleted: 3)
         #expect(spans.isEmpty)
-        spans.note(KeyRange(start: [2], end: [5]), deleted: 100)
-        spans.note(KeyRange(start: [5], end: [6]), deleted: 3)
-        spans.note(KeyRange(start: [8], end: [9]), deleted: 3)
+        spans.record(KeyRange(start: [2], end: [5]), deleted: 100)
+        spans.record(KeyRange(start: [5], end: [6]), deleted: 3)
+        spans.record(KeyRange(start: [8], end: [9]), deleted: 3)
         let start = { (key: UInt8) in Bytes([key]).withUnsafeBytes { spans.start(for: $0) } }
         #expect(start(1) == nil)
         #expect(start(2) == [6])

@@ -247,7 +247,7 @@ private final class GatedStore: BaseStore {
     func withOtherReader(_ body: (any BaseReader) -> Void) { body(self) }
     func reclaim(_ ranges: [KeyRange]) {}
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {}
-    func scrub(_ pace: any ScrubPace) -> Bool { true }
+    func scrub(_ pace: any ScrubRateLimiter) -> Bool { true }
     var statistics: EngineStatistics { EngineStatistics() }
     func didCheckpoint(bytes: Int) {}
     func endWaiting() {}

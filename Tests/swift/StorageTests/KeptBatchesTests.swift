@@ -30,7 +30,7 @@ import Testing
         put("a", "1")
         let deletion = batch.byteCount
         Bytes("b".utf8).withUnsafeBytes { batch.delete(key: $0) }
-        let first = batch.keep()
+        let first = batch.retainOperations()
         #expect(batch.isEmpty && batch.byteCount == 0 && operations().isEmpty)
 
         // Dropped, as one that an engine has refused.
@@ -45,7 +45,7 @@ import Testing
         #expect(operations() == ["d=3"])
         let value = batch.withValue(ofPutAt: 0) { Bytes($0) }
         #expect(value == Bytes("3".utf8))
-        let second = batch.keep()
+        let second = batch.retainOperations()
         put("f", "5")
 
         let kept = batch.takeKept()

@@ -158,7 +158,7 @@ import Threads
     @Test func theOwnerLooksNothingUpForWhatItDoesNotRead() throws {
         let (engine, store) = try open()
         defer { engine.close() }
-        store.disk.state.withLock { $0.delay = ReadAheadPace.lookUpMax }
+        store.disk.state.withLock { $0.delay = ReadAheadPolicy.lookUpMax }
         let before = store.ownReads
         #expect(engine.readAhead(Self.wanted(0..<100)) == 100)
         #expect(store.ownReads == before)
@@ -298,9 +298,9 @@ import Threads
     }
 }
 
-@Suite struct ReadAheadPaceTests {
-    private func pace(lookUps time: Nanoseconds) -> ReadAheadPace {
-        var pace = ReadAheadPace(processors: 4)
+@Suite struct ReadAheadPolicyTests {
+    private func pace(lookUps time: Nanoseconds) -> ReadAheadPolicy {
+        var pace = ReadAheadPolicy(processors: 4)
         for _ in 0..<1_000 { pace.didLookUp(taking: time) }
         return pace
     }
@@ -418,7 +418,7 @@ private final class SlowStore: SlowReader, BaseStore, @unchecked Sendable {
     var lacksRoom: Bool { false }
     func reclaim(_ ranges: [KeyRange]) {}
     func discard(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer) {}
-    func scrub(_ pace: any ScrubPace) -> Bool { true }
+    func scrub(_ pace: any ScrubRateLimiter) -> Bool { true }
     var statistics: EngineStatistics { store.statistics }
     func didCheckpoint(bytes: Int) {}
     func endWaiting() {}

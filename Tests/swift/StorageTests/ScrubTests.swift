@@ -11,7 +11,7 @@ import Testing
 @testable import LSMEngine
 
 /// Lets everything through, or so many reads.
-private final class CountedPace: ScrubPace {
+private final class CountedPace: ScrubRateLimiter {
     private let state = Mutex((reads: 0, bytes: 0))
     private let readsMax: Int
 

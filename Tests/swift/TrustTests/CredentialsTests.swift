@@ -95,7 +95,8 @@ import Testing
         let second = Authorities(number: 2)
         var state = second.state(2)
         state.authorities.append(
-            Authority(number: 1, .leaving, certificate: authorities.signer.certificate.der))
+            CertificateAuthority(
+                number: 1, .leaving, certificate: authorities.signer.certificate.der))
         #expect(credentials.learn(state) == true)
         #expect(credentials.step(at: now) == .ask(.renewal))
         try credentials.take(
@@ -190,7 +191,7 @@ import Testing
     @Test func aTokenLeadsToAnotherCluster() throws {
         var credentials = try admitted()
         #expect(credentials.learn(authorities.state(50)) == true)
-        let other = Authorities(seal: Bytes(repeating: 2, count: Seal.secretByteCount))
+        let other = Authorities(seal: Bytes(repeating: 2, count: RootSecret.secretByteCount))
         let (claim, state) = (Credentials.Claim.token(other.token()), other.state(3))
         try credentials.take(
             try other.admission(credentials.request(claim), at: now, state: state), claim)
@@ -231,7 +232,7 @@ import Testing
         let own = TemporaryDirectory()
         var settings = own.settings(Identity(.controller, name))
         if let seal {
-            own.write("seal", SealText.encode(seal))
+            own.write("seal", RootSecretText.encode(seal))
             settings.seal = own.path + "/seal"
         }
         (settings.foundsClosed, settings.foundsAlone) = (true, alone)
@@ -259,7 +260,7 @@ import Testing
         let (alone, own) = try founding("controller-1", seal: nil, alone: true)
         let drawn = try #require(alone.content.seal)
         // Durable before anything is signed by it.
-        #expect(SealText.decode(own.copyOfSecurity("seal")) == drawn)
+        #expect(RootSecretText.decode(own.copyOfSecurity("seal")) == drawn)
         #expect(try Credentials(alone.settings).content.seal == drawn)
     }
 

@@ -12,7 +12,7 @@ import WireProtocol
 
 @testable import Trust
 
-let seal = Bytes(repeating: 1, count: Seal.secretByteCount)
+let seal = Bytes(repeating: 1, count: RootSecret.secretByteCount)
 let quietLog = Log(program: "test", format: .json, level: .error, descriptor: -1).component("test")
 
 /// Milliseconds since 1970, as all in this module has them.
@@ -36,7 +36,8 @@ struct Authorities {
         SecurityState(
             number: number, mode: mode, dialsSecurely: mode != .open,
             authorities: [
-                Authority(number: self.number, .signing, certificate: signer.certificate.der)
+                CertificateAuthority(
+                    number: self.number, .signing, certificate: signer.certificate.der)
             ], revocations: revocations)
     }
 

@@ -137,7 +137,7 @@ private final class FullAtFirst: Sendable {
     }
 
     @Test func noSecretLeavesForAnotherCluster() throws {
-        let other = Authorities(seal: Bytes(repeating: 2, count: Seal.secretByteCount))
+        let other = Authorities(seal: Bytes(repeating: 2, count: RootSecret.secretByteCount))
         let controller = try AdmittingController(other, loop: loop) { _ in nil }
         let keyring = try keyring(directory.settings(token: authorities.token()))
         keyring.start { [controller.address] }
@@ -328,9 +328,9 @@ private final class FullAtFirst: Sendable {
     }
 }
 
-@Suite struct RefusalNotesTests {
+@Suite struct RefusalLogTests {
     @Test func theSameIsToldOnceAMinute() {
-        var notes = RefusalNotes()
+        var notes = RefusalLog()
         var now = Instant.origin + .seconds(1)
         #expect(notes.take("clock", from: "a", at: now) == 1)
         for _ in 1...59 {
@@ -344,15 +344,15 @@ private final class FullAtFirst: Sendable {
     }
 
     @Test func whoVariesDoesNotPushOthersOut() {
-        var notes = RefusalNotes()
+        var notes = RefusalLog()
         var now = Instant.origin
         #expect(notes.take("clock", from: "a", at: now) == 1)
-        for number in 0..<2 * RefusalNotes.notesMax {
+        for number in 0..<2 * RefusalLog.notesMax {
             #expect(notes.take("\(number)", from: "b", at: now) == 1)
         }
         #expect(notes.take("clock", from: "a", at: now) == nil)
         // A minute later there is room again.
-        now = now + RefusalNotes.interval
+        now = now + RefusalLog.interval
         #expect(notes.take("new", from: "b", at: now) == 1)
         #expect(notes.take("new", from: "b", at: now) == nil)
     }

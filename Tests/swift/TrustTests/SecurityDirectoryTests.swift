@@ -180,16 +180,16 @@ private final class Life: Sendable {
     }
 
     @Test func sealsAreTextThatPeopleHandOn() {
-        let text = SealText.encode(seal)
-        #expect(SealText.decode(text) == seal)
+        let text = RootSecretText.encode(seal)
+        #expect(RootSecretText.decode(text) == seal)
         #expect(
-            SealText.decode(
+            RootSecretText.decode(
                 Bytes(" \(String(decoding: text, as: UTF8.self).uppercased())\r\n".utf8)) == seal)
-        #expect(SealText.decode(SealText.encode(seal + seal)) == seal + seal)
+        #expect(RootSecretText.decode(RootSecretText.encode(seal + seal)) == seal + seal)
         for wrong in [
             "", "01", String(repeating: "0", count: 63), String(repeating: "g", count: 64),
         ] {
-            #expect(SealText.decode(Bytes(wrong.utf8)) == nil)
+            #expect(RootSecretText.decode(Bytes(wrong.utf8)) == nil)
         }
     }
 }

@@ -17,7 +17,7 @@ import ValueCore
     private func fields(of value: StoredValue) throws -> [String: NewValue] {
         var found: [String: NewValue] = [:]
         // Only what is there is in an excerpt, so no reader need know the time.
-        var fields = try SmallHash(value).fields(at: Moment(milliseconds: 0))
+        var fields = try InlineHash(value).fields(at: Timestamp(milliseconds: 0))
         while let field = try fields.next() {
             found[String(decoding: field.name, as: UTF8.self)] = NewValue(field.value)
         }
@@ -51,7 +51,7 @@ import ValueCore
         let asked = (0..<random.below(6)).map { _ in all[Int(random.below(8))] }
         var expected: [String: NewValue] = [:]
         for name in asked {
-            expected[name] = try SmallHash(hash).value(of: raw(name), at: names.now).map {
+            expected[name] = try InlineHash(hash).value(of: raw(name), at: names.now).map {
                 NewValue($0)
             }
         }
@@ -61,7 +61,7 @@ import ValueCore
 
         let whole = try value(of: hash.excerpt(.all, at: names.now))
         for name in all {
-            let field = try SmallHash(hash).value(of: raw(name), at: names.now)
+            let field = try InlineHash(hash).value(of: raw(name), at: names.now)
             #expect(try fields(of: whole)[name] == field.map { NewValue($0) })
         }
         // RENAME and COPY put it elsewhere.

@@ -15,7 +15,7 @@ func raw(_ bytes: some Collection<UInt8>) -> UnsafeRawBufferPointer {
 func raw(_ text: String) -> UnsafeRawBufferPointer { raw(Bytes(text.utf8)) }
 
 struct Names {
-    var now = Moment(milliseconds: 1_800_000_000_000)
+    var now = Timestamp(milliseconds: 1_800_000_000_000)
     var records: [String: NewValue] = [:]
 
     /// Words are parted by spaces; `''` is an empty one, and `␣` a space. The answer is text, with values in quotes
@@ -79,7 +79,7 @@ struct Names {
         case "EXISTS": return try found(name) == nil ? "0" : "1"
         case "TYPE": return try found(name).map { "\($0.kind)" } ?? "none"
         case "TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME":
-            let question = DeadlineQuestion(
+            let question = TTLQuery(
                 asksMoment: command.contains("TIME"), inSeconds: !command.hasPrefix("P"),
                 isField: false)
             return "\(try question.answer(try found(name), at: now))"
@@ -114,7 +114,7 @@ struct Names {
     private mutating func carryOutOnFields(
         _ command: String, _ name: String, _ words: inout ArraySlice<String>
     ) throws(DatabaseError) -> String {
-        let hash = try found(name).map { (value) throws(DatabaseError) in try SmallHash(value) }
+        let hash = try found(name).map { (value) throws(DatabaseError) in try InlineHash(value) }
         switch command {
         case "HGET": return Self.text(try hash?.value(of: raw(words.removeFirst()), at: now))
         case "HLEN": return "\(try hash?.size(at: now).fields ?? 0)"
@@ -126,7 +126,7 @@ struct Names {
             }
             return "\(texts.joined(separator: " "))"
         case "HTTL", "HPTTL", "HEXPIRETIME", "HPEXPIRETIME":
-            let question = DeadlineQuestion(
+            let question = TTLQuery(
                 asksMoment: command.contains("TIME"), inSeconds: !command.hasPrefix("HP"),
                 isField: true)
             return try words.dropFirst(2).map { (field) throws(DatabaseError) in
@@ -191,7 +191,8 @@ struct Names {
 
     /// The update that a command on one value is, by the name that it has for names.
     private static func update(
-        _ command: String, _ words: inout ArraySlice<String>, isField: Bool = false, at now: Moment
+        _ command: String, _ words: inout ArraySlice<String>, isField: Bool = false,
+        at now: Timestamp
     ) throws(DatabaseError) -> ValueUpdate {
         func integer(_ text: String) throws(DatabaseError) -> Int64 {
             guard let number = Int64(canonical: raw(text)) else {
@@ -204,8 +205,8 @@ struct Names {
             return switch word {
             case "EX", "EXPIRE": .lasting(number * 1_000)
             case "PX", "PEXPIRE": .lasting(number)
-            case "EXAT", "EXPIREAT": .until(Moment(milliseconds: number * 1_000))
-            default: .until(Moment(milliseconds: number))
+            case "EXAT", "EXPIREAT": .until(Timestamp(milliseconds: number * 1_000))
+            default: .until(Timestamp(milliseconds: number))
             }
         }
         switch command {

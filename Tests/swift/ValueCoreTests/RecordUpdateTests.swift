@@ -99,7 +99,7 @@ import ValueCore
             return error(.replace(value), &names)?.code
         }
         let field: Bytes = [1, 2, 0x61, 0x31]
-        let late = Moment(milliseconds: 4_000_000_000_000)
+        let late = Timestamp(milliseconds: 4_000_000_000_000)
         let never = Bytes(repeating: 0xFF, count: 8)
         #expect(code(StoredValue(kind: .hash, content: raw(field))) == nil)
         #expect(code(StoredValue(kind: .hash, content: raw(field.dropLast()))) == .malformed)

@@ -38,7 +38,7 @@ import ValueCore
                 [0, 0x16, 0, 3, 0, 0, 0, 1, 0, 0, 0, a]
             ),
             (
-                .value(ValueUpdate(.keep, .until(Moment(milliseconds: 1)), .ifLater)),
+                .value(ValueUpdate(.keep, .until(Timestamp(milliseconds: 1)), .ifLater)),
                 [0, 0x30, 32, 1, 0, 0, 0, 0, 0, 0, 0]
             ),
             (
@@ -49,7 +49,7 @@ import ValueCore
             (.release(TableID(7)), [3, 7, 0, 0, 0]),
             (
                 .replace(
-                    StoredValue(deadline: Moment(milliseconds: 1), content: raw("a")), .ifAbsent),
+                    StoredValue(deadline: Timestamp(milliseconds: 1), content: raw("a")), .ifAbsent),
                 [4, 1, 2, 1, 0, 0, 0, 0, 0, 0, 0, a]
             ),
             (.replace(StoredValue(kind: .hash, content: raw([1, 0, a]))), [4, 0, 4, 1, 0, a]),

@@ -3,10 +3,10 @@ import Testing
 import ValueCore
 
 @Suite struct ValueUpdateTests {
-    private let time = Moment(milliseconds: 1_000)
+    private let time = Timestamp(milliseconds: 1_000)
 
     private func value(until deadline: UInt64, _ content: String = "1") -> StoredValue {
-        StoredValue(deadline: Moment(milliseconds: deadline), content: raw(content))
+        StoredValue(deadline: Timestamp(milliseconds: deadline), content: raw(content))
     }
 
     /// A lifetime is never cut short.
@@ -19,7 +19,7 @@ import ValueCore
         #expect(there.answer.existed && !gone.answer.existed)
     }
 
-    @Test(arguments: [Lifetime.lasting(0), .until(Moment(milliseconds: 1_000))])
+    @Test(arguments: [Lifetime.lasting(0), .until(Timestamp(milliseconds: 1_000))])
     func aDeadlineThatIsNotToComeRemoves(lifetime: Lifetime) throws {
         for update in [ValueUpdate(.keep, lifetime), ValueUpdate(.set(raw("2")), lifetime)] {
             let outcome = try update.apply(to: value(until: 5_000), at: time, isField: false)
@@ -34,12 +34,12 @@ import ValueCore
         #expect(
             outcome.effect
                 == .put(
-                    NewValue(deadline: Moment(milliseconds: 1_010), content: Bytes("2".utf8))))
+                    NewValue(deadline: Timestamp(milliseconds: 1_010), content: Bytes("2".utf8))))
     }
 
     @Test func whatChangesNothingSaysSo() throws {
         let updates = [
-            ValueUpdate(.keep), ValueUpdate(.keep, .until(Moment(milliseconds: 5_000))),
+            ValueUpdate(.keep), ValueUpdate(.keep, .until(Timestamp(milliseconds: 5_000))),
             ValueUpdate(.overwrite(offset: 9, raw(""))),
             ValueUpdate(.set(raw("2")), nil, .ifAbsent),
         ]

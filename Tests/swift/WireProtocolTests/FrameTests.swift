@@ -62,7 +62,7 @@ import WireProtocol
         for addresses in [[], ["10.0.0.1:6379"], ["10.0.0.1:6379", "10.0.0.1:8080"]] {
             let hello = Hello(
                 role: .router, cluster: 7, name: "router-1", addresses: addresses, version: "9.8",
-                levels: LevelRange(lowest: 3, highest: 5))
+                levels: FormatVersionRange(lowest: 3, highest: 5))
             var writer = ByteWriter()
             hello.append(to: &writer)
             #expect(try decode(writer.bytes) == hello)
@@ -175,7 +175,7 @@ import WireProtocol
 
     /// The first release ends the connection over a message that it does not know.
     @Test func olderNodesGetHeartbeatsThatTheyKnow() {
-        func encoded(heard: UInt64?, isBrief: Bool = false, for level: Level) -> Bytes {
+        func encoded(heard: UInt64?, isBrief: Bool = false, for level: FormatVersion) -> Bytes {
             let message = Message.heartbeat(
                 term: Term(3), commit: LogIndex(4), sentAt: Instant(nanoseconds: 9), round: 2,
                 heard: heard, isBrief: isBrief)

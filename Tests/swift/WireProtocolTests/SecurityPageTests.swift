@@ -33,7 +33,7 @@ import WireProtocol
         #expect(kinds.count > 30)
         for (sender, from) in Self.roles {
             for (receiver, to) in Self.roles {
-                let allowed = kinds.filter { FrameRights.allow($0, from: from, to: to) }
+                let allowed = kinds.filter { FramePermissions.allow($0, from: from, to: to) }
                 #expect(
                     rows["\(sender) \(receiver)"] ?? [] == Set(allowed.map { "\($0)" }),
                     "from \(sender) to \(receiver)")

@@ -30,7 +30,7 @@ public struct APIState: Sendable {
 
     /// Returns the transaction that stores the change.
     mutating func accept(
-        _ change: APIChange, level: Level, wallClock: UInt64
+        _ change: APIChange, level: FormatVersion, wallClock: UInt64
     ) throws(DatabaseError) -> MetadataTransaction {
         guard level >= .sixth else {
             throw DatabaseError(

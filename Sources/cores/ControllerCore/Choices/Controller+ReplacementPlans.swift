@@ -15,7 +15,7 @@ extension Controller {
     /// `last`: what was planned for the group of the same node before.
     func planReplacement(
         of name: String, in id: GroupID, with wanted: String?, isNamed: Bool = true,
-        after last: Replacement?, among places: ReplicaPlaces
+        after last: Replacement?, among places: ReplicaPlacer
     ) throws(DatabaseError) -> Replacement {
         let node = try find(node: name)
         let group = try find(group: id)
@@ -46,23 +46,23 @@ extension Controller {
 
     /// The first node with a replica that no other one could take over now, and why; nil when each
     /// replica has somewhere to go.
-    public func firstWithoutHeir(now: Instant) -> (node: NodeID, reason: String)? {
+    public func firstUnplaceableReplica(now: Instant) -> (node: NodeID, reason: String)? {
         let bytes = bytesOfGroups()
         let places = places(now: now)
-        func heir(of old: Placement, in id: GroupID) -> Result<Replacement, DatabaseError> {
+        func successor(of old: Placement, in id: GroupID) -> Result<Replacement, DatabaseError> {
             choose(id, replacing: old, .standIn, bytes: bytes[id] ?? 0, in: places)
         }
         // A node that holds nothing and has room for the largest group can take anything over.
         let largest = groups.elements.max { bytes[$0.record.id] ?? 0 < bytes[$1.record.id] ?? 0 }
         if let group = largest?.record, let placement = group.placements.first,
-            case .success(let plan) = heir(of: placement, in: group.id),
+            case .success(let plan) = successor(of: placement, in: group.id),
             nodes[plan.node]?.replicas == 0
         {
             return nil
         }
         for group in groups.elements {
             for placement in group.record.placements {
-                if case .failure(let error) = heir(of: placement, in: group.record.id) {
+                if case .failure(let error) = successor(of: placement, in: group.record.id) {
                     return (placement.node, error.message)
                 }
             }
@@ -72,7 +72,7 @@ extension Controller {
 
     /// Counts the replicas that no other node could take over, in the `count` groups after `last`.
     /// Also returns the group to resume after, or `.none` at the end. Scans all nodes per group.
-    public func replicasWithoutHeir(
+    public func unplaceableReplicas(
         after last: GroupID, count: Int, now: Instant
     ) -> (replicas: Int, last: GroupID) {
         let places = places(now: now)

@@ -106,7 +106,7 @@ extension Controller {
         let cuts = ShardCuts(shard: shard, table: table)
         if var wanted {
             if table.name == Table.ofNames {
-                guard let cut = NameFamily.cut(near: wanted, in: shard.range) else {
+                guard let cut = HashTagFamily.cut(near: wanted, in: shard.range) else {
                     throw DatabaseError(
                         .refused,
                         "all keys in shard \(shard.id) share the prefix up to the first }, so "

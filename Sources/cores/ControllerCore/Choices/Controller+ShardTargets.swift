@@ -23,7 +23,7 @@ extension Controller {
         let places = places(now: now)
         switch target {
         case .group(let id), .found(let id):
-            let room: ReplicaPlaces.Room = target == .group(id) ? .enough : .beyondReserve
+            let room: ReplicaPlacer.Room = target == .group(id) ? .enough : .beyondReserve
             try check(id, takes: table, from: source, bytes: bytes, room, in: places)
             return TargetChoice(group: id)
         case .new:
@@ -48,7 +48,7 @@ extension Controller {
     /// Refuses a group that was asked for where it cannot take the shard.
     private func check(
         _ id: GroupID, takes table: Table, from source: GroupID, bytes: UInt64,
-        _ room: ReplicaPlaces.Room, in places: ReplicaPlaces
+        _ room: ReplicaPlacer.Room, in places: ReplicaPlacer
     ) throws(DatabaseError) {
         var advice: String {
             let fitting = groups.elements.filter {
@@ -86,7 +86,7 @@ extension Controller {
     }
 
     private func lackOfRoom(
-        _ group: GroupStatus, bytes: UInt64, _ room: ReplicaPlaces.Room, in places: ReplicaPlaces
+        _ group: GroupStatus, bytes: UInt64, _ room: ReplicaPlacer.Room, in places: ReplicaPlacer
     ) -> String? {
         let count = shards.count(in: group.record.id)
         if count >= Limits.groupShardsMax { return "it holds \(count) shards, the maximum" }
@@ -104,7 +104,7 @@ extension Controller {
 
     private func chooseAny(
         for table: Table, from source: GroupID, bytes: UInt64, operations moved: UInt64,
-        isForRelief: Bool, in places: ReplicaPlaces
+        isForRelief: Bool, in places: ReplicaPlacer
     ) throws(DatabaseError) -> TargetChoice {
         let sourceLoad = loads.operations(of: source)
         var skipped: [SkippedGroup] = []
@@ -171,7 +171,7 @@ extension Controller {
 
     /// Why the controller does not choose a group, or nil.
     private func objection(
-        to group: GroupStatus, bytes: UInt64, in places: ReplicaPlaces
+        to group: GroupStatus, bytes: UInt64, in places: ReplicaPlacer
     ) -> String? {
         guard group.record.state == .active else { return "is being formed" }
         guard serving(group.record.id) != nil else { return "has no serving leader" }
@@ -186,14 +186,14 @@ extension Controller {
 
     /// Nodes and disks for a group on the named nodes, completed without spares if possible.
     private func placesOfNewGroup(
-        for table: Table, on named: [NodeID], bytes: UInt64, in places: ReplicaPlaces
+        for table: Table, on named: [NodeID], bytes: UInt64, in places: ReplicaPlacer
     ) throws(DatabaseError) -> [Placement] {
         let kept = Array(places.spares.suffix(Int(runtime[.sparesReserved])))
         var chosen: [Placement] = []
         for index in 0..<Int(table.replicas) {
             let only = index < named.count ? named[index] : .none
             let (place, skipped) = places.best(
-                for: ReplicaPlaces.Wish(
+                for: ReplicaPlacer.Wish(
                     bytes: bytes, preference: .share, beside: chosen.map(\.node), only: only,
                     avoided: kept))
             guard let place else {
@@ -214,13 +214,13 @@ extension Controller {
     /// Nodes and disks for a group formed for a shard: nodes that are not spares, and spares as far
     /// as enough of them are left.
     private func placesOfNewGroup(
-        for table: Table, bytes: UInt64, isOptional: Bool = false, in places: ReplicaPlaces
+        for table: Table, bytes: UInt64, isOptional: Bool = false, in places: ReplicaPlacer
     ) throws(DatabaseError) -> [Placement] {
         let count = Int(table.replicas)
         let spares = places.spares.count
         let reserved = Int(runtime[.sparesReserved])
         let kept = min(spares, reserved)
-        func form(_ room: ReplicaPlaces.Room) -> [Placement] {
+        func form(_ room: ReplicaPlacer.Room) -> [Placement] {
             var places = places
             return places.form(
                 count: count, bytes: bytes, sparesKept: reserved, room: room, isOptional: isOptional
@@ -232,7 +232,7 @@ extension Controller {
             throw DatabaseError(
                 .refused,
                 "a new group of \(count) replicas needs \(count) live nodes with "
-                    + "\(quantity(ReplicaPlaces.bytesNeeded(for: bytes))) free, found "
+                    + "\(quantity(ReplicaPlacer.bytesNeeded(for: bytes))) free, found "
                     + "\(chosen.count)"
                     + (tight > 0 ? ", \(tight) more with less than disks.reserved" : "")
                     + (kept > 0

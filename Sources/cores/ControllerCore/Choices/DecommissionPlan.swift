@@ -10,7 +10,7 @@ public struct DecommissionPlan: Sendable {
     public private(set) var moves: [Replacement] = []
     /// Set if one zone or host would hold a majority of a group.
     public private(set) var warning: String?
-    private var places: ReplicaPlaces
+    private var places: ReplicaPlacer
 
     /// Throws `.refused` if a node is unknown, a group has no quorum, or a replica has no target.
     public init(_ names: [String], in controller: Controller, now: Instant) throws(DatabaseError) {

@@ -6,7 +6,7 @@ import ShardCore
 /// A replica lies on one disk, and a new one needs more room than its records take.
 public struct GroupCapacity: Sendable {
     /// Smaller disks have next to no room for any new replica, so moving shards would not help.
-    private static let diskBytesMin = 2 * ReplicaPlaces.bytesNeeded(for: 0)
+    private static let diskBytesMin = 2 * ReplicaPlacer.bytesNeeded(for: 0)
 
     public let group: GroupID
     /// Of the shards that it owns. Former copies go by themselves.
@@ -18,7 +18,7 @@ public struct GroupCapacity: Sendable {
         guard diskBytes >= Self.diskBytesMin else { return nil }
         self.group = group
         self.bytes = bytes
-        bytesMax = ReplicaPlaces.bytesFitting(
+        bytesMax = ReplicaPlacer.bytesFitting(
             onEmptyDiskOf: diskBytes, reservedPercent: reservedPercent)
     }
 

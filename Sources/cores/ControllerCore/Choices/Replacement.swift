@@ -24,7 +24,7 @@ public struct Replacement: Sendable {
 
 extension Controller {
     /// Every node as a place for replicas, with what is on its way there.
-    func places(now: Instant) -> ReplicaPlaces {
+    func places(now: Instant) -> ReplicaPlacer {
         // Both for look-up only.
         let lagging = Dictionary(grouping: lagging, by: \.node)
         let retired = Dictionary(grouping: leftovers.retired.elements, by: \.node)
@@ -33,7 +33,7 @@ extension Controller {
             let lag = lagging[id]?.first
             let objection =
                 node.objection(now: now) ?? lag.map { "its replica of group \($0.group) lags" }
-            return ReplicaPlaces.Site(
+            return ReplicaPlacer.Site(
                 node: id, zone: node.record.zone, host: node.location.host,
                 weight: node.weight,
                 isSpare: node.record.isSpare,
@@ -43,16 +43,16 @@ extension Controller {
                 isReplacementDue: node.probation.isReplacementDue,
                 former: retired[id]?.map(\.group) ?? [],
                 disks: (0..<Int(node.record.diskCount)).map { index in
-                    guard index < node.disks.count else { return ReplicaPlaces.Disk() }
+                    guard index < node.disks.count else { return ReplicaPlacer.Disk() }
                     let disk = node.disks[index]
-                    return ReplicaPlaces.Disk(
+                    return ReplicaPlacer.Disk(
                         isHealthy: disk.state == .healthy || disk.state == .slow,
                         isSlow: disk.state == .slow || node.illness(onDisk: UInt8(index)) != nil,
                         freeBytes: disk.freeBytes,
                         totalBytes: disk.totalBytes, fileSystem: disk.fileSystem)
                 })
         }
-        var places = ReplicaPlaces(sites, reservedPercent: runtime[.disksReserved])
+        var places = ReplicaPlacer(sites, reservedPercent: runtime[.disksReserved])
         for group in groups.elements.map(\.stored) + groups.planned {
             for place in group.places { places.take(place) }
         }
@@ -80,19 +80,20 @@ extension Controller {
     /// take it, one that is gone or has stopped is recreated where it was. `heir`: the spare that
     /// takes over from the same node, where that is known already; likewise `bytes`, of the group.
     func choose(
-        _ id: GroupID, replacing old: Placement, _ preference: ReplicaPlaces.Preference,
-        with only: NodeID = .none, _ room: ReplicaPlaces.Room = .beyondReserve,
+        _ id: GroupID, replacing old: Placement, _ preference: ReplicaPlacer.Preference,
+        with only: NodeID = .none, _ room: ReplicaPlacer.Room = .beyondReserve,
         avoiding avoided: [NodeID] = [], heir: NodeID? = nil, bytes: UInt64? = nil,
-        in places: ReplicaPlaces
+        in places: ReplicaPlacer
     ) -> Result<Replacement, DatabaseError> {
         guard let group = groups[id] else {
             return .failure(DatabaseError(.refused, "there is no group \(id)"))
         }
         let bytes = bytes ?? bytesToCopy(of: id)
-        var wish = ReplicaPlaces.Wish(
+        var wish = ReplicaPlacer.Wish(
             group: id, bytes: bytes, preference: preference,
             beside: group.stored.places.filter { $0.replica != old.replica }.map(\.node),
-            from: old.node, heir: heir ?? self.heir(of: old.node, avoiding: avoided), only: only,
+            from: old.node, heir: heir ?? self.successor(of: old.node, avoiding: avoided),
+            only: only,
             avoided: avoided, room: room)
         let (other, passed) = places.best(for: wish)
         let skipped = passed.filter { $0.node == only || nodes[$0.node]?.wasWiped != true }
@@ -132,7 +133,7 @@ extension Controller {
 
     /// A replica that leaves a node which is to stay takes its share of the others' room; so does one that
     /// is added.
-    func preference(of record: OperationRecord) -> ReplicaPlaces.Preference {
+    func preference(of record: OperationRecord) -> ReplicaPlacer.Preference {
         switch record.kind {
         case .replaceNode: .standIn
         case .replaceReplica:
@@ -145,11 +146,11 @@ extension Controller {
     /// Whether the node that takes over is a spare, or stands in for the old one already.
     func isStandIn(_ plan: Replacement, avoiding avoided: [NodeID] = []) -> Bool {
         nodes[plan.node]?.record.isSpare == true
-            || !plan.isAddition && plan.node == heir(of: plan.old.node, avoiding: avoided)
+            || !plan.isAddition && plan.node == successor(of: plan.old.node, avoiding: avoided)
     }
 
     /// The former spare that last took over a replica of `node`.
-    private func heir(of node: NodeID, avoiding avoided: [NodeID] = []) -> NodeID {
+    private func successor(of node: NodeID, avoiding avoided: [NodeID] = []) -> NodeID {
         let last = operations.elements.last {
             $0.record.kind == .replaceReplica && $0.record.old.node == node && $0.record.wasSpare
                 && $0.destination.map { !avoided.contains($0.node) } == true

@@ -6,7 +6,8 @@ import ShardCore
 enum TableRules {
     /// Why this creation is refused, or nil.
     static func objection(
-        to request: TableRequest, splitBytesMax: Int, recordBytesMax: Int = .max, at level: Level
+        to request: TableRequest, splitBytesMax: Int, recordBytesMax: Int = .max,
+        at level: FormatVersion
     ) -> DatabaseError? {
         guard
             case .create(
@@ -14,7 +15,7 @@ enum TableRules {
                 request
         else { return nil }
         if quorum != nil {
-            if level < .fifth { return lackOfLevel(level) }
+            if level < .fifth { return formatVersionTooLow(level) }
             guard partitioning != .range else {
                 return DatabaseError(
                     .invalidRequest, "a quorum table must be a HASH table, not a RANGE table")
@@ -79,7 +80,7 @@ enum TableRules {
         }
     }
 
-    static func lackOfLevel(_ level: Level) -> DatabaseError {
+    static func formatVersionTooLow(_ level: FormatVersion) -> DatabaseError {
         DatabaseError(
             .refused,
             "quorum tables need format version 5, but the cluster is at \(level.rawValue): see "

@@ -5,7 +5,7 @@ import KVBase
 import ShardCore
 
 /// Events that are logged only once they are stable.
-struct Chronicle: Sendable {
+struct EventDebouncer: Sendable {
     var leaders = LeaderChanges()
     var daemons = DaemonChanges()
     var findings: FindingChanges
@@ -85,7 +85,7 @@ extension Controller {
 
     /// Controllers and routers, all that there are.
     mutating func tellDaemons(
-        _ daemons: [LevelRise.Daemon], now: Instant, into effects: inout ControllerEffects
+        _ daemons: [FormatUpgrade.Daemon], now: Instant, into effects: inout ControllerEffects
     ) {
         let news = chronicle.daemons.news(
             of: daemons, isSettling: now - actingSince < Self.settling, now: now)

@@ -4,10 +4,10 @@ import KVBase
 
 struct DaemonChanges: Sendable {
     private struct Key: Hashable {
-        var kind: LevelRise.Daemon.Kind
+        var kind: FormatUpgrade.Daemon.Kind
         var name: String
 
-        init(_ daemon: LevelRise.Daemon) { (kind, name) = (daemon.kind, daemon.name) }
+        init(_ daemon: FormatUpgrade.Daemon) { (kind, name) = (daemon.kind, daemon.name) }
     }
 
     /// As it was told of.
@@ -24,7 +24,7 @@ struct DaemonChanges: Sendable {
     /// What is new of `daemons`, all that there are. What is found while they come back to a controller that has just
     /// taken over (`isSettling`) is no news.
     mutating func news(
-        of daemons: [LevelRise.Daemon], isSettling: Bool, now: Instant
+        of daemons: [FormatUpgrade.Daemon], isSettling: Bool, now: Instant
     ) -> [String] {
         // Routers may share a name.
         let up = Set(daemons.filter(\.isUp).map(Key.init))

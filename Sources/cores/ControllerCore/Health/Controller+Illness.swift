@@ -26,10 +26,10 @@ extension Controller {
                 || !nodes.isOutlier(id, delay: node.loopDelay, now: now)
             ? nil : "its event loop stalled for \(milliseconds(node.loopDelay))"
         let symptoms = peerComparison.symptoms(of: id)
-        let loopIllness = Illness.after(
+        let loopIllness = Degradation.after(
             node.loopIllness, overLimit: loop, relative: symptoms.stall, wellAfter: wellAfter,
             now: now)
-        let diskIllnesses = node.disks.enumerated().map { index, disk -> Illness? in
+        let diskIllnesses = node.disks.enumerated().map { index, disk -> Degradation? in
             // A failed disk is another matter: its replicas are gone.
             guard disk.state != .failed else { return nil }
             let before = index < node.diskIllnesses.count ? node.diskIllnesses[index] : nil
@@ -47,7 +47,7 @@ extension Controller {
                     "its disk \(disk.path) takes \(milliseconds(disk.logDelay)) for a log write "
                         + "and \(milliseconds(disk.engineDelay)) for a read"
                 }
-            var illness = Illness.after(
+            var illness = Degradation.after(
                 before, overLimit: reason, relative: symptoms.disk(index) ?? stalls,
                 wellAfter: wellAfter,
                 now: now)

@@ -113,17 +113,17 @@ public struct HeatHistory: Sendable {
 
     // MARK: Taking in
 
-    public mutating func take(_ count: HeatCount) {
+    public mutating func add(_ count: HeatCount) {
         for table in count.tables {
-            take(.table(table), now: count.minute)
+            add(.table(table), now: count.minute)
             tables.update(table.id) { $0.see(at: count.minute) }
         }
-        take(.column(HeatColumn(count)), now: count.minute)
-        for kind in HeatPart.Kind.allCases { take(PartsColumn(kind, of: count), now: count.minute) }
+        add(.column(HeatColumn(count)), now: count.minute)
+        for kind in HeatPart.Kind.allCases { add(PartsColumn(kind, of: count), now: count.minute) }
     }
 
     /// `now`: in minutes since 1970.
-    public mutating func take(_ record: HeatRecord, now: UInt32) {
+    public mutating func add(_ record: HeatRecord, now: UInt32) {
         switch record {
         case .table(let table):
             guard tables[table.id]?.table != table else { return }
@@ -132,12 +132,12 @@ public struct HeatHistory: Sendable {
             tables.set(
                 KnownTable(table: table, change: newestChange, heardAt: now, lastSeen: lastSeen),
                 for: table.id)
-        case .column(let column): take(column, now: now)
-        case .parts(let column): take(column, now: now)
+        case .column(let column): add(column, now: now)
+        case .parts(let column): add(column, now: now)
         }
     }
 
-    private mutating func take(_ column: PartsColumn, now: UInt32) {
+    private mutating func add(_ column: PartsColumn, now: UInt32) {
         // Taken out, so that it is changed and not copied.
         var entries = partEntries.removeValue(forKey: column.kind) ?? []
         defer { partEntries[column.kind] = entries }
@@ -152,7 +152,7 @@ public struct HeatHistory: Sendable {
         entries.remove(at: isLast ? Self.minutesMax : 0)
     }
 
-    private mutating func take(_ column: HeatColumn, now: UInt32) {
+    private mutating func add(_ column: HeatColumn, now: UInt32) {
         let first = entries.partitioningPlace { $0.column.end > column.start }
         let known = entries[first...].prefix { $0.column.start < column.end }
         if let one = known.first?.column {

@@ -5,7 +5,7 @@ import KVBase
 import ShardCore
 
 /// How far a group's changes must be stored to complete an on-demand backup.
-struct GroupMark: Sendable {
+struct GroupWatermark: Sendable {
     var sendAgainAt = Instant.origin
     /// When it had committed one: what it reports from then on includes it, and all that was acknowledged before.
     var loggedAt: Instant?
@@ -84,7 +84,7 @@ extension Controller {
         var marks = status.marks ?? SortedRecords()
         var missing = 0
         for log in backedUpLogs {
-            var mark = marks[log.id] ?? GroupMark()
+            var mark = marks[log.id] ?? GroupWatermark()
             if let loggedAt = mark.loggedAt, mark.through == nil, let told = log.told,
                 told.at > loggedAt
             {

@@ -109,7 +109,7 @@ extension Controller {
                     enter(.verifying, part.shard, of: id, now: now)
                     continue
                 }
-                let proof = ShardProof(
+                let proof = ShardRestorePoint(
                     floor: digest.floor, digest: digest.digest, records: digest.records)
                 operations.update(id) { status in
                     status.restore?.proofs.set((shard.epoch, proof), for: shard.id)
@@ -130,7 +130,7 @@ extension Controller {
 
     /// A hidden table with the same cuts takes what the backup has.
     private mutating func beginTrial(
-        _ record: OperationRecord, _ live: Table, _ cut: [Shard], _ proofs: [ShardProof],
+        _ record: OperationRecord, _ live: Table, _ cut: [Shard], _ proofs: [ShardRestorePoint],
         now: Instant, into effects: inout ControllerEffects
     ) {
         let order = cut.indices.sorted {

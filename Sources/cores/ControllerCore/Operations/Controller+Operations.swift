@@ -54,7 +54,7 @@ extension Controller {
         case .backup, .verifyBackup, .backupData, .verifyData:
             pumpBackup(status, now: now, into: &effects)
         case .restoreTable, .drill: pumpRestore(status, now: now, into: &effects)
-        case .revive: pumpRevival(status, now: now, into: &effects)
+        case .revive: pumpQuorumRecovery(status, now: now, into: &effects)
         case .reconcile: pumpReconciliation(status, now: now, into: &effects)
         case .restore: break
         case .transfer: pumpTransfer(status, now: now, into: &effects)

@@ -5,7 +5,7 @@ import KVBase
 import ShardCore
 
 /// The planned effect of an unsafe quorum recovery.
-public struct Revival: Sendable {
+public struct QuorumRecoveryPlan: Sendable {
     public struct Replica: Sendable {
         public var place: Placement
         public var isLeft: Bool
@@ -48,9 +48,9 @@ extension Controller {
     private static let termJump: UInt64 = 1_000
 
     /// Plans an unsafe quorum recovery of a group, or reports why it is refused.
-    public func planRevival(
+    public func planQuorumRecovery(
         of id: GroupID, from wanted: String?, now: Instant
-    ) throws(DatabaseError) -> Revival {
+    ) throws(DatabaseError) -> QuorumRecoveryPlan {
         let group = try find(group: id)
         guard level >= .second else {
             throw DatabaseError(
@@ -81,7 +81,7 @@ extension Controller {
                 "\(name(node)) is aborting an incomplete snapshot transfer: retry in 10 s")
         }
         let usable = left + replicas.filter { $0.isLacking && $0.lastIndex != LogIndex.none }
-        var chosen = usable.max(by: Revival.Replica.isShorter)
+        var chosen = usable.max(by: QuorumRecoveryPlan.Replica.isShorter)
         if let wanted {
             let node = try find(node: wanted).record.id
             chosen = usable.first { $0.place.node == node }
@@ -99,7 +99,7 @@ extension Controller {
                     : "\(wanted ?? "") has no surviving replica of group \(id); "
                         + "\(names.joined(separator: ", ")) \(names.count == 1 ? "does" : "do")")
         }
-        return Revival(
+        return QuorumRecoveryPlan(
             group: id, replicas: replicas, chosen: chosen.place,
             committed: group.logs.committed.index)
     }
@@ -111,7 +111,7 @@ extension Controller {
         guard try find(group: id).record.isLed else {
             return try goOnWithoutOwners(of: id, from: wanted, request, now: now, into: &effects)
         }
-        let plan = try planRevival(of: id, from: wanted, now: now)
+        let plan = try planQuorumRecovery(of: id, from: wanted, now: now)
         let end = plan.replicas.first { $0.place == plan.chosen }?.end
         // What works on the members waits for a majority that does not come.
         for status in operations.open where status.record.group == id && status.record.work == nil {
@@ -145,7 +145,7 @@ extension Controller {
             into: &effects)
     }
 
-    mutating func pumpRevival(
+    mutating func pumpQuorumRecovery(
         _ status: OperationStatus, now: Instant, into effects: inout ControllerEffects
     ) {
         let record = status.record
@@ -239,12 +239,12 @@ extension Controller {
         }
     }
 
-    private func replicas(of group: GroupStatus) -> [Revival.Replica] {
+    private func replicas(of group: GroupStatus) -> [QuorumRecoveryPlan.Replica] {
         let lacking = lackingNodes(of: group)
         return zip(group.record.placements, group.reports).map { place, report in
             let isThere = nodes[place.node]?.isLive == true && report?.state == .active
             let isLacking = lacking.contains(place.node)
-            return Revival.Replica(
+            return QuorumRecoveryPlan.Replica(
                 place: place, isLeft: isThere && !isLacking, isLacking: isLacking,
                 lastIndex: report?.lastIndex, lastTerm: report?.lastTerm ?? .none)
         }
@@ -257,7 +257,7 @@ extension Controller {
         }?.0.node
     }
 
-    private func needsNobody(_ id: GroupID, _ replicas: [Revival.Replica]) -> String {
+    private func needsNobody(_ id: GroupID, _ replicas: [QuorumRecoveryPlan.Replica]) -> String {
         "group \(id) has \(replicas.count { $0.isLeft }) of \(replicas.count) replicas live: it "
             + "will elect a leader without data loss"
     }

@@ -25,7 +25,7 @@ extension Controller {
             to: .create(
                 name: wanted.name, partitioning: table.partitioning, engine: table.engine,
                 replicas: table.replicas, splitPoints: wanted.cuts, ifMissing: false,
-                quorum: table.quorum.map { QuorumWish(writes: $0.writes, reads: $0.reads) }),
+                quorum: table.quorum.map { QuorumTableOptions(writes: $0.writes, reads: $0.reads) }),
             splitBytesMax: settings.splitBytesMax, recordBytesMax: settings.recordBytesMax,
             at: level)
         {
@@ -63,7 +63,7 @@ extension Controller {
             records: wanted.records, source: wanted.source.name, table: table.id,
             // Without a leader the backup has each record once for each replica.
             bytes: wanted.bytes / UInt64(table.quorum == nil ? 1 : max(1, table.replicas)))
-        change.record.restore?.proofs = wanted.moments.map { ShardProof(floor: $0) }
+        change.record.restore?.proofs = wanted.moments.map { ShardRestorePoint(floor: $0) }
         do throws(DatabaseError) {
             try hide(table, ranges, in: &change)
         } catch {
@@ -328,7 +328,7 @@ extension Controller {
     }
 
     private func take(
-        _ shard: Shard, _ table: Table, _ work: TableRestore, _ proof: ShardProof?
+        _ shard: Shard, _ table: Table, _ work: TableRestore, _ proof: ShardRestorePoint?
     ) -> NodeCommand.Action {
         guard !hasNothing(shard, table, work) else {
             return .createShard(shard, table.partitioning)

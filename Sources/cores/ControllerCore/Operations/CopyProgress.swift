@@ -107,10 +107,10 @@ public struct CopyProgress: Sendable {
     }
 
     /// Like `bytesPerSecond`, but available from the first arrival on.
-    func pace(now: Instant) -> CopyPace? {
+    func pace(now: Instant) -> CopySpeed? {
         let start = Span(time: Nanoseconds(first.time.count / firstSliceCost), bytes: first.bytes)
         return rate(over: [start, older, newer], now: now).map {
-            CopyPace(
+            CopySpeed(
                 bytesPerSecond: $0, recordBytes: bytes(ofRecords: 1),
                 isThrottled: isThrottled)
         }
@@ -124,7 +124,7 @@ public struct CopyProgress: Sendable {
 
     private func rate(over spans: [Span], now: Instant) -> UInt64? {
         guard let advancedAt, now - advancedAt <= Self.silenceMax else { return nil }
-        return CopyPace.rate(
+        return CopySpeed.rate(
             of: spans.reduce(0) { $0 + $1.bytes }, in: spans.reduce(.zero) { $0 + $1.time })
     }
 }

@@ -9,30 +9,30 @@ struct CopyRates: Sendable {
     /// To verify a record takes about as long as to verify so many more bytes.
     private static let recordCost: UInt64 = 192
     /// The lowest rate to which client latency throttles a verification, in units of `cost`.
-    private static let verificationFloor = CopyPace(bytesPerSecond: 32 << 20)
+    private static let verificationFloor = CopySpeed(bytesPerSecond: 32 << 20)
 
     /// Of the newest copy of each kind that could be timed.
-    var move: CopyPace?
-    var fill: CopyPace?
-    var restore: CopyPace?
+    var move: CopySpeed?
+    var fill: CopySpeed?
+    var restore: CopySpeed?
     /// Of the newest unthrottled verification, in units of `cost`.
-    private var verification: CopyPace?
+    private var verification: CopySpeed?
 
     var shard: UInt64? { move?.bytesPerSecond }
     var replica: UInt64? { fill?.bytesPerSecond }
 
-    mutating func didVerify(_ bytes: UInt64, copiedAt pace: CopyPace?, in time: Nanoseconds) {
-        guard let pace, !pace.isThrottled, bytes >= CopyPace.significantBytes,
-            let rate = CopyPace.rate(of: Self.cost(bytes, pace), in: time)
+    mutating func didVerify(_ bytes: UInt64, copiedAt pace: CopySpeed?, in time: Nanoseconds) {
+        guard let pace, !pace.isThrottled, bytes >= CopySpeed.significantBytes,
+            let rate = CopySpeed.rate(of: Self.cost(bytes, pace), in: time)
         else { return }
-        verification = CopyPace(bytesPerSecond: rate)
+        verification = CopySpeed(bytesPerSecond: rate)
     }
 
     // MARK: Phases
 
     /// Under client load, a disk's scheduler gives a verification twice the rate of a copy. Otherwise it runs at
     /// full speed, because `copy.rate` does not apply to it.
-    func milliseconds(toVerify bytes: UInt64, copiedAt pace: CopyPace?) -> UInt64 {
+    func milliseconds(toVerify bytes: UInt64, copiedAt pace: CopySpeed?) -> UInt64 {
         let unthrottled = milliseconds(toRead: bytes, pace)
         guard let pace else { return unthrottled }
         let half = pace.milliseconds(for: bytes) / 2
@@ -46,19 +46,19 @@ struct CopyRates: Sendable {
     /// The last step of a restore, which backs up `bytes` of the new table. An unlimited restore takes three times
     /// as long as that, and up to eight times as long as a verification. Any further time was spent waiting for the
     /// scheduler, and the backup will wait as long.
-    func milliseconds(toBackUp bytes: UInt64, copiedAt pace: CopyPace?) -> UInt64 {
+    func milliseconds(toBackUp bytes: UInt64, copiedAt pace: CopySpeed?) -> UInt64 {
         let copy = pace?.milliseconds(for: bytes) ?? 0
         let working = pace?.isThrottled == true ? 0 : 8 * milliseconds(toRead: bytes, pace)
         return max(DataBackup.lagMax.millisecondsRoundedUp, copy / 3, copy - min(copy, working))
     }
 
-    private func milliseconds(toRead bytes: UInt64, _ pace: CopyPace?) -> UInt64 {
-        (verification ?? CopyPace(bytesPerSecond: 128 << 20))
+    private func milliseconds(toRead bytes: UInt64, _ pace: CopySpeed?) -> UInt64 {
+        (verification ?? CopySpeed(bytesPerSecond: 128 << 20))
             .milliseconds(for: Self.cost(bytes, pace))
     }
 
-    private static func cost(_ bytes: UInt64, _ pace: CopyPace?) -> UInt64 {
-        let bytes = min(bytes, CopyPace.bytesMax)
+    private static func cost(_ bytes: UInt64, _ pace: CopySpeed?) -> UInt64 {
+        let bytes = min(bytes, CopySpeed.bytesMax)
         return bytes + bytes / max(1, pace?.recordBytes ?? .max) * recordCost
     }
 

@@ -18,7 +18,7 @@ struct RestoreProgress: Sendable {
 
         let shard: ShardID
         /// At which moment it is restored, and of a drill what its records are to be; nil: as the work says.
-        var proof: ShardProof?
+        var proof: ShardRestorePoint?
         var phase: Phase
         /// When the phase began.
         var since = Instant.origin
@@ -37,7 +37,7 @@ struct RestoreProgress: Sendable {
             now - since >= patience * (4 << UInt64(min(vainDigests, 8)))
         }
 
-        init(_ shard: ShardID, _ phase: Phase, proof: ShardProof? = nil) {
+        init(_ shard: ShardID, _ phase: Phase, proof: ShardRestorePoint? = nil) {
             self.shard = shard
             self.phase = phase
             self.proof = proof
@@ -48,7 +48,7 @@ struct RestoreProgress: Sendable {
     var waiting: [Part]
     private(set) var underWay = SortedRecords<ShardID, Part>()
     /// What live shards hold, as a drill has found it, with their epochs.
-    var proofs = SortedRecords<ShardID, (epoch: Epoch, proof: ShardProof)>()
+    var proofs = SortedRecords<ShardID, (epoch: Epoch, proof: ShardRestorePoint)>()
     /// That were restored; nil when a controller before this one saw some of them.
     var records: UInt64?
     /// Of the shards that are whole.

@@ -16,7 +16,7 @@ public struct TimeEstimate: Equatable, Sendable {
 
 extension TimeEstimate {
     /// Of a running copy of `total` bytes. `following`: the milliseconds of the later phases.
-    init(_ copy: CopyProgress, total: UInt64, now: Instant, following: (CopyPace) -> UInt64) {
+    init(_ copy: CopyProgress, total: UInt64, now: Instant, following: (CopySpeed) -> UInt64) {
         guard let pace = copy.pace(now: now) else { return }
         bytesPerSecond = pace.bytesPerSecond
         // A copy that has passed its total may go on for any time.
@@ -33,10 +33,10 @@ extension TimeEstimate {
 
     /// Of parallel copies. `bytesLeft` includes those that have not started.
     public init(parallel parts: [TimeEstimate], bytesLeft: UInt64) {
-        let rate = parts.reduce(0) { $0 + min($1.bytesPerSecond ?? 0, CopyPace.bytesMax) }
+        let rate = parts.reduce(0) { $0 + min($1.bytesPerSecond ?? 0, CopySpeed.bytesMax) }
         guard rate > 0 else { return }
         bytesPerSecond = rate
-        let all = bytesLeft > 0 ? CopyPace(bytesPerSecond: rate).milliseconds(for: bytesLeft) : nil
+        let all = bytesLeft > 0 ? CopySpeed(bytesPerSecond: rate).milliseconds(for: bytesLeft) : nil
         milliseconds = (parts.map(\.milliseconds) + [all]).compactMap { $0 }.max()
     }
 }
@@ -69,7 +69,7 @@ extension Controller {
         -> TimeEstimate
     {
         let (rates, last) = (operations.rates, status.lastCopy)
-        func backup(_ bytes: UInt64, _ pace: CopyPace?) -> UInt64 {
+        func backup(_ bytes: UInt64, _ pace: CopySpeed?) -> UInt64 {
             guard status.record.kind != .drill else { return 0 }
             return rates.milliseconds(toBackUp: hasDataBackup ? bytes : 0, copiedAt: pace)
         }

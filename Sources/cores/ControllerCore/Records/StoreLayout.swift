@@ -12,9 +12,9 @@
 // id
 // owners/ID            an `OwnerRecord`, by shard id: of quorum tables
 // controller/operations   next operation id 4
-// level                the finalized format version, a `LevelMark`; none at level 1. With
+// level                the finalized format version, a `FormatVersionMarker`; none at level 1. With
 // `setting/upgrade.since` and
-//                      `setting/upgrade.closing`: see `LevelRise`
+//                      `setting/upgrade.closing`: see `FormatUpgrade`
 // operation/ID         an `OperationRecord`
 // retired/ID           a `RetiredReplica`, by replica id
 // former/ID            a `FormerShard`, by operation id
@@ -23,11 +23,11 @@
 // setting/NAME         a setting that was changed at run time; its value as text
 // setting/admission.ID a `PendingAdmission`; ID in decimal
 // history/ID           a `ShardHistory`, by shard id
-// cold/ID              a `ColdSeam`, by the upper shard's id
+// cold/ID              a `ColdBoundary`, by the upper shard's id
 // weight/ID            of node ID: 1 byte
 // maintenance/ID       of node ID: the wall clock at which it ends, 8 bytes; with
 // `setting/clock.shown`, a
-//                      `ClockMark`
+//                      `ClockCheckpoint`
 // probation/ID         of node ID: a `Probation.Record`
 // nomination/ID        of group ID: term 8, nominee 4
 // controller/audit     an `AuditHead`
@@ -53,7 +53,7 @@ enum StoreKey {
 
     static let auditHead = Bytes("controller/audit".utf8)
     static let nextOperation = Bytes("controller/operations".utf8)
-    static let level = LevelMark.key
+    static let level = FormatVersionMarker.key
 
     static let nodePrefix = Bytes("node/".utf8)
     static let groupPrefix = Bytes("group/".utf8)
@@ -280,15 +280,15 @@ struct DurableState {
     var decisions: [Decision] = []
     var settings: [(name: String, value: String)] = []
     var histories: [ShardHistory] = []
-    var cold: [ColdSeam] = []
+    var cold: [ColdBoundary] = []
     var weights: [(NodeID, UInt8)] = []
     /// Wall clock in milliseconds since 1970 at which each ends.
     var maintenances: [(NodeID, UInt64)] = []
     var probations: [(NodeID, Probation.Record)] = []
-    var clockMark: ClockMark?
+    var clockMark: ClockCheckpoint?
     var admissions: [PendingAdmission] = []
     var auditHead = AuditHead()
-    var rise = LevelRise()
+    var rise = FormatUpgrade()
     var security = Security()
     var apiTokens: [APIToken] = []
     var idempotencyRecords: [IdempotencyRecord] = []
@@ -298,7 +298,7 @@ struct DurableState {
     /// be read.
     init(_ snapshot: MetadataSnapshot) throws(DatabaseError) {
         let level = snapshot.records.first { $0.key == StoreKey.level }
-        if let mark = level.flatMap({ try? LevelMark($0.value) }) {
+        if let mark = level.flatMap({ try? FormatVersionMarker($0.value) }) {
             _ = try mark.known(in: "the metadata")
         }
         for record in snapshot.records {
@@ -384,8 +384,8 @@ struct DurableState {
             // It keeps them by itself.
         } else if let admission = PendingAdmission(record) {
             admissions.append(admission)
-        } else if key == ClockMark.key {
-            clockMark = ClockMark(value)
+        } else if key == ClockCheckpoint.key {
+            clockMark = ClockCheckpoint(value)
         } else if key.starts(with: StoreKey.auditPrefix) || key == StoreKey.home {
             // Read from the store by those who ask for them.
         } else if key.starts(with: StoreKey.operationPrefix) {
@@ -441,7 +441,7 @@ struct DurableState {
             let upper = ShardID(StoreKey.number(of: key))
             cold.append(
                 try ByteReader.decode(value) { (reader) throws(DatabaseError) in
-                    try ColdSeam(upper, from: &reader)
+                    try ColdBoundary(upper, from: &reader)
                 })
         } else if key.starts(with: StoreKey.weightPrefix) {
             let weight = try ByteReader.decode(value) { (reader) throws(DatabaseError) in

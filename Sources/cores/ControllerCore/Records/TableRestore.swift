@@ -39,7 +39,7 @@ public struct RestoreRequest: Hashable, Sendable {
 
 /// The point in time to which a shard is restored. For a drill, also describes the live shard's
 /// contents at that time, which the backup must match.
-struct ShardProof: Hashable, Sendable {
+struct ShardRestorePoint: Hashable, Sendable {
     var floor: Sequencer
     var digest: UInt64
     var records: UInt64
@@ -77,7 +77,7 @@ public struct TableRestore: Hashable, Sendable {
     /// Of the records, about, when it was planned.
     public var bytes: UInt64
     /// In the order of the hidden shards; none where all have one moment.
-    var proofs: [ShardProof] = []
+    var proofs: [ShardRestorePoint] = []
 
     func encode(into writer: inout ByteWriter) {
         records.encode(into: &writer)
@@ -99,8 +99,8 @@ public struct TableRestore: Hashable, Sendable {
         source = try reader.readString()
         table = try reader.read()
         bytes = try reader.readUInt64()
-        proofs = try reader.readList(elementBytesMin: ShardProof.encodedBytes) {
-            (reader) throws(DatabaseError) in try ShardProof(from: &reader)
+        proofs = try reader.readList(elementBytesMin: ShardRestorePoint.encodedBytes) {
+            (reader) throws(DatabaseError) in try ShardRestorePoint(from: &reader)
         }
     }
 }

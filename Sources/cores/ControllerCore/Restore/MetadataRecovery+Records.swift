@@ -38,8 +38,8 @@ extension MetadataRecovery {
         for replica in retired.elements {
             transaction.put(StoreKey.retired(replica.replica)) { replica.encode(into: &$0) }
         }
-        transaction.changes += LevelRise().changes(
-            to: LevelRise(level: level), version: request.version)
+        transaction.changes += FormatUpgrade().changes(
+            to: FormatUpgrade(level: level), version: request.version)
         if let security {
             transaction.put(StoreKey.security) { security.encode(into: &$0) }
         }
@@ -84,14 +84,16 @@ extension MetadataRecovery {
     }
 
     /// The older state may be from before the level rose.
-    private var level: Level {
-        holdings.compactMap { Level(rawValue: $0.level) }.reduce(base.rise.level) { max($0, $1) }
+    private var level: FormatVersion {
+        holdings.compactMap { FormatVersion(rawValue: $0.level) }.reduce(base.rise.level) {
+            max($0, $1)
+        }
     }
 
     /// What only operators and rules know stays as it was, but for an upgrade that was under way.
     private func isKept(_ record: MetadataRecord) -> Bool {
         let key = record.key
-        if [LevelRise.sinceKey, LevelRise.closingKey].contains(key) { return false }
+        if [FormatUpgrade.sinceKey, FormatUpgrade.closingKey].contains(key) { return false }
         if revoked.contains(where: { StoreKey.identity($0.identity) == key }) { return false }
         let number = StoreKey.number(of: key)
         if key.starts(with: StoreKey.historyPrefix) { return shards[ShardID(number)] != nil }

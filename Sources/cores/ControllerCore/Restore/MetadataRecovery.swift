@@ -200,12 +200,12 @@ public struct MetadataRecovery {
                 "node \(holding.node.name) at \(holding.node.rpcAddress) belongs to cluster "
                     + "\(hex(holding.cluster)), not \(hex(cluster))")
         }
-        for holding in holdings where holding.level > Level.highest.rawValue {
+        for holding in holdings where holding.level > FormatVersion.highest.rawValue {
             note(
                 "refused",
                 "node \(holding.node.name) uses format version \(holding.level), but "
                     + "\(request.version) supports format versions up to "
-                    + "\(Level.highest.rawValue): install a newer kvctl")
+                    + "\(FormatVersion.highest.rawValue): install a newer kvctl")
         }
         for holding in holdings where holding.isControlled {
             note(

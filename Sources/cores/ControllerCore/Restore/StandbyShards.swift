@@ -18,7 +18,7 @@ public struct StandbyShards: Sendable {
     public init(revision: Revision) { self.revision = revision }
 
     /// Loads a record of the state at `revision`.
-    public mutating func take(_ record: MetadataRecord) throws(DatabaseError) {
+    public mutating func load(_ record: MetadataRecord) throws(DatabaseError) {
         try set(record.value)
     }
 

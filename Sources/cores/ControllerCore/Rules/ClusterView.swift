@@ -7,7 +7,7 @@ import ShardCore
 protocol ClusterView {
     var settings: ControllerSettings { get }
     var runtime: RuntimeSettings { get }
-    var level: Level { get }
+    var level: FormatVersion { get }
     var keyspace: KeyspacePolicy { get }
     func mode(of rule: RuleName) -> RuleMode
 
@@ -29,7 +29,7 @@ protocol ClusterView {
     var loads: Loads { get }
     var operations: Operations { get }
     var formations: GroupFormations { get }
-    var leftovers: Leftovers { get }
+    var leftovers: PendingDeletions { get }
     var dataBackup: DataBackup { get }
     var histories: SortedRecords<ShardID, ShardHistory> { get }
     var leaderTransfers: LeaderTransfers { get }
@@ -60,7 +60,7 @@ protocol ClusterView {
 
     // MARK: Plans
 
-    func places(now: Instant) -> ReplicaPlaces
+    func places(now: Instant) -> ReplicaPlacer
     func plan(split: SplitRequest, now: Instant) throws(DatabaseError) -> ShardPlan
     func plan(moveOf id: ShardID, to target: MoveTarget, now: Instant) throws(DatabaseError)
         -> ShardPlan
@@ -70,9 +70,9 @@ protocol ClusterView {
         operations: UInt64, isForRelief: Bool, now: Instant
     ) throws(DatabaseError) -> TargetChoice
     func choose(
-        _ id: GroupID, replacing old: Placement, _ preference: ReplicaPlaces.Preference,
-        with only: NodeID, _ room: ReplicaPlaces.Room, avoiding avoided: [NodeID], heir: NodeID?,
-        bytes: UInt64?, in places: ReplicaPlaces
+        _ id: GroupID, replacing old: Placement, _ preference: ReplicaPlacer.Preference,
+        with only: NodeID, _ room: ReplicaPlacer.Room, avoiding avoided: [NodeID], heir: NodeID?,
+        bytes: UInt64?, in places: ReplicaPlacer
     ) -> Result<Replacement, DatabaseError>
 
     // MARK: Text
@@ -91,8 +91,8 @@ extension ClusterView {
 
     /// Chooses the node that takes a replica over: `only`, if that is given.
     func replacement(
-        of old: Placement, in group: GroupID, _ preference: ReplicaPlaces.Preference,
-        with only: NodeID = .none, heir: NodeID? = nil, among places: ReplicaPlaces
+        of old: Placement, in group: GroupID, _ preference: ReplicaPlacer.Preference,
+        with only: NodeID = .none, heir: NodeID? = nil, among places: ReplicaPlacer
     ) -> Result<Replacement, DatabaseError> {
         choose(
             group, replacing: old, preference, with: only, .beyondReserve, avoiding: [], heir: heir,

@@ -29,9 +29,9 @@ struct ColdShardRule: Rule {
     /// The seam that was checked last.
     private var cursor = 0
     /// Seams whose two sides have been cold without a break, by the upper shard.
-    private var coldSeams = SortedRecords<ShardID, ColdSeam>()
+    private var coldSeams = SortedRecords<ShardID, ColdBoundary>()
 
-    init(stored: [ColdSeam] = []) {
+    init(stored: [ColdBoundary] = []) {
         for seam in stored { coldSeams.set(seam, for: seam.upper) }
     }
 
@@ -87,7 +87,7 @@ struct ColdShardRule: Rule {
                 if let known { forget(known, in: &transaction) }
                 continue
             }
-            var cold = known ?? ColdSeam(seam.upper, since: at)
+            var cold = known ?? ColdBoundary(seam.upper, since: at)
             cold.seen = at
             if passed(max(cold.stored, cold.since), at) >= Self.coldNoteInterval {
                 cold.stored = at
@@ -109,7 +109,7 @@ struct ColdShardRule: Rule {
     private func passed(_ from: UInt64, _ to: UInt64) -> UInt64 { to > from ? to - from : 0 }
 
     private mutating func forget(
-        _ cold: ColdSeam, in transaction: inout MetadataTransaction
+        _ cold: ColdBoundary, in transaction: inout MetadataTransaction
     ) {
         coldSeams.remove(cold.upper)
         guard cold.stored != 0 else { return }

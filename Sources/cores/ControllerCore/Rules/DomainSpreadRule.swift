@@ -79,8 +79,8 @@ private struct SpreadSearch {
     private let cluster: any ClusterView
     /// For look-up only.
     private let locations: [NodeID: Location]
-    private var places: ReplicaPlaces
-    private let candidates: [ReplicaPlaces.Site]
+    private var places: ReplicaPlacer
+    private let candidates: [ReplicaPlacer.Site]
     /// The zones of the candidates, without hosts.
     private let zones: [Location]
 

@@ -27,7 +27,7 @@ struct EvacuationRule: Rule {
         guard !unfit.isEmpty else { return [] }
         sent = SortedRecords()
         // Silent nodes are no reason to stay: a group moves its leader only with a responsive majority.
-        let brakes = Brakes(
+        let brakes = RepairLimits(
             cluster.nodes.elements.filter(\.isLive), lostMax: cluster.runtime[.repairLostMax])
         var proposals: [Proposal] = []
         for node in unfit.compactMap({ cluster.nodes[$0.node] }) {

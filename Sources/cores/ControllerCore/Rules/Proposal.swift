@@ -12,7 +12,7 @@ struct Proposal: Sendable {
         case replica(Replacement)
         /// Rolls back a replacement in progress.
         case abandon(OperationRecord)
-        case substitutes(GroupID, SubstituteRule.Change)
+        case substitutes(GroupID, HintedHandoffRule.Change)
         case dissolve(GroupID)
         /// Tests the data backup with the table whose turn it is.
         case drill

@@ -75,7 +75,7 @@ struct Repair: Sendable {
         let nodes = cluster.nodes.elements.lazy.filter { node in
             node.isLive || !node.groups.allSatisfy(cluster.isGivenUp)
         }
-        let brakes = Brakes(nodes, lostMax: cluster.runtime[.repairLostMax])
+        let brakes = RepairLimits(nodes, lostMax: cluster.runtime[.repairLostMax])
         if brakes.pace == .stopped {
             brake = brakes.reason
             // No returning node brings a replica that never existed, and a revived group may have only one.

@@ -98,7 +98,7 @@ private struct ReplicaSearch {
     /// room. Groups that `from` does not lead come first, and before them those without a leader where `from` has more
     /// of these: a table's keys are spread by them alone.
     private mutating func planReplicaMove(
-        _ from: NodeStatus, _ to: NodeStatus, in places: ReplicaPlaces,
+        _ from: NodeStatus, _ to: NodeStatus, in places: ReplicaPlacer,
         _ isAllowed: (GroupID) -> Bool
     ) -> Replacement? {
         let id = from.record.id

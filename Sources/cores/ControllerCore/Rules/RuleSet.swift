@@ -9,7 +9,7 @@ struct RuleSet: Sendable {
     var lag = LagRule()
     var repair = RepairRule()
     var domainSpread = DomainSpreadRule()
-    var substitutes = SubstituteRule()
+    var substitutes = HintedHandoffRule()
 
     // Load.
     var groupRate = GroupRateRule()

@@ -8,7 +8,7 @@ extension Controller {
     static let clockStepMax: UInt64 = 60_000
 
     /// In force: no record of a higher level is stored.
-    public var level: Level { rise.level }
+    public var level: FormatVersion { rise.level }
 
     /// By the newest word of an operator, be it on its way to the store.
     public var isRiseHeld: Bool { configured[.upgradeHold] != 0 }
@@ -22,10 +22,10 @@ extension Controller {
     }
 
     /// All that must be able to read a form before it is written, in the order in which they are upgraded.
-    public var daemons: [LevelRise.Daemon] {
+    public var daemons: [FormatUpgrade.Daemon] {
         otherDaemons.filter { $0.kind == .controller }
             + nodes.elements.filter { !$0.isSuperseded }.map { node in
-                LevelRise.Daemon(
+                FormatUpgrade.Daemon(
                     kind: .node, name: node.record.name, version: node.version,
                     levels: node.levels, isUp: node.isLive, marked: node.marked,
                     replicas: node.groups.count,
@@ -43,7 +43,7 @@ extension Controller {
 
     /// Takes over what is known of the others, and looks whether the level may rise.
     mutating func observe(
-        _ others: [LevelRise.Daemon], now: Instant, into effects: inout ControllerEffects
+        _ others: [FormatUpgrade.Daemon], now: Instant, into effects: inout ControllerEffects
     ) {
         otherDaemons = others
         if isActing { tellDaemons(others, now: now, into: &effects) }
@@ -81,7 +81,7 @@ extension Controller {
     }
 
     private mutating func store(
-        _ next: LevelRise, _ request: RequestID?, now: Instant,
+        _ next: FormatUpgrade, _ request: RequestID?, now: Instant,
         into effects: inout ControllerEffects
     ) {
         isRiseOnItsWay = true
@@ -96,8 +96,8 @@ extension Controller {
         store(transaction, then: .levelRise(next, request), into: &effects)
     }
 
-    mutating func riseStored(
-        _ next: LevelRise, _ request: RequestID?, now: Instant,
+    mutating func formatUpgradeStored(
+        _ next: FormatUpgrade, _ request: RequestID?, now: Instant,
         into effects: inout ControllerEffects
     ) {
         isRiseOnItsWay = false
@@ -111,7 +111,7 @@ extension Controller {
     }
 
     /// For the decision log.
-    private func words(for next: LevelRise) -> String? {
+    private func words(for next: FormatUpgrade) -> String? {
         let level = (rise.target ?? next.level).rawValue
         if next.level != rise.level {
             return "format version \(next.level.rawValue) is finalized: every daemon supports it"

@@ -101,7 +101,7 @@ extension Controller {
                 $0.write(clock + (end - now).count / 1_000_000)
             }
         }
-        transaction.changes.append(ClockMark(shown: clock, term: term).change)
+        transaction.changes.append(ClockCheckpoint(shown: clock, term: term).change)
         maintenances.storeAt = now + Self.storeInterval
     }
 

@@ -1,4 +1,4 @@
-// Storing the changes that `SubstituteRule` proposes.
+// Storing the changes that `HintedHandoffRule` proposes.
 
 import KVBase
 import QuorumCore
@@ -6,7 +6,7 @@ import ShardCore
 
 extension Controller {
     mutating func changeSubstitutes(
-        of id: GroupID, _ change: SubstituteRule.Change, because reason: String,
+        of id: GroupID, _ change: HintedHandoffRule.Change, because reason: String,
         into effects: inout ControllerEffects
     ) {
         guard var next = groups[id]?.current else { return }

@@ -90,7 +90,7 @@ extension Controller {
     /// A number that no node has, and no other process gets.
     private mutating func issueNumber(_ request: RequestID, into effects: inout ControllerEffects) {
         guard level >= .fifth else {
-            return outbox.answer(request, TableRules.lackOfLevel(level))
+            return outbox.answer(request, TableRules.formatVersionTooLow(level))
         }
         let number: NodeID = IDAllocators.take(&ids.node)
         var transaction = MetadataTransaction()

@@ -89,7 +89,7 @@ public struct BackupHole: Sendable {
     }
 }
 
-public struct DataBackup: RecordKeeper, Sendable {
+public struct DataBackup: RecordOwner, Sendable {
     /// At most that much of what was acknowledged may be lost with all nodes.
     public static let lagMax = Nanoseconds.seconds(2)
     /// Nodes tell more often.

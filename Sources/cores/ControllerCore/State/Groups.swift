@@ -119,7 +119,7 @@ public struct GroupStatus: Sendable {
     }
 }
 
-public struct Groups: RecordKeeper, Sendable {
+public struct Groups: RecordOwner, Sendable {
     public private(set) var records = SortedRecords<GroupID, GroupStatus>()
     /// On their way to the store.
     private(set) var planned: [GroupRecord] = []

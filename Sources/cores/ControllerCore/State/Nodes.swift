@@ -25,7 +25,7 @@ public struct NodeStatus: Sendable {
     public fileprivate(set) var connection: ConnectionID?
     public internal(set) var incarnation: UInt64 = 0
     /// Of its program; nil while this controller has not heard it.
-    public internal(set) var levels: LevelRange?
+    public internal(set) var levels: FormatVersionRange?
     public internal(set) var version = ""
     /// The closing of a level for which its disks are marked.
     var marked: UInt64 = 0
@@ -55,9 +55,9 @@ public struct NodeStatus: Sendable {
     public internal(set) var maintenanceEnd: Instant?
     /// Since when it reports a disk or a replica that failed; nil while it reports none.
     var failedSince: Instant?
-    /// What ails its event loop, and each of its disks; see `Illness`.
-    public internal(set) var loopIllness: Illness?
-    public internal(set) var diskIllnesses: [Illness?] = []
+    /// What ails its event loop, and each of its disks; see `Degradation`.
+    public internal(set) var loopIllness: Degradation?
+    public internal(set) var diskIllnesses: [Degradation?] = []
     var delays = DelayHistory()
     /// When it was well again last, and how often it fell ill again soon after that.
     var recoveredAt: Instant?
@@ -153,7 +153,7 @@ struct Admission: Sendable {
     var connection: ConnectionID
     var incarnation: UInt64
     var version: String
-    var levels: LevelRange
+    var levels: FormatVersionRange
     var record: Node
     /// The earlier holder of the name, under its new name.
     var renamed: Node?
@@ -188,7 +188,7 @@ struct Pulse: Sendable {
     }
 }
 
-public struct Nodes: RecordKeeper, Sendable {
+public struct Nodes: RecordOwner, Sendable {
     private static let refusalsMax = 1_000
 
     public private(set) var records = SortedRecords<NodeID, NodeStatus>()

@@ -30,7 +30,7 @@ public struct OperationStatus: Sendable {
     /// Of the step's copy, if it makes one.
     public fileprivate(set) var copied = CopyProgress()
     /// Outlasts the step: the durations of later steps follow from it.
-    fileprivate(set) var lastCopy: (bytes: UInt64, pace: CopyPace?)?
+    fileprivate(set) var lastCopy: (bytes: UInt64, pace: CopySpeed?)?
     var newReplica = NewReplicaWatch()
     /// When the new replica is next told its sources.
     var nameSourcesAt = Instant.origin
@@ -47,7 +47,7 @@ public struct OperationStatus: Sendable {
     /// Of the shards of a table that is being restored; nil until this step is taken up.
     var restore: RestoreProgress?
     /// Of a backup of the data: how far it must reach, by group; nil until it is taken up.
-    var marks: SortedRecords<GroupID, GroupMark>?
+    var marks: SortedRecords<GroupID, GroupWatermark>?
     /// Of a reconciliation; nil until it is taken up.
     var reconciliation: ReconciliationProgress?
 
@@ -74,7 +74,7 @@ public struct OperationStatus: Sendable {
     }
 }
 
-struct Operations: RecordKeeper, Sendable {
+struct Operations: RecordOwner, Sendable {
     /// That ended and are kept for operators.
     private static let finishedMax = 200
 

@@ -67,7 +67,7 @@ public struct OwnerStatus: Sendable {
     }
 }
 
-public struct Owners: RecordKeeper, Sendable {
+public struct Owners: RecordOwner, Sendable {
     public private(set) var records = SortedRecords<ShardID, OwnerStatus>()
     /// Shards of which some replica has still to be told.
     private(set) var restless = SortedRecords<ShardID, ShardID>()

@@ -4,7 +4,7 @@
 import KVBase
 import ShardCore
 
-public struct Shards: RecordKeeper, Sendable {
+public struct Shards: RecordOwner, Sendable {
     public private(set) var records = SortedRecords<ShardID, Shard>()
     /// What leaders counted last; an estimate where a shard was cut or joined since.
     public private(set) var reports = SortedRecords<ShardID, ShardReport>()

@@ -67,7 +67,7 @@ struct TableProcedure: Sendable {
     var dropWaiters: [Waiter] = []
 }
 
-public struct Tables: RecordKeeper, Sendable {
+public struct Tables: RecordOwner, Sendable {
     /// As stored, whatever their state.
     public private(set) var records = SortedRecords<TableID, Table>()
     /// Those that are not being dropped; those being created included. For look-up only.

@@ -4,18 +4,18 @@ import KVBase
 import ShardCore
 
 /// An enum whose cases have a display name as well as a machine-readable one.
-public protocol Worded: CaseIterable {
+public protocol DisplayNamed: CaseIterable {
     var words: String { get }
 }
 
-extension Worded {
+extension DisplayNamed {
     /// Of a case as programs get it; one of a later version stays as it is.
     public static func words(for name: String) -> String {
         allCases.first { "\($0)" == name }?.words ?? name
     }
 }
 
-extension OperationRecord.Kind: Worded {
+extension OperationRecord.Kind: DisplayNamed {
     /// `replace replica`, `move`.
     public var words: String {
         switch self {
@@ -34,7 +34,7 @@ extension OperationRecord.Kind: Worded {
     }
 }
 
-extension OperationRecord.Step: Worded {
+extension OperationRecord.Step: DisplayNamed {
     /// `catching up`, `handing over`.
     public var words: String {
         switch self {

@@ -29,7 +29,7 @@ public struct JournalReaders: Sendable {
 
     public mutating func didRecoverJournal(now: Instant) { unknownUntil = now + Self.patienceMin }
 
-    public mutating func keep(after position: LogIndex, for target: ReplicaID, now: Instant) {
+    public mutating func retain(after position: LogIndex, for target: ReplicaID, now: Instant) {
         if position != .none { unknownUntil = nil }
         guard let place = readers.firstIndex(where: { $0.target == target }) else {
             return readers.append(

@@ -70,7 +70,7 @@ public struct ImportHints: Sendable {
     public func hasRevivedSource(_ id: ShardID) -> Bool { revived.contains(id) }
 
     /// Takes each applied command in order. Returns whether it completes a copy from a revived source.
-    public mutating func trackRevival(_ command: LogCommand, effect: CommandEffect) -> Bool {
+    public mutating func trackQuorumRecovery(_ command: LogCommand, effect: CommandEffect) -> Bool {
         let id = command.shardID
         var isComplete = false
         switch command {

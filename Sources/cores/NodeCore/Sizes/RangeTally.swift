@@ -13,7 +13,7 @@ struct RangeTally: Sendable {
     /// Without tombstones; expired records count until they are removed.
     var records: UInt64 = 0
     /// The earliest of any record or field.
-    var deadline = Moment.never
+    var deadline = Timestamp.never
     var hasDamagedRecord = false
     /// The lowest and highest routed key, truncated to `MiddleKey.keyBytesMax`. Meaningless without bytes.
     var first: Bytes = []

@@ -149,7 +149,7 @@ struct ShardSegments: Sendable {
 
     // MARK: Figures
 
-    var deadline: Moment { all.reduce(.never) { min($0, $1.tally.deadline) } }
+    var deadline: Timestamp { all.reduce(.never) { min($0, $1.tally.deadline) } }
 
     /// Nil until every segment is counted. `growth`: applied to the writes that no scan has seen yet.
     func report(of shard: Shard, growth: GrowthRate.Sample?) -> ShardReport? {

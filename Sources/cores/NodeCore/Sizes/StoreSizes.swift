@@ -35,7 +35,7 @@ public struct StoreSizes: Sendable {
         var needsPass = true
         var pass: Pass?
         /// As of the last pass.
-        var deadline = Moment.never
+        var deadline = Timestamp.never
         /// Cut from a tracked shard, and not reported since. It gets a pass even if it is fenced by then, because the
         /// controller has only an estimate of what it moves.
         var isNewPart = false
@@ -59,7 +59,7 @@ public struct StoreSizes: Sendable {
     private var tracksCurrentShards = false
     /// Rises with every change.
     public private(set) var version: UInt64 = 0
-    private var time = Moment(milliseconds: 0)
+    private var time = Timestamp(milliseconds: 0)
     private var followerTicks = 0
     private var knownBytes = 0
     /// The entry that was served last.
@@ -180,7 +180,7 @@ public struct StoreSizes: Sendable {
     }
 
     /// Called once a second. Begins a pass over each owned shard that has changed or holds something expired.
-    public mutating func tick(at time: Moment) {
+    public mutating func tick(at time: Timestamp) {
         (self.time, followerTicks) = (time, 0)
         for index in entries.indices where entries[index].isSurveyed {
             if let ticks = entries[index].pass?.ticks {
@@ -325,7 +325,7 @@ public struct StoreSizes: Sendable {
     }
 
     /// The first run of segments, from `start` to the end of its shard, in which a scan found a deadline before `time`.
-    public func firstExpiredRange(from start: Bytes, at time: Moment) -> KeyRange? {
+    public func firstExpiredRange(from start: Bytes, at time: Timestamp) -> KeyRange? {
         guard let index = start.withUnsafeBytes({ self.index(of: $0) }) else { return nil }
         let segments = entries[index].segments
         let run = segments.indices(from: start)

@@ -5,7 +5,7 @@ import OperatorClient
 import RecordFiles
 
 extension Command {
-    private static let forms = FieldForm.allCases.map(\.rawValue)
+    private static let forms = FieldEncoding.allCases.map(\.rawValue)
     private static let formats = RecordFormat.allCases.map(\.rawValue)
 
     /// What both have to know about the file.

@@ -16,9 +16,9 @@ struct TableExport {
     private let writer: RecordFileWriter
     private let file: OutputFile
     /// Nil for what cannot be continued.
-    private let note: NoteFile<ExportNote>?
+    private let note: CheckpointFile<ExportCheckpoint>?
     /// Up to the last page that was written; without a cursor before the first one and behind the last.
-    private var noted: ExportNote
+    private var noted: ExportCheckpoint
     private var notedAt = Deadline.now()
     /// Records whose deadline is not in the file.
     private var hasLostDeadline = false
@@ -39,11 +39,11 @@ struct TableExport {
             throw Failure(.refused, "\(target) exists: --replace overwrites it")
         }
         connection = try TableConnection(invocation.positionals[0], Cluster(invocation))
-        note = target.map { NoteFile(path: OutputFile.partial(of: $0) + ".json") }
+        note = target.map { CheckpointFile(path: OutputFile.partial(of: $0) + ".json") }
         let form = [
             "format", "key", "value", "deadline", "key-as", "value-as", "from", "to",
         ].map { invocation.string($0) ?? "" }
-        noted = ExportNote(
+        noted = ExportCheckpoint(
             cluster: (try? connection.cluster.call(API.Status()))?.cluster ?? "",
             table: connection.number, form: form, records: 0, bytes: 0, cursor: Data())
         if invocation.has("continue") {

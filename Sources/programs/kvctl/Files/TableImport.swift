@@ -10,7 +10,7 @@ import RecordFiles
 private struct RecordSource {
     let file: InputFile
     /// What was read.
-    private(set) var mark = ReadingMark()
+    private(set) var mark = ReadCheckpoint()
     private var keys = RepeatedKeys()
 
     private let options: ReadingOptions
@@ -72,7 +72,7 @@ private struct WriteBatch {
     /// In `commands`, of each record.
     private(set) var offsets: [Int] = []
     /// What was read behind the last one.
-    var end = ReadingMark()
+    var end = ReadCheckpoint()
 
     var isFull: Bool { lines.count >= Self.recordsMax || commands.count >= Self.bytesMax }
 
@@ -99,10 +99,10 @@ struct TableImport {
     private let connection: TableConnection
     private var source: RecordSource
     /// Nil: there is nowhere to note anything.
-    private var note: NoteFile<ImportNote>?
+    private var note: CheckpointFile<ImportCheckpoint>?
     private let cluster: String
     /// What is in the table, as far as the replies tell.
-    private var written = ReadingMark()
+    private var written = ReadCheckpoint()
     private var notedAt = Deadline.now()
 
     init(_ invocation: Invocation) throws(Failure) {
@@ -114,13 +114,13 @@ struct TableImport {
         // Without a controller a note is good as long as there is none.
         cluster = (try? connection.cluster.call(API.Status()))?.cluster ?? ""
         let besideFile = path == "-" || source.file.size == nil ? nil : path + ".import"
-        note = (invocation.string("note") ?? besideFile).map { NoteFile(path: $0) }
+        note = (invocation.string("note") ?? besideFile).map { CheckpointFile(path: $0) }
     }
 
     mutating func run() throws(Failure) -> ExitCode {
         let earlier = earlierMark()
         let isDryRun = invocation.has("dry-run")
-        var survey: ReadingMark?
+        var survey: ReadCheckpoint?
         if isDryRun || source.file.size != nil {
             try look(isDryRun: isDryRun, earlier)
             survey = source.mark
@@ -158,10 +158,10 @@ struct TableImport {
     // MARK: Before
 
     /// What an earlier run has written of this file to this table.
-    private func earlierMark() -> ReadingMark {
+    private func earlierMark() -> ReadCheckpoint {
         guard !invocation.has("anew"), let found = note?.read(), found.cluster == cluster,
             found.table == connection.number
-        else { return ReadingMark() }
+        else { return ReadCheckpoint() }
         Terminal.say(
             "an earlier run has written \(Quantity.grouped(found.mark.records)) records: resuming "
                 + "after them; --anew writes all")
@@ -169,7 +169,7 @@ struct TableImport {
     }
 
     /// Reads all of the file, so that nothing is written of one with a fault.
-    private mutating func look(isDryRun: Bool, _ earlier: ReadingMark) throws(Failure) {
+    private mutating func look(isDryRun: Bool, _ earlier: ReadCheckpoint) throws(Failure) {
         var progress = TransferProgress("reads")
         var bytes = 0
         var shown: [FileRecord] = []
@@ -215,7 +215,7 @@ struct TableImport {
     }
 
     /// Passes what an earlier run has written, when that is what stands there.
-    private mutating func skip(_ earlier: ReadingMark) throws(Failure) {
+    private mutating func skip(_ earlier: ReadCheckpoint) throws(Failure) {
         var progress = TransferProgress("passes")
         defer { progress.end() }
         while source.mark.records < earlier.records, try source.next() != nil {
@@ -298,7 +298,7 @@ struct TableImport {
 
     private mutating func takeNote() {
         guard let file = note, written.records > 0 else { return }
-        let content = ImportNote(cluster: cluster, table: connection.number, mark: written)
+        let content = ImportCheckpoint(cluster: cluster, table: connection.number, mark: written)
         guard !file.write(content) else { return }
         Terminal.say(
             "cannot write \(file.path): if this run is interrupted, the next one starts over")

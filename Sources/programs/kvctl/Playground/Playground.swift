@@ -143,7 +143,7 @@ struct Playground {
         guard let security = state.plan.security,
             [.controller, .node, .router].contains(daemon.kind)
         else { return }
-        let authority = try PlaygroundAuthority(
+        let authority = try PlaygroundCA(
             of: daemons, copy: directory.authority, security)
         try authority.admit(daemon)
         if let own = directory.publicFile(state).identity { try authority.admitPerson(in: own) }
@@ -155,7 +155,7 @@ struct Playground {
         guard let state = try directory.state(), let security = state.plan.security,
             let own = directory.publicFile(state).identity
         else { return }
-        try PlaygroundAuthority(
+        try PlaygroundCA(
             of: directory.daemons(state), copy: directory.authority, security
         ).admitPerson(in: own)
     }

@@ -24,7 +24,7 @@ enum PlaygroundSecurity: String, Codable {
 }
 
 /// Signs certificates. Requires only read access to the controllers' directories.
-struct PlaygroundAuthority {
+struct PlaygroundCA {
     private let seal: Bytes
     private let state: SecurityState
     private let signer: Signer
@@ -62,7 +62,7 @@ struct PlaygroundAuthority {
             let content = try content(daemon.securityDirectories)
             guard let seal = kept ?? content.seal, let state = content.state,
                 state.number > newest?.state.number ?? 0,
-                let signer = Seal.signing(in: state, seal: seal)
+                let signer = RootSecret.signing(in: state, seal: seal)
             else { continue }
             newest = (seal, state, signer)
         }
@@ -70,11 +70,13 @@ struct PlaygroundAuthority {
     }
 
     private static func found(_ security: PlaygroundSecurity) -> Known {
-        let seal = Seal.draw()
+        let seal = RootSecret.generate()
         let signer = Signer(seal: seal, number: 1)
         let state = SecurityState(
             number: 1, mode: security.mode, dialsSecurely: true,
-            authorities: [Authority(number: 1, .signing, certificate: signer.certificate.der)],
+            authorities: [
+                CertificateAuthority(number: 1, .signing, certificate: signer.certificate.der)
+            ],
             users: [
                 User(
                     name: admin.name, role: .admin,

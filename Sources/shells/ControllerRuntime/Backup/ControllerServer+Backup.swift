@@ -11,7 +11,7 @@ import MetadataStore
 import ObjectStore
 
 /// Metadata backup state, confined to the event loop thread.
-final class BackupKeeper {
+final class BackupManager {
     let service: BackupService
     let jobs = BackupJobs()
     let threads: BackgroundJobs
@@ -130,7 +130,7 @@ extension ControllerServer {
         .refused,
         "this cluster has no backup: set backup.to of every controller to a directory or s3://...")
 
-    private func watchForBackup(_ backup: BackupKeeper, from: Revision?) {
+    private func watchForBackup(_ backup: BackupManager, from: Revision?) {
         guard let store = home.metadata, let state = home.state else { return }
         if let watch = backup.watch { store.cancel(watch) }
         backup.watch = nil
@@ -187,7 +187,7 @@ extension ControllerServer {
 
     // MARK: What operators see
 
-    func backupStatus(_ backup: BackupKeeper) -> BackupStatusView {
+    func backupStatus(_ backup: BackupManager) -> BackupStatusView {
         let status = backup.service.status
         let writer = status.writer
         return BackupStatusView(
@@ -222,7 +222,7 @@ extension ControllerServer {
 
     // MARK: Verbs
 
-    private func keeper() throws(DatabaseError) -> BackupKeeper {
+    private func keeper() throws(DatabaseError) -> BackupManager {
         guard let backup else { throw Self.hasNoBackup }
         return backup
     }
@@ -257,8 +257,8 @@ extension ControllerServer {
     }
 
     func showBackedUpState(_ call: APICall<API.ShowBackup>) throws(DatabaseError) {
-        let text = call.request.at ?? BackupMoment.newest.text
-        guard let moment = BackupMoment(text) else {
+        let text = call.request.at ?? BackupPoint.newest.text
+        guard let moment = BackupPoint(text) else {
             throw DatabaseError(
                 .invalidRequest, "at is newest, revision:N or time:MILLISECONDS, not '\(text)'")
         }

@@ -115,7 +115,7 @@ extension ControllerServer {
 
     // MARK: Verbs
 
-    private func dataKeeper() throws(DatabaseError) -> DataBackupKeeper {
+    private func dataKeeper() throws(DatabaseError) -> DataBackupManager {
         guard let dataBackup else { throw Self.hasNoDataBackup }
         return dataBackup
     }
@@ -156,7 +156,7 @@ extension ControllerServer {
     }
 
     /// Pins or unpins a recovery point. A pinned one is exempt from retention.
-    func keepMoment(_ call: APICall<API.KeepRecoveryPoint>) throws(DatabaseError) {
+    func pinRecoveryPoint(_ call: APICall<API.KeepRecoveryPoint>) throws(DatabaseError) {
         let moment = try moment(call.request.at)
         let note = call.request.value ?? ""
         let ends = call.request.enabled == false
@@ -179,7 +179,7 @@ extension ControllerServer {
                         .refused,
                         "the backup does not cover \(moment.utc): it begins at \(oldest.utc)")
                 }
-                known.kept.append(KeptMoment(moment: moment, note: note))
+                known.kept.append(PinnedRecoveryPoint(moment: moment, note: note))
             }
             try archive.store(catalogue: known)
             return JSONValue(encoding: NothingView())
@@ -223,7 +223,7 @@ extension ControllerServer {
             try Self.plan(inquiry, isTime: isTime, in: archive, progress)
         } _: { [unowned self] result in
             guard case .success(let request) = result, !isDry,
-                request.bytes >= DataBackupKeeper.foldBytesMin
+                request.bytes >= DataBackupManager.foldBytesMin
             else { return planned(result, id) }
             keeper.change("fold") {
                 archive.foldAll()
@@ -309,7 +309,7 @@ extension ControllerServer {
     }
 
     private static func lostCluster(
-        in place: DataBackupPlace, _ wanted: UInt64?, own: UInt64
+        in place: DataBackupDestination, _ wanted: UInt64?, own: UInt64
     ) throws(DatabaseError) -> UInt64 {
         let others = try place.clusters().filter { $0 != own }
         if let wanted, others.contains(wanted) { return wanted }

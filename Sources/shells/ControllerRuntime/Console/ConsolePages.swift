@@ -40,7 +40,7 @@ final class ConsolePages: Sendable {
     /// Nil until the loop listens.
     private let inbox = Mutex<Mailbox<ConsoleRequest>?>(nil)
     /// For while this controller does not act.
-    private let standby = Mutex(StandbyPicture())
+    private let standby = Mutex(StandbySnapshot())
 
     /// Before the admin server starts. `hosts`: names of this controller. `isActing` knows it at once, sooner than
     /// the loop publishes anything.
@@ -108,7 +108,7 @@ final class ConsolePages: Sendable {
 
     func open(_ inbox: Mailbox<ConsoleRequest>) { self.inbox.withLock { $0 = inbox } }
 
-    func publish(_ picture: StandbyPicture) { standby.withLock { $0 = picture } }
+    func publish(_ picture: StandbySnapshot) { standby.withLock { $0 = picture } }
 
     private func elsewhere(_ request: AdminHTTP.AdminRequest) -> AdminResponse? {
         request.link(to: Self.path, at: standby.withLock { $0.acting?.admin ?? "" })

@@ -114,7 +114,7 @@ extension ControllerServer {
         }
         let (copy, census) = try clusterCopy()
         let (order, deadline) = (ForecastOrder(asked, census), loop.now + ForecastProcess.patience)
-        let (wish, page) = (ForecastWish(), call.request.page)
+        let (wish, page) = (ForecastCancellation(), call.request.page)
         // A new request from the same page cancels its previous one.
         page.flatMap { desk.wishes[$0] }?.isWithdrawn.store(true, ordering: .relaxed)
         try desk.forecasts.run("forecast") { () throws(DatabaseError) -> Bytes in

@@ -10,7 +10,7 @@ import Trust
 import WireProtocol
 
 /// Console state, confined to the event loop thread.
-final class ConsoleDesk {
+final class ConsoleState {
     /// Longer than any verb takes.
     static let patience = Nanoseconds.seconds(150)
 
@@ -22,7 +22,7 @@ final class ConsoleDesk {
     let inquiries: ConsoleJobs
     let forecasts: ConsoleJobs
     /// The newest of those that wait, by the page that has asked.
-    var wishes: [UInt32: ForecastWish] = [:]
+    var wishes: [UInt32: ForecastCancellation] = [:]
     /// Each apart from the inquiries, which open pages keep busy while a daemon hangs.
     let heat: ConsoleJobs
     let runbooks: ConsoleJobs
@@ -78,16 +78,16 @@ extension ControllerServer {
     func keepConsole() {
         pages.console.publish(standbyPicture())
         for call in desk.calls.values
-        where !isActing || loop.now - call.askedAt > ConsoleDesk.patience {
+        where !isActing || loop.now - call.askedAt > ConsoleState.patience {
             let reason = isActing ? "did not answer in time" : "became a standby during the request"
             call.adminFailure(0, DatabaseError(.unknownOutcome, "the controller \(reason)"))
         }
     }
 
-    private func standbyPicture() -> StandbyPicture {
+    private func standbyPicture() -> StandbySnapshot {
         let standing = standing
         if !standing.acting.isEmpty { desk.actingKnownAt = loop.now }
-        var picture = StandbyPicture(name: settings.core.name, actingKnownAt: desk.actingKnownAt)
+        var picture = StandbySnapshot(name: settings.core.name, actingKnownAt: desk.actingKnownAt)
         guard !standing.isActing else { return picture }
         picture.reason = notActing.message
         picture.controllers = controllerViews()
@@ -117,7 +117,7 @@ extension ControllerServer {
     }
 
     /// Nil where who has proven nothing is not heard.
-    private func speaker(_ request: AdminHTTP.AdminRequest, of cluster: UInt64) -> Speaker? {
+    private func speaker(_ request: AdminHTTP.AdminRequest, of cluster: UInt64) -> RemotePeer? {
         let state = keyring.state
         if let holder = ticketHolder(request, of: cluster),
             !state.isRevoked(holder.identity, issuedAt: holder.since)
@@ -194,7 +194,7 @@ extension ControllerServer {
     }
 
     private func session(
-        _ speaker: Speaker?, _ request: AdminHTTP.AdminRequest, cookie: String? = nil
+        _ speaker: RemotePeer?, _ request: AdminHTTP.AdminRequest, cookie: String? = nil
     ) -> AdminResponse {
         var user: String?
         if case .member(let identity) = speaker { user = identity.name }

@@ -9,12 +9,12 @@ import KVBase
 import Synchronization
 
 /// Tracks whether a forecast is still awaited.
-final class ForecastWish: Sendable {
+final class ForecastCancellation: Sendable {
     let isWithdrawn = Atomic(false)
 }
 
 enum ForecastProcess {
-    /// From the question on, with the wait for others. Less than `ConsoleDesk.patience`, so that who asked hears why.
+    /// From the question on, with the wait for others. Less than `ConsoleState.patience`, so that who asked hears why.
     static let patience = Nanoseconds.seconds(140)
     /// Of what the child says on its standard error.
     private static let complaintBytesMax = 300
@@ -24,7 +24,7 @@ enum ForecastProcess {
 
     /// The whole answer, as JSON. Blocks, and leaves the calling thread at the lowest priority.
     static func answer(
-        _ order: ForecastOrder, for wish: ForecastWish, until deadline: Instant,
+        _ order: ForecastOrder, for wish: ForecastCancellation, until deadline: Instant,
         about copy: () throws(DatabaseError) -> ClusterCopy
     ) throws(DatabaseError) -> Bytes {
         // Of this thread alone, and of the child, which inherits it: the loop, the logs and everybody else come first.
@@ -62,7 +62,9 @@ enum ForecastProcess {
         return outcome.answer
     }
 
-    private static func check(_ wish: ForecastWish, _ deadline: Instant) throws(DatabaseError) {
+    private static func check(_ wish: ForecastCancellation, _ deadline: Instant)
+        throws(DatabaseError)
+    {
         if wish.isWithdrawn.load(ordering: .relaxed) {
             throw DatabaseError(
                 .refused, "the forecast was superseded by a newer request from the same page")
@@ -81,7 +83,7 @@ enum ForecastProcess {
 
     /// Feeds the child, and reads until it has closed its ends, which it does by ending.
     private static func exchange(
-        _ input: Bytes, with child: rangekeeper_child, for wish: ForecastWish,
+        _ input: Bytes, with child: rangekeeper_child, for wish: ForecastCancellation,
         until deadline: Instant
     ) throws(DatabaseError) -> (output: Bytes, complaint: Bytes) {
         // `poll` passes over negative descriptors.

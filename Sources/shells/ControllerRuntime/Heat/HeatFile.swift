@@ -49,7 +49,7 @@ struct HeatFile: Sendable {
             var reader = ByteReader(sealed)
             let magic = try reader.readUInt64()
             guard magic == Self.magic else {
-                throw FormVersion.newer(path, magic: magic, known: Self.magic)
+                throw EncodingVersion.newer(path, magic: magic, known: Self.magic)
                     ?? DatabaseError(.malformed, "it is not a load history file")
             }
             guard try reader.readUInt64() == cluster else { return [] }

@@ -19,7 +19,7 @@ struct MoveState {
     /// The one that this controller does, or the last that came to nothing.
     var migration: MetadataMigration?
     /// What is to be told in the audit log when this controller acts again.
-    var untold: (error: DatabaseError, request: MoveMark.Request)?
+    var untold: (error: DatabaseError, request: MigrationMarker.Request)?
     /// The one that this controller follows, and since when.
     var following: (move: MetadataMove, since: Instant)?
     var isLeaving = false
@@ -65,7 +65,7 @@ extension ControllerServer {
         }
     }
 
-    private func form(_ name: String) throws(DatabaseError) -> MetadataForm {
+    private func form(_ name: String) throws(DatabaseError) -> MetadataBackendKind {
         switch name {
         case "etcd": return .etcd
         case "embedded": return .embedded
@@ -115,7 +115,8 @@ extension ControllerServer {
         let migration = try MetadataMigration(
             to: to, endpoints: endpoints, prefix: prefix,
             request: known
-                ?? MoveMark.Request(number: 0, caller: "", address: "", verb: call.context.verb),
+                ?? MigrationMarker.Request(
+                    number: 0, caller: "", address: "", verb: call.context.verb),
             server: self)
         moves.migration?.close()
         moves.migration = migration
@@ -163,7 +164,7 @@ extension ControllerServer {
 
     /// Whether this controller could use the target.
     func checkTarget(
-        _ to: MetadataForm, _ endpoints: [String], _ prefix: String,
+        _ to: MetadataBackendKind, _ endpoints: [String], _ prefix: String,
         _ completion: @escaping (Result<Void, DatabaseError>) -> Void
     ) {
         let (name, cluster, data) = (settings.core.name, home.cluster, settings.files.data)
@@ -173,7 +174,7 @@ extension ControllerServer {
                 isWritable
                     ? .success(()) : .failure(DatabaseError(.refused, "\(data) cannot be written")))
         }
-        if let objection = MetadataPlace.objection(
+        if let objection = MetadataStartAction.objection(
             toMoveTo: endpoints, prefix, configured: settings.configured,
             endpoints: settings.configuredEtcd.endpoints, prefix: settings.configuredEtcd.prefix)
         {
@@ -253,7 +254,7 @@ extension ControllerServer {
     }
 
     /// Acts again, if it may.
-    func notMoved(_ error: DatabaseError, _ request: MoveMark.Request) {
+    func notMoved(_ error: DatabaseError, _ request: MigrationMarker.Request) {
         log.warning("the metadata migration failed", [LogField("reason", error.message)])
         moves.untold = (error, request)
         guard moves.following == nil else { return }
@@ -304,7 +305,7 @@ extension ControllerServer {
         }
         freeze(DatabaseError(.unavailable, "the metadata was moved to \(move.to)"))
         do throws(DatabaseError) {
-            try settings.files.note(move)
+            try settings.files.record(move)
         } catch {
             return fail(error)
         }
@@ -334,7 +335,7 @@ extension ControllerServer {
             if isBehind { return }
         }
         moves.isLeaving = true
-        beginAnew("the metadata was moved to \(move.to)")
+        reexecute("the metadata was moved to \(move.to)")
     }
 
     /// A controller of the group that was away when the metadata left finds no leader, and one that has lost its
@@ -366,7 +367,7 @@ extension ControllerServer {
     private func learn(_ move: MetadataMove) {
         guard home.leader == nil, home.leadership == nil, move.to != settings.form else { return }
         if home.metadata == nil, !moves.isTold,
-            let objection = MetadataPlace.objection(to: settings.configured, after: move)
+            let objection = MetadataStartAction.objection(to: settings.configured, after: move)
         {
             moves.isTold = true
             log.warning(objection)

@@ -13,7 +13,7 @@ import MetadataStore
 import ReplicatedLog
 import SystemdSupport
 
-final class EtcdNode: MetadataHome {
+final class EtcdNode: MetadataBackend {
     struct Settings: Sendable {
         var etcd: EtcdSettings
         var name: String
@@ -92,7 +92,7 @@ final class EtcdNode: MetadataHome {
         var receive: () -> Void = {}
         let mailbox = loop.makeMailbox(capacity: 1) { (_: [Void]) in receive() }
         self.mailbox = mailbox
-        let place = EtcdPlace(
+        let place = EtcdControllerEntry(
             incarnation: UInt64.random(in: 1...UInt64.max), name: settings.name,
             address: settings.address, adminAddress: settings.adminAddress)
         store = try EtcdMetadataStore(
@@ -418,7 +418,7 @@ final class EtcdNode: MetadataHome {
         let revision = store.state.revision.rawValue
         return ControllersView(
             name: settings.name, rpc: settings.address, role: role,
-            term: store.election?.createRevision ?? 0, form: "\(MetadataForm.etcd)",
+            term: store.election?.createRevision ?? 0, form: "\(MetadataBackendKind.etcd)",
             acting: term != nil, obstacle: obstacle,
             leader: Nullable(leader?.name), applied: revision, commit: revision,
             controllers: controllerViews(acting: term, admin: admin))

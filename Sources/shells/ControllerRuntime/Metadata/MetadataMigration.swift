@@ -30,10 +30,10 @@ final class MetadataMigration {
     private static let backupPatience = Nanoseconds.seconds(5)
 
     let id = UInt64.random(in: 1...UInt64.max)
-    let to: MetadataForm
+    let to: MetadataBackendKind
     private let endpoints: [String]
     private let prefix: String
-    private let request: MoveMark.Request
+    private let request: MigrationMarker.Request
     private unowned let server: ControllerServer
     private let jobs: BackgroundJobs
     private let transfer: EtcdTransfer
@@ -52,7 +52,8 @@ final class MetadataMigration {
 
     /// Throws when the target cannot be that of this cluster.
     init(
-        to: MetadataForm, endpoints: [String], prefix: String, request: MoveMark.Request,
+        to: MetadataBackendKind, endpoints: [String], prefix: String,
+        request: MigrationMarker.Request,
         server: ControllerServer
     ) throws(DatabaseError) {
         self.to = to
@@ -202,7 +203,7 @@ final class MetadataMigration {
             members: to == .embedded ? members : [])
         let transaction: MetadataTransaction
         do throws(DatabaseError) {
-            transaction = try MoveMark.transaction(
+            transaction = try MigrationMarker.transaction(
                 state.get, move: move.encode(), request: request,
                 said: "moved to \(to) by revision \(move.revision)", at: now, hash: SHA256.digest)
         } catch {

@@ -33,7 +33,7 @@ final class ImageSender {
     var isDone: Bool { acknowledged == UInt64(bytes.count) }
     func isSilent(at now: Instant) -> Bool { now - lastHeard > Self.silenceMax }
 
-    func pump(_ link: QuorumLink) {
+    func pump(_ link: MetadataRaftLink) {
         let window = UInt64(MetadataChunk.window * MetadataChunk.byteCount)
         while sent < UInt64(bytes.count), sent - acknowledged < window {
             let end = min(bytes.count, Int(sent) + MetadataChunk.byteCount)

@@ -41,7 +41,7 @@ final class WarmShards {
             var shards = StandbyShards(revision: state.revision)
             var failure: DatabaseError?
             state.scan(prefix: StandbyShards.prefix) { record in
-                do throws(DatabaseError) { try shards.take(record) } catch { failure = error }
+                do throws(DatabaseError) { try shards.load(record) } catch { failure = error }
                 return failure == nil
             }
             if let failure { throw failure }

@@ -201,7 +201,7 @@ struct ControllerMetrics: Sendable {
     }
 
     /// One line for `systemctl status`.
-    func sentence(_ quorum: QuorumMetrics, obstacle: String?) -> String {
+    func sentence(_ quorum: MetadataRaftMetrics, obstacle: String?) -> String {
         guard isServing.value == 1 else {
             if let obstacle { return "cannot become active: \(obstacle)" }
             if hasLeader.value == 1 { return "standing by: another controller is active" }

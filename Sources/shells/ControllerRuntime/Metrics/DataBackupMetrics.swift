@@ -57,7 +57,7 @@ struct DataBackupMetrics: Sendable {
         )
     }
 
-    func update(_ controller: Controller, _ summary: DataBackupKeeper.Summary?, now: Instant) {
+    func update(_ controller: Controller, _ summary: DataBackupManager.Summary?, now: Instant) {
         keeping.isOn = controller.hasDataBackup
         let lags = controller.dataBackup.elements.map { $0.lag(now: now) }
         risk.set(Int64((lags.max() ?? .zero).count / 1_000_000_000))

@@ -15,7 +15,7 @@ import Trust
 import WireProtocol
 
 /// A requester waiting for a certificate.
-struct CertificateAsker {
+struct CertificateRequester {
     var connection: ConnectionID
     /// SubjectPublicKeyInfo, DER.
     var publicKey: Bytes
@@ -26,7 +26,7 @@ struct CertificateAsker {
 }
 
 /// Pending password checks, each of which is slow.
-final class PasswordDesk {
+final class PasswordQueue {
     /// That wait: each costs 50 ms.
     static let waitingMax = 200
     /// Extra room for addresses with nothing waiting, so that a few addresses cannot block all logins.
@@ -37,7 +37,7 @@ final class PasswordDesk {
     private static let delayMax = Nanoseconds.seconds(10)
 
     let jobs: BackgroundJobs
-    private var brake = GuessBrake()
+    private var brake = LoginThrottle()
     private(set) var waiting: [String: Int] = [:]
 
     init(_ loop: EventLoop) { jobs = BackgroundJobs(loop) }
@@ -46,7 +46,7 @@ final class PasswordDesk {
     func enter(
         _ user: String, from address: SocketAddress, now: Instant
     ) throws(DatabaseError) -> Nanoseconds {
-        let network = GuessBrake.network(of: address.host)
+        let network = LoginThrottle.network(of: address.host)
         let there = waiting[network] ?? 0
         let totalMax = Self.waitingMax + (there == 0 ? Self.waitingReserve : 0)
         guard there < Self.waitingThereMax, waiting.values.reduce(0, +) < totalMax else {
@@ -58,7 +58,7 @@ final class PasswordDesk {
 
     /// `isRight`: nil when nobody looked.
     func leave(_ user: String, from address: SocketAddress, isRight: Bool?, now: Instant) {
-        let network = GuessBrake.network(of: address.host)
+        let network = LoginThrottle.network(of: address.host)
         waiting[network] = waiting[network].flatMap { $0 > 1 ? $0 - 1 : nil }
         switch isRight {
         case true?: brake.passed(user, from: address)
@@ -89,7 +89,7 @@ extension ControllerServer {
                 )
             }
             let hosts = request.hosts.filter(Signer.isHost).prefix(Self.hostsMax)
-            let asker = CertificateAsker(
+            let asker = CertificateRequester(
                 connection: session.id, publicKey: publicKey, hosts: Array(hosts),
                 arguments: Self.noted(request))
             try look(at: request, by: asker, of: session, controller.security.state)
@@ -99,7 +99,7 @@ extension ControllerServer {
     }
 
     private func look(
-        at request: AdmissionRequest, by asker: CertificateAsker, of session: ControllerSession,
+        at request: AdmissionRequest, by asker: CertificateRequester, of session: ControllerSession,
         _ state: SecurityState
     ) throws(DatabaseError) {
         let identity = request.identity
@@ -180,7 +180,8 @@ extension ControllerServer {
     }
 
     private func submit(
-        _ request: AdmissionRequest, _ proof: CertificateRequest.Proof, _ asker: CertificateAsker,
+        _ request: AdmissionRequest, _ proof: CertificateRequest.Credential,
+        _ asker: CertificateRequester,
         _ session: ControllerSession
     ) {
         let id = requesters.add(.certificate(asker))
@@ -217,7 +218,7 @@ extension ControllerServer {
     }
 
     private func answer(
-        _ asker: CertificateAsker, _ result: Result<CertificateGrant?, DatabaseError>
+        _ asker: CertificateRequester, _ result: Result<CertificateGrant?, DatabaseError>
     ) {
         securityMetrics.count(result)
         guard let session = sessions[asker.connection] else { return }
@@ -234,7 +235,7 @@ extension ControllerServer {
     }
 
     private func sign(
-        _ grant: CertificateGrant, for asker: CertificateAsker, _ state: SecurityState
+        _ grant: CertificateGrant, for asker: CertificateRequester, _ state: SecurityState
     ) throws(DatabaseError) -> Admission {
         guard let signer = signers[grant.authority] else {
             throw DatabaseError(

@@ -10,7 +10,7 @@ import Trust
 
 extension ControllerServer {
     /// Nil: no role. Unauthenticated callers get here only if authentication is optional, and have full access.
-    func role(of speaker: Speaker) -> OperatorRole? {
+    func role(of speaker: RemotePeer) -> OperatorRole? {
         switch speaker {
         case .nobody: return .admin
         case .joiner: return nil
@@ -56,7 +56,7 @@ extension ControllerServer {
         }
     }
 
-    private func refusal(of endpoint: Endpoint, toPeer speaker: Speaker) -> DatabaseError? {
+    private func refusal(of endpoint: Endpoint, toPeer speaker: RemotePeer) -> DatabaseError? {
         let role = role(of: speaker)
         if let role, role >= endpoint.role { return nil }
         guard case .member(let identity) = speaker, identity.kind == .user else {

@@ -13,7 +13,7 @@ import Trust
 import WireProtocol
 
 /// What the active controller knows of other daemons' security beyond the stored metadata.
-struct SecurityLook {
+struct ObservedSecurity {
     /// Nodes that showed who they are when they were dialled by TLS.
     var securely: Set<Identity> = []
     /// What other controllers said last, by name: by TLS too.
@@ -47,9 +47,9 @@ struct SecurityLook {
 }
 
 /// Keys derived from this controller's root secret. Rebuilt when the secret or the CAs change.
-struct OwnSeal {
+struct RootSecretKeys {
     var seal: Bytes = []
-    var authorities: [Authority] = []
+    var authorities: [CertificateAuthority] = []
     var signers: [UInt32: Signer] = [:]
 }
 
@@ -60,9 +60,9 @@ extension ControllerServer {
     var signers: [UInt32: Signer] {
         let (seal, authorities) = (keyring.seal ?? [], keyring.state.authorities)
         if ownSeal.seal != seal || ownSeal.authorities != authorities {
-            ownSeal = OwnSeal(seal: seal, authorities: authorities)
+            ownSeal = RootSecretKeys(seal: seal, authorities: authorities)
             for authority in authorities {
-                ownSeal.signers[authority.number] = Seal.signer(for: authority, seal: seal)
+                ownSeal.signers[authority.number] = RootSecret.signer(for: authority, seal: seal)
             }
         }
         return ownSeal.signers
@@ -76,14 +76,14 @@ extension ControllerServer {
     /// What counts is stored: all daemons hear of it at once. Controllers find it in their copy of the metadata.
     func tell(_ state: SecurityState) {
         keyring.learn(state)
-        trimSeal(to: state)
+        trimRootSecret(to: state)
         for session in sessions.values { session.tell(state) }
     }
 
     /// Twice a second.
     func lookAtSecurity() {
         readSecurity()
-        exchangeSeals()
+        exchangeRootSecrets()
         guard isActing, let controller else {
             (look.securely, look.unproven) = ([], [:])
             return
@@ -212,7 +212,7 @@ extension ControllerServer {
     /// Records the peers that requiring authentication would lock out.
     private func noteStrangers() {
         let now = EventLoop.wallClockNanoseconds() / 1_000_000
-        look.unproven = look.unproven.filter { now < $0.value + SecurityLook.strangerMemory }
+        look.unproven = look.unproven.filter { now < $0.value + ObservedSecurity.strangerMemory }
         for session in sessions.values {
             guard let peer = session.connection.peer else { continue }
             let host = session.connection.remoteAddress.host
@@ -220,7 +220,7 @@ extension ControllerServer {
                 note(peer, host, at: now)
             } else if peer.role.isDaemon {
                 // It came without proof before it had a certificate.
-                look.unproven[SecurityLook.Stranger(name: peer.name, host: host)] = nil
+                look.unproven[ObservedSecurity.Stranger(name: peer.name, host: host)] = nil
             }
         }
     }
@@ -236,8 +236,8 @@ extension ControllerServer {
     }
 
     private func note(_ peer: Hello, _ host: String, at now: UInt64) {
-        let stranger = SecurityLook.Stranger(name: peer.name, host: host)
-        guard look.unproven[stranger] != nil || look.unproven.count < SecurityLook.strangersMax
+        let stranger = ObservedSecurity.Stranger(name: peer.name, host: host)
+        guard look.unproven[stranger] != nil || look.unproven.count < ObservedSecurity.strangersMax
         else { return }
         look.unproven[stranger] = now
     }
@@ -247,7 +247,7 @@ extension ControllerSession {
     /// Of nodes and routers that know its level.
     func tell(_ state: SecurityState) {
         guard let peer = connection.peer, peer.role == .node || peer.role == .router,
-            peer.levels.highest >= Level.third.rawValue, state.number > 0
+            peer.levels.highest >= FormatVersion.third.rawValue, state.number > 0
         else { return }
         let told = peer.role == .router ? state : state.withoutPasswords
         connection.send(.security) { told.encode(into: &$0) }
@@ -261,7 +261,7 @@ extension ControllerSession {
     }
 }
 
-extension LevelRise.Daemon.Kind {
+extension FormatUpgrade.Daemon.Kind {
     fileprivate var identity: Identity.Kind {
         switch self {
         case .controller: .controller

@@ -6,7 +6,7 @@ import SecurityCore
 
 enum Principal {
     /// The other end of an RPC connection, a console user, or an anonymous HTTP client.
-    case peer(Speaker)
+    case peer(RemotePeer)
     case token(APIToken)
 
     /// Nil if it is not authenticated.

@@ -172,7 +172,7 @@ extension ControllerServer {
     /// The options of a quorum table; nil for other tables.
     private func quorum(
         _ arguments: API.CreateTable
-    ) throws(DatabaseError) -> QuorumWish? {
+    ) throws(DatabaseError) -> QuorumTableOptions? {
         switch arguments.consistency ?? "leader" {
         case "leader": return nil
         case "quorum": break
@@ -187,7 +187,7 @@ extension ControllerServer {
         case let other:
             throw DatabaseError(.invalidRequest, "conflicts must be last or keep, not \(other)")
         }
-        return QuorumWish(
+        return QuorumTableOptions(
             writes: arguments.write, reads: arguments.read, conflicts: conflicts,
             isSloppy: arguments.sloppy ?? false, isWeak: arguments.weak ?? false)
     }

@@ -12,7 +12,7 @@ import ShardCore
 import WireProtocol
 
 /// Requests in the audit log whose answers are still to come, and what was read of it.
-struct AuditBook {
+struct AuditState {
     /// A connection may use one token for one request at a time.
     struct Key: Hashable {
         let connection: ConnectionID
@@ -94,7 +94,7 @@ extension ControllerServer {
     private func note(
         _ verb: String, _ arguments: [String: JSONValue], of caller: any AdminCaller,
         for origin: RequestOrigin? = nil
-    ) -> AuditBook.Request? {
+    ) -> AuditState.Request? {
         guard isActing, let controller else { return nil }
         // Only a router can name the Redis client; callers must not supply it as arguments.
         var shown = arguments.filter {
@@ -104,7 +104,7 @@ extension ControllerServer {
         if let address = origin?.address { shown["clientAddress"] = .string(address) }
         let text = JSONValue.object(shown).encoded(pretty: false)
         let proven = controller.level >= .third ? caller.principal.auditName : nil
-        let request = AuditBook.Request(
+        let request = AuditState.Request(
             number: controller.auditHead.next,
             caller: Self.cut(caller.name, 128), proven: proven,
             address: caller.address.description, verb: Self.cut(verb, 128))
@@ -133,7 +133,7 @@ extension ControllerServer {
             let report = auditBook.failedLogins.takeReport(now: loop.now)
         else { return }
         let arguments = ["name": report.user]
-        let request = AuditBook.Request(
+        let request = AuditState.Request(
             number: number, caller: report.tool, proven: nil, address: report.address.description,
             verb: "login.failed")
         append(
@@ -159,17 +159,17 @@ extension ControllerServer {
     }
 
     /// What the audit log calls a request that is in it and not answered yet.
-    func auditRequest(_ token: UInt32, of connection: ConnectionID) -> MoveMark.Request? {
+    func auditRequest(_ token: UInt32, of connection: ConnectionID) -> MigrationMarker.Request? {
         auditBook.open[.init(connection: connection, token: token)].map {
-            MoveMark.Request(
+            MigrationMarker.Request(
                 number: $0.number, caller: $0.caller, proven: $0.proven, address: $0.address,
                 verb: $0.verb)
         }
     }
 
     /// Notes that a request which began a move came to nothing.
-    func auditFailure(_ error: DatabaseError, of request: MoveMark.Request) {
-        let known = AuditBook.Request(
+    func auditFailure(_ error: DatabaseError, of request: MigrationMarker.Request) {
+        let known = AuditState.Request(
             number: request.number, caller: request.caller, proven: request.proven,
             address: request.address, verb: request.verb)
         auditBook.answered.append((known, false, Self.cut(error.message, Self.textBytesMax)))
@@ -195,7 +195,7 @@ extension ControllerServer {
         }
     }
 
-    private func append(_ request: AuditBook.Request, _ event: AuditEntry.Event) {
+    private func append(_ request: AuditState.Request, _ event: AuditEntry.Event) {
         guard let controller, controller.isActing else { return }
         step(
             .audit(

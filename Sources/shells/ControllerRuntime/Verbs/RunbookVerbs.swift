@@ -19,7 +19,7 @@ extension ControllerServer {
     }
 
     private func show(
-        _ runbook: Runbook, about subject: StorySubject?, _ call: APICall<API.ShowRunbook>
+        _ runbook: Runbook, about subject: EventSubject?, _ call: APICall<API.ShowRunbook>
     ) {
         ifKnown(subject, call.context) { [unowned self] views in
             let found = views.examine(

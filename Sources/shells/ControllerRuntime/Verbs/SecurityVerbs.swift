@@ -32,7 +32,7 @@ extension ControllerServer {
         }.sorted { ($0.name, $0.host) < ($1.name, $1.host) }
     }
 
-    func acceptProof(_ call: APICall<API.EnableAuthentication>) throws(DatabaseError) {
+    func acceptCertificates(_ call: APICall<API.EnableAuthentication>) throws(DatabaseError) {
         let controller = try acting()
         // Checked before a CA root secret is generated.
         guard controller.level >= .third || controller.rise.isFounding else {
@@ -42,11 +42,11 @@ extension ControllerServer {
                     + "kvctl upgrade status")
         }
         guard controller.security.state.signing == nil else { return submit(.accept(nil), call) }
-        if keyring.seal == nil { try keyring.keep(seal: Seal.draw()) }
+        if keyring.seal == nil { try keyring.store(seal: RootSecret.generate()) }
         submit(.accept(try authority(.signing, controller.security)), call)
     }
 
-    func requireProof(_ call: APICall<API.RequireAuthentication>) throws(DatabaseError) {
+    func requireAuthentication(_ call: APICall<API.RequireAuthentication>) throws(DatabaseError) {
         guard call.isDry else {
             return submit(.require(without: call.request.without ?? []), call)
         }
@@ -67,13 +67,13 @@ extension ControllerServer {
     }
 
     private func authority(
-        _ phase: Authority.Phase, _ security: Security
-    ) throws(DatabaseError) -> Authority {
+        _ phase: CertificateAuthority.Phase, _ security: Security
+    ) throws(DatabaseError) -> CertificateAuthority {
         let number = security.nextAuthority
-        guard let signer = keyring.seal.flatMap({ Seal.newest($0, number: number) }) else {
+        guard let signer = keyring.seal.flatMap({ RootSecret.newest($0, number: number) }) else {
             throw hasNoSeal
         }
-        return Authority(number: number, phase, certificate: signer.certificate.der)
+        return CertificateAuthority(number: number, phase, certificate: signer.certificate.der)
     }
 
     private var hasNoSeal: DatabaseError {
@@ -139,14 +139,14 @@ extension ControllerServer {
         submit(.revoke(Identity(try kind(named: call.request.kind), name)), call)
     }
 
-    func rotateAuthority(_ call: APICall<API.RotateCA>) throws(DatabaseError) {
+    func rotateCA(_ call: APICall<API.RotateCA>) throws(DatabaseError) {
         let security = try acting().security
         // A controller that had their root secret would have shared it by now.
         let lost = Set(security.state.authorities.map(\.number).filter { signers[$0] == nil })
         // Checked before a new secret is generated.
         if let objection = security.objectionToExchange(lost: lost) { throw objection }
         if call.request.to == "new-seal" {
-            try keyring.keep(seal: (keyring.seal ?? []) + Seal.draw())
+            try keyring.store(seal: (keyring.seal ?? []) + RootSecret.generate())
         } else if signer == nil {
             throw hasNoSeal
         }
@@ -179,7 +179,8 @@ extension ControllerServer {
             isNew: request.isNew ?? false, isEnabled: request.enabled,
             role: try request.role.map { (word) throws(DatabaseError) in try Self.role(word) })
         for pair in request.rules ?? [] {
-            guard pair.count == 2, let rights = pair[1].isEmpty ? [] : TableRights(pair[1]) else {
+            guard pair.count == 2, let rights = pair[1].isEmpty ? [] : TablePermissions(pair[1])
+            else {
                 throw DatabaseError(
                     .invalidRequest,
                     "permissions must be a list of read, write, create and drop, or all, not '\(pair.last ?? "")'"

@@ -28,7 +28,7 @@ extension ControllerServer {
             throw DatabaseError(
                 .invalidRequest, "kind must be one of \(Self.storyKinds.joined(separator: ", "))")
         }
-        let words = try StoryWords(call.request.words ?? "")
+        let words = try EventWording(call.request.words ?? "")
         let isOperation = if case .operation = subject { true } else { false }
         withCommands(call.context) { (views, commands) throws(DatabaseError) in
             let all = views.entries(
@@ -63,7 +63,7 @@ extension ControllerServer {
 
     /// Refuses a subject that never was. The store, which may not answer, is asked only about one that nothing else names.
     func ifKnown(
-        _ subject: StorySubject?, _ call: AdminCall, then body: @escaping (ClusterViews) -> Void
+        _ subject: EventSubject?, _ call: AdminCall, then body: @escaping (ClusterViews) -> Void
     ) {
         if let views = try? views(), (try? views.checkKnown(subject, [])) != nil {
             return body(views)
@@ -96,7 +96,7 @@ extension ControllerServer {
     /// The core tells of what lasts, and of alerts.
     func noteFindings() {
         guard isActing else { return }
-        countHeirs()
+        countUnplaceableReplicas()
         step(.findings(findings()))
         let alerts = pages.alerts.takeAll()
         if !alerts.isEmpty { step(.alerts(alerts)) }

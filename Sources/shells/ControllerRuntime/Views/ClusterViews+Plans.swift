@@ -39,7 +39,7 @@ extension ClusterViews {
         case .revive(let group, let node) where controller.groups[group]?.record.isLed == false:
             return document(try controller.planOwnerLoss(of: group, from: node, now: now))
         case .revive(let group, let node):
-            return document(try controller.planRevival(of: group, from: node, now: now))
+            return document(try controller.planQuorumRecovery(of: group, from: node, now: now))
         case .drain(let node):
             let plans = try controller.planDrain(of: node, now: now)
             let call = API.Drain(node: node)
@@ -180,13 +180,13 @@ extension ClusterViews {
         return document
     }
 
-    private func document(_ plan: Revival) -> PlanDocument {
+    private func document(_ plan: QuorumRecoveryPlan) -> PlanDocument {
         let call = API.RecoverGroup(group: plan.group.rawValue, node: nodeName(plan.chosen.node))
         var basis = PlanBasis(cluster: hex(controller.cluster))
         if let group = controller.groups[plan.group] {
             basis.groups.append(state(group, withLeader: true))
         }
-        func names(_ replicas: [Revival.Replica]) -> String {
+        func names(_ replicas: [QuorumRecoveryPlan.Replica]) -> String {
             replicas.map { nodeName($0.place.node) }.joined(separator: ", ")
         }
         let lost = names(plan.replicas.filter { !$0.isLeft && !$0.isLacking })

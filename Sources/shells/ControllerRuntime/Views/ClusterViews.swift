@@ -184,7 +184,7 @@ extension ControllerView {
 }
 
 extension QuorumView {
-    init(_ terms: QuorumTerms) {
+    init(_ terms: QuorumPolicy) {
         self.init(
             write: terms.writes, read: terms.reads, conflicts: "\(terms.conflicts)",
             sloppy: terms.isSloppy, weak: terms.isWeak)

@@ -6,7 +6,7 @@ import KVBase
 import ShardCore
 
 extension DifferenceView {
-    func isAbout(_ subject: StorySubject) -> Bool {
+    func isAbout(_ subject: EventSubject) -> Bool {
         switch subject {
         case .table(let name): table == name
         case .node(_, let name): nodes.contains(name)
@@ -19,7 +19,7 @@ extension DifferenceView {
 
 extension ClusterViews {
     func comparison(
-        with moment: UInt64, _ commands: [AuditedCommandView], about subject: StorySubject?,
+        with moment: UInt64, _ commands: [AuditedCommandView], about subject: EventSubject?,
         limit: Int
     ) -> ComparisonView {
         let annals = annals(commands)
@@ -33,7 +33,7 @@ extension ClusterViews {
                 commands, decisions, since: since, isWhole: reach == nil))
         // Of a table that is new or gone there is nothing more to say.
         let others = Set(tables.filter { $0.then != Self.perhaps }.map(\.table))
-        let rest = differences(of: StoryChanges(decisions, since: since))
+        let rest = differences(of: EventChanges(decisions, since: since))
             .filter { !others.contains($0.table) }
         let order = ["setting", "node", "table", "shard", "replicas"]
         let found = (tables + rest).filter { one in subject.map { one.isAbout($0) } ?? true }
@@ -82,7 +82,7 @@ extension ClusterViews {
         }
     }
 
-    private func differences(of changes: StoryChanges) -> [DifferenceView] {
+    private func differences(of changes: EventChanges) -> [DifferenceView] {
         func name(_ node: NodeID) -> String { changes.names[node] ?? nodeName(node) }
         let tables = Set(controller.tables.elements.map(\.name))
         let settings = Set(controller.configuration.map(\.name))

@@ -75,7 +75,7 @@ extension DataVerificationView {
 }
 
 extension ClusterViews {
-    func dataBackup(_ keeper: DataBackupKeeper) -> DataBackupStatusView {
+    func dataBackup(_ keeper: DataBackupManager) -> DataBackupStatusView {
         let groups = controller.dataBackup.elements.filter { !$0.isSpared }.map { backup in
             DataBackupStatusView.GroupLine(
                 group: backup.source.rawValue,
@@ -114,7 +114,7 @@ extension ClusterViews {
         let clock = EventLoop.wallClockNanoseconds()
         let seconds = controller.secondsToClose(holes, clock: clock)
         // The next look has to find it closed.
-        let end = Nanoseconds.seconds(seconds) + DataBackupKeeper.holesInterval
+        let end = Nanoseconds.seconds(seconds) + DataBackupManager.holesInterval
         return DataBackupStatusView.GapLine(
             tables: tables,
             since: (holes.map(\.known.time).filter { $0 > 0 }.min() ?? 0) / 1_000_000,

@@ -242,7 +242,7 @@ extension ClusterViews {
                 )
             }
         }
-        if looksAhead, let (node, reason) = controller.firstWithoutHeir(now: now) {
+        if looksAhead, let (node, reason) = controller.firstUnplaceableReplica(now: now) {
             add(
                 "RK030", "notice", "if \(nodeName(node)) failed, \(reason)",
                 "start a node with spare = true, or make an empty node a spare: kvctl node spare NODE"

@@ -9,7 +9,7 @@ extension ClusterViews {
     private static let marksMax = 200
 
     func heat(_ map: HeatMap, _ question: HeatQuestion) -> HeatView {
-        var subject = question.frame.table.map { StorySubject.table($0) }
+        var subject = question.frame.table.map { EventSubject.table($0) }
         var tables: [String]?
         switch question.frame.part {
         case .node(let node): subject = subject ?? .node(node, question.node ?? "")
@@ -39,7 +39,7 @@ extension ClusterViews {
 
     /// The newest decisions that have to do with keys, and who came to lead them; and how many earlier ones there are.
     private func marks(
-        in map: HeatMap, about subject: StorySubject?, among tables: [String]?
+        in map: HeatMap, about subject: EventSubject?, among tables: [String]?
     ) -> (marks: [HeatView.Mark], omitted: Int) {
         guard let first = map.columns.first?.start, let last = map.columns.last?.start else {
             return ([], 0)
@@ -69,7 +69,7 @@ extension ClusterViews {
     }
 
     /// Nil for what has nothing to do with keys.
-    private func wayToMore(of entry: StoryEntry) -> String? {
+    private func wayToMore(of entry: EventEntry) -> String? {
         guard entry.operation == .none else {
             let isAboutKeys = controller.storedOperation(entry.operation)?.record.work != nil
             return isAboutKeys || entry.shard != nil ? "kvctl story op \(entry.operation)" : nil

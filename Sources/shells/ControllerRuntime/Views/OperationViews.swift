@@ -235,7 +235,7 @@ extension ClusterViews {
     /// The newest decisions last, at most `limit`. What wants an operator's eye is `kvctl doctor`'s to tell, and the
     /// story's.
     func decisions(
-        about subject: StorySubject?, limit: Int, where isAsked: (UInt64) -> Bool
+        about subject: EventSubject?, limit: Int, where isAsked: (UInt64) -> Bool
     ) -> DecisionsView {
         let chosen = annals().decisions.withVerdicts().filter { decision in
             switch decision.kind {

@@ -7,7 +7,7 @@ import KVBase
 import ShardCore
 
 /// The current state of a kind of finding or alert.
-struct Matter: Sendable {
+struct AlertState: Sendable {
     typealias Case = RunbookView.Case
 
     /// By `node`, `table`, `group`, `shard` and `operation`.
@@ -25,7 +25,8 @@ struct Matter: Sendable {
 extension RunbookView {
     private static let casesMax = 8
 
-    init(_ runbook: Runbook, _ matter: Matter, standing: (RunbookStep) -> RunbookStep.Standing) {
+    init(_ runbook: Runbook, _ matter: AlertState, standing: (RunbookStep) -> RunbookStep.Standing)
+    {
         let assessment = Self.verdict(on: runbook, matter)
         self.init(
             code: runbook.code, title: runbook.title, urgency: assessment.urgency,
@@ -43,7 +44,7 @@ extension RunbookView {
 
     /// One after the other: a step that takes an earlier one back is not done before that one is.
     private mutating func tick(
-        _ changes: [(place: Int, words: [String])], _ matter: Matter,
+        _ changes: [(place: Int, words: [String])], _ matter: AlertState,
         _ standing: (RunbookStep) -> RunbookStep.Standing
     ) {
         var isReached = true
@@ -62,7 +63,7 @@ extension RunbookView {
         }
     }
 
-    private static func verdict(on runbook: Runbook, _ matter: Matter) -> (
+    private static func verdict(on runbook: Runbook, _ matter: AlertState) -> (
         urgency: String, text: String
     ) {
         guard runbook.code.hasPrefix("KV") else {
@@ -130,8 +131,8 @@ extension ClusterViews {
     /// `told`: the text of the originating finding or alert. `findings`: all findings, most severe
     /// first.
     func matter(
-        of code: String, about subject: StorySubject?, told: String, findings: [FindingView]
-    ) -> Matter {
+        of code: String, about subject: EventSubject?, told: String, findings: [FindingView]
+    ) -> AlertState {
         let decisions = controller.storedDecisions
         // A page stays with its node when the last step has forgotten it.
         let named = Named(
@@ -155,7 +156,8 @@ extension ClusterViews {
             return all.isEmpty || all.contains { $0.name == name }
         }
         let all = findings.map {
-            Matter.Case(code: $0.code, severity: $0.severity.name, text: $0.text, advice: $0.advice)
+            AlertState.Case(
+                code: $0.code, severity: $0.severity.name, text: $0.text, advice: $0.advice)
         }
         let over = Set(decisions.filter { $0.kind == .relief }.map(\.cause))
         let alerts = decisions.filter {
@@ -165,7 +167,7 @@ extension ClusterViews {
         let cases =
             all.filter { $0.code == code && isMeant($0.text) }
             + alerts.reversed().filter { !over.contains($0.number) }.map {
-                Matter.Case(code: code, text: $0.text)
+                AlertState.Case(code: code, text: $0.text)
             }
         // Of a finding that is over, the last time that it was told of.
         let last =
@@ -185,7 +187,7 @@ extension ClusterViews {
         }
         // Not everybody has Alertmanager tell the controllers.
         let isUnheard = isAlert && alerts.isEmpty
-        return Matter(
+        return AlertState(
             names: names, cases: cases, present: isUnheard ? [names] : present,
             isOver: cases.isEmpty && !alerts.isEmpty, worst: all.first)
     }

@@ -7,7 +7,7 @@ import KVBase
 import SecurityCore
 
 extension AuthorityView {
-    init(_ authority: Authority) {
+    init(_ authority: CertificateAuthority) {
         let known = Certificate(der: authority.certificate)
         self.init(
             number: authority.number, phase: "\(authority.phase)",

@@ -6,7 +6,7 @@ import KVBase
 import ShardCore
 
 /// What `kvctl why` and `kvctl story` are asked about.
-enum StorySubject {
+enum EventSubject {
     case table(String)
     /// `.none`: there is none of this name, or none any more.
     case node(NodeID, String)
@@ -61,7 +61,7 @@ extension String {
 }
 
 /// An event log entry. A command or operation with several decisions appears once.
-struct StoryEntry {
+struct EventEntry {
     var command: AuditedCommandView?
     /// In order.
     var decisions: [Decision]
@@ -87,7 +87,7 @@ struct StoryEntry {
 }
 
 /// A case-insensitive filter: an entry must contain all of these words.
-struct StoryWords {
+struct EventWording {
     /// Each is looked for in thousands of texts, on the loop.
     private static let countMax = 8
     private static let bytesMax = 256
@@ -106,7 +106,7 @@ struct StoryWords {
     }
 
     /// In any step of an operation.
-    func areIn(_ entry: StoryEntry) -> Bool {
+    func areIn(_ entry: EventEntry) -> Bool {
         guard !words.isEmpty else { return true }
         var texts = entry.decisions.flatMap { [$0.text, $0.table] }
         if let one = entry.command {
@@ -143,7 +143,7 @@ extension EventView {
 extension ClusterViews {
     // MARK: Subjects
 
-    func subject(_ arguments: some SubjectRequest) throws(DatabaseError) -> StorySubject? {
+    func subject(_ arguments: some SubjectRequest) throws(DatabaseError) -> EventSubject? {
         if let name = arguments.table {
             return .table(try checked(name, of: "table", bytesMax: Limits.tableNameBytesMax))
         }
@@ -163,7 +163,7 @@ extension ClusterViews {
         let told = controller.storedDecisions.filter {
             $0.nodes.contains { controller.nodes[$0] == nil }
         }
-        return StoryChanges(told, since: 0).names
+        return EventChanges(told, since: 0).names
     }
 
     /// It is looked for in thousands of texts, on the loop.
@@ -179,7 +179,7 @@ extension ClusterViews {
 
     /// Refuses what there is not, unless decisions or commands of another time tell of it.
     func checkKnown(
-        _ subject: StorySubject?, _ commands: [AuditedCommandView]
+        _ subject: EventSubject?, _ commands: [AuditedCommandView]
     ) throws(DatabaseError) {
         guard let subject, !controller.storedDecisions.contains(where: { isAbout(subject, $0) }),
             !commands.contains(where: {
@@ -201,7 +201,7 @@ extension ClusterViews {
         }
     }
 
-    func isAbout(_ subject: StorySubject, _ decision: Decision) -> Bool {
+    func isAbout(_ subject: EventSubject, _ decision: Decision) -> Bool {
         switch subject {
         // The id of one that was removed is not known any more.
         case .node(.none, let name):
@@ -239,11 +239,11 @@ extension ClusterViews {
 
     /// `steps`: each decision by itself.
     func entries(
-        _ commands: [AuditedCommandView], about subject: StorySubject?, steps: Bool,
+        _ commands: [AuditedCommandView], about subject: EventSubject?, steps: Bool,
         where isAsked: (UInt64) -> Bool
-    ) -> [StoryEntry] {
+    ) -> [EventEntry] {
         let groups = subject.flatMap(groupsOfTable) ?? []
-        return StoryEntry.list(annals(commands), steps: steps, root: root).filter { entry in
+        return EventEntry.list(annals(commands), steps: steps, root: root).filter { entry in
             guard isAsked(entry.at) || entry.decisions.contains(where: { isAsked($0.at) }) else {
                 return false
             }
@@ -259,7 +259,7 @@ extension ClusterViews {
     }
 
     /// Who leads them matters to the clients of a table.
-    private func groupsOfTable(_ subject: StorySubject) -> Set<GroupID>? {
+    private func groupsOfTable(_ subject: EventSubject) -> Set<GroupID>? {
         guard case .table(let name) = subject,
             let table = controller.tables.elements.first(where: { $0.name == name })
         else { return nil }
@@ -272,7 +272,7 @@ extension ClusterViews {
         return parent == .none ? id : parent
     }
 
-    func view(_ entry: StoryEntry) -> StoryEntryView {
+    func view(_ entry: EventEntry) -> StoryEntryView {
         let decisions = entry.decisions
         var texts = decisions.map(text)
         // What an operation did in between is told by `kvctl story op ID`.
@@ -291,13 +291,13 @@ extension ClusterViews {
     }
 }
 
-extension StoryEntry {
+extension EventEntry {
     /// In the order of time. `root`: the operation that one is part of.
     static func list(
-        _ annals: Annals, steps: Bool, root: (OperationID) -> OperationID
-    ) -> [StoryEntry] {
+        _ annals: DatedEvents, steps: Bool, root: (OperationID) -> OperationID
+    ) -> [EventEntry] {
         let (commands, decisions) = (annals.commands, annals.decisions)
-        var entries = commands.map { StoryEntry(command: $0, decisions: []) }
+        var entries = commands.map { EventEntry(command: $0, decisions: []) }
         // For look-up only.
         var ofCommand: [UInt64: Int] = [:]
         var ofOperation: [OperationID: Int] = [:]
@@ -322,7 +322,7 @@ extension StoryEntry {
                 entries[place].decisions.append(decision)
             } else {
                 entries.append(
-                    StoryEntry(
+                    EventEntry(
                         command: nil, decisions: [decision],
                         operation: steps || decision.operation == .none
                             ? .none : root(decision.operation)))

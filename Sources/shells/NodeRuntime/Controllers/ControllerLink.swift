@@ -66,7 +66,7 @@ final class ControllerLink {
             isFirst: isFirst)
         loadNumber = node.loadNumber
         // An older controller would take the padding before this field for a backup report.
-        if (connection.peer?.levels.highest ?? 0) < Level.sixth.rawValue {
+        if (connection.peer?.levels.highest ?? 0) < FormatVersion.sixth.rawValue {
             heartbeat.load?.transactionalTables = []
         }
         connection.send(.nodeHeartbeat) { heartbeat.encode(into: &$0) }

@@ -1,4 +1,4 @@
-// What replicas applied, on its way from the event loop to `ChangeKeeper`: batches as the engines took them, so that no value
+// What replicas applied, on its way from the event loop to `ChangeUploader`: batches as the engines took them, so that no value
 // is copied on the loop.
 
 import BackupCore

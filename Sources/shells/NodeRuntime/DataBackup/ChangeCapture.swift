@@ -13,14 +13,14 @@ final class ChangeCapture {
     private static let deliveryBytes = 256 << 10
     static let tickInterval = Nanoseconds.milliseconds(100)
 
-    let keeper: ChangeKeeper
+    let keeper: ChangeUploader
     private let changes: EngineChanges
     private let loop: EventLoop
     private var noted: [EngineChanges.NotedChange] = []
     private var parts: [AppliedChanges.Part] = []
     private var minute: UInt64 = 0
 
-    init(_ keeper: ChangeKeeper, _ changes: EngineChanges, _ loop: EventLoop) {
+    init(_ keeper: ChangeUploader, _ changes: EngineChanges, _ loop: EventLoop) {
         self.keeper = keeper
         self.changes = changes
         self.loop = loop
@@ -42,7 +42,7 @@ final class ChangeCapture {
             mark: replica.mark,
             events: replica.isLed
                 ? changes.events : changes.events.map { $0.inStream(of: replica.id) })
-        let start = changes.noted.isEmpty ? 0 : changes.batch.keep()
+        let start = changes.noted.isEmpty ? 0 : changes.batch.retainOperations()
         let count = noted.count
         noted += changes.noted
         parts.append(

@@ -21,7 +21,7 @@ extension NodeServer {
             return disk.worker.submit { [path = disk.path] in ChangeSpool.clear(path) }
         }
         do throws(DatabaseError) {
-            let keeper = try ChangeKeeper(
+            let keeper = try ChangeUploader(
                 place.archive(of: cluster.identity.cluster),
                 spool: ChangeSpool(in: disk.path, bytesMax: settings.backupSpoolBytes),
                 memoryBytes: ProcessLimits.memoryBytes(), metrics: metrics, log: log, now: now)
@@ -38,12 +38,12 @@ extension NodeServer {
     /// anything since.
     func recoverChanges(_ found: [(replica: GroupReplica, source: SpanSource)]) {
         guard let keeper = capture?.keeper else { return }
-        var recovered: [ChangeKeeper.Recovered] = []
+        var recovered: [ChangeUploader.Recovered] = []
         for disk in disks {
             for engine in disk.allEngines {
                 let sources = found.filter { $0.replica.store.engine === engine }.map(\.source)
                 guard !sources.isEmpty, let view = try? engine.snapshot() else { continue }
-                recovered += sources.map { ChangeKeeper.Recovered(source: $0, view: view) }
+                recovered += sources.map { ChangeUploader.Recovered(source: $0, view: view) }
             }
         }
         keeper.recover(recovered)

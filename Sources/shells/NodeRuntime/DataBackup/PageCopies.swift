@@ -21,7 +21,7 @@ final class PageCopies {
     private static let retryMax = Nanoseconds.seconds(60)
 
     private unowned let node: NodeServer
-    private let keeper: ChangeKeeper
+    private let keeper: ChangeUploader
     private let thread: WorkerThread
     private var isBusy = false
     /// Held here alone: no view of an engine may be left when that closes.
@@ -33,7 +33,7 @@ final class PageCopies {
     /// Groups that got more to be copied since the last look began.
     private var renewed: Set<GroupID> = []
 
-    init(_ node: NodeServer, _ keeper: ChangeKeeper) throws(DatabaseError) {
+    init(_ node: NodeServer, _ keeper: ChangeUploader) throws(DatabaseError) {
         self.node = node
         self.keeper = keeper
         thread = try WorkerThread(name: "backup-pages")

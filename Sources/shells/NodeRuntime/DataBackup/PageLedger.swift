@@ -41,7 +41,7 @@ final class PageLedger: Sendable {
     }
 
     private struct State {
-        var books: [GroupID: PageBook] = [:]
+        var books: [GroupID: PageIndex] = [:]
         /// Whether the backup was asked for their pages. Only when one is met a second time: a table that was created a
         /// moment ago needs none, and that is known once the log of it is stored.
         var strangers: [Stranger: Bool] = [:]
@@ -56,7 +56,7 @@ final class PageLedger: Sendable {
     func note(_ run: GroupRun, _ changes: ChangeList) {
         state.withLock { state in
             // Out of the dictionary, so that it is changed in place.
-            var book = state.books.removeValue(forKey: run.group) ?? PageBook()
+            var book = state.books.removeValue(forKey: run.group) ?? PageIndex()
             for event in run.events {
                 switch event.kind {
                 // The log has all of its records.
@@ -77,12 +77,12 @@ final class PageLedger: Sendable {
     }
 
     func add(_ page: StoredPage) {
-        state.withLock { $0.books[page.header.group, default: PageBook()].add(page) }
+        state.withLock { $0.books[page.header.group, default: PageIndex()].add(page) }
     }
 
     /// No page of these keys that there is leads to the present: objects are missing.
     func renew(_ range: KeyRange, of table: TableID, in group: GroupID) {
-        state.withLock { $0.books[group, default: PageBook()].renew(range, of: table) }
+        state.withLock { $0.books[group, default: PageIndex()].renew(range, of: table) }
     }
 
     /// What is to be copied next, in turn, and how many shards of each group have something to be copied. `list` gives the
@@ -147,7 +147,7 @@ final class PageLedger: Sendable {
             where gap == .none
                 || page.header.group == one.group && page.header.position.index >= gap
             {
-                state.books[one.group, default: PageBook()]
+                state.books[one.group, default: PageIndex()]
                     .learn(page, in: one.range)
             }
         }
@@ -161,7 +161,7 @@ final class PageLedger: Sendable {
         var next: DuePage?
         for demand in demands.sorted(by: { $0.group < $1.group }) {
             counts[demand.group] = 0
-            let book = state.books[demand.group] ?? PageBook()
+            let book = state.books[demand.group] ?? PageIndex()
             for owned in demand.owned {
                 guard let range = book.due(in: owned.shard.range, of: owned.shard.table) else {
                     continue

@@ -13,7 +13,7 @@ import Synchronization
 import Threads
 import WireProtocol
 
-final class DiskScrub: ScrubPace {
+final class DiskScrub: ScrubRateLimiter {
     enum Outcome: Sendable {
         case whole
         case stopped

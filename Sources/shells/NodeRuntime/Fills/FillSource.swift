@@ -58,7 +58,7 @@ final class FillSource {
 
     func keepJournal(after position: LogIndex, for target: ReplicaID) {
         let (store, now) = (replica.store, replica.node.now)
-        readers.keep(after: position, for: target, now: now)
+        readers.retain(after: position, for: target, now: now)
         guard store.journal == nil else { return }
         do throws(DatabaseError) {
             store.journal = try ChangeJournal(starting: store.id, in: store.engine)

@@ -10,7 +10,7 @@ import WireProtocol
 extension GroupReplica {
     /// True when the page waits until the former owners told what they hold of it.
     func holds(
-        _ operation: Operation, _ list: ListRequest, _ parts: [OwnedShard], waiter: Waiter
+        _ operation: ClientOperation, _ list: ListRequest, _ parts: [OwnedShard], waiter: Waiter
     ) throws(DatabaseError) -> Bool {
         var asked: [ShardCopies.Page.Part] = []
         for owned in parts {
@@ -56,7 +56,7 @@ extension GroupReplica {
         do throws(DatabaseError) {
             try page.operation.withRawBytes { (bytes) throws(DatabaseError) in
                 var reader = ByteReader(bytes)
-                try finishList(try Operation(from: &reader), page)
+                try finishList(try ClientOperation(from: &reader), page)
             }
         } catch {
             refuse(page.waiter, error)
@@ -64,7 +64,7 @@ extension GroupReplica {
     }
 
     private func finishList(
-        _ operation: Operation, _ page: ShardCopies.Page
+        _ operation: ClientOperation, _ page: ShardCopies.Page
     ) throws(DatabaseError) {
         guard core.canServeReads(at: node.now) else { return answerNotLeader(page.waiter) }
         var overlays: [Bytes: ShardRecords] = [:]

@@ -11,7 +11,7 @@ import ValueCore
 extension GroupReplica {
     /// True when the transaction waits here, since the former owner may have a newer record of one of its keys.
     func holds(
-        _ operation: Operation, _ transaction: Transaction, _ waiter: Waiter,
+        _ operation: ClientOperation, _ transaction: Transaction, _ waiter: Waiter,
         lookingUntil end: Instant
     ) throws(DatabaseError) -> Bool {
         guard !store.imports.isEmpty, !operation.flags.contains(.previousImported) else {

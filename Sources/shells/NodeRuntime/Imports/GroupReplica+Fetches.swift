@@ -15,7 +15,7 @@ extension GroupReplica {
     ///
     /// `store.key` holds the operation's key.
     func waitsForFormerOwner(
-        _ operation: Operation, _ owned: OwnedShard, _ waiter: Waiter
+        _ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter
     ) throws(DatabaseError) -> Bool {
         if case .owned = owned.phase, copies.fetches.isEmpty { return false }
         guard !operation.flags.contains(.previousImported) else { return false }
@@ -95,7 +95,7 @@ extension GroupReplica {
     /// Marks that what the former owner has of all that the operation depends on is logged before it.
     static func behindImport(_ operation: Bytes) -> Bytes {
         var marked = operation
-        marked[Operation.flagsOffset] |= OperationFlags.previousImported.lowByte
+        marked[ClientOperation.flagsOffset] |= OperationFlags.previousImported.lowByte
         return marked
     }
 
@@ -112,7 +112,7 @@ extension GroupReplica {
         for (bytes, _) in fetch.operations {
             let isRead = bytes.withUnsafeBytes { bytes in
                 var reader = ByteReader(bytes)
-                guard let operation = try? Operation(from: &reader) else { return false }
+                guard let operation = try? ClientOperation(from: &reader) else { return false }
                 return !operation.code.isWrite && !operation.flags.contains(.quorumRead)
             }
             guard isRead else { return false }
@@ -125,7 +125,7 @@ extension GroupReplica {
                 let finding = bytes.withUnsafeBytes { bytes in
                     var reader = ByteReader(bytes)
                     return try? time.standing(
-                        of: record.value, Operation(from: &reader).fieldNames())
+                        of: record.value, ClientOperation(from: &reader).fieldNames())
                 }
                 // What cannot be read is dealt with once it is logged.
                 guard let (standing, excerpt) = finding else { return false }
@@ -141,7 +141,7 @@ extension GroupReplica {
                 )
                 return bytes.withUnsafeBytes { bytes in
                     var reader = ByteReader(bytes)
-                    guard let operation = try? Operation(from: &reader) else { return true }
+                    guard let operation = try? ClientOperation(from: &reader) else { return true }
                     return answerUnlessBusy(operation, waiter, present, excerpt)
                 }
             }
@@ -151,7 +151,8 @@ extension GroupReplica {
 
     /// Answers with what the former owner holds. False: its router is busy.
     private func answerUnlessBusy(
-        _ operation: Operation, _ waiter: Waiter, _ record: StoredRecord?, _ excerpt: HashExcerpt?
+        _ operation: ClientOperation, _ waiter: Waiter, _ record: StoredRecord?,
+        _ excerpt: HashExcerpt?
     ) -> Bool {
         if excerpt != nil || !operation.flags.contains(.withoutValue), let record,
             node.sessions[waiter]?.isBusy(for: record.body.count) == true

@@ -20,7 +20,7 @@ struct PendingFetches {
             operations.contains { operation in
                 operation.bytes.withUnsafeBytes { bytes in
                     var reader = ByteReader(bytes)
-                    return (try? Operation(from: &reader))?.code.isWrite ?? true
+                    return (try? ClientOperation(from: &reader))?.code.isWrite ?? true
                 }
             }
         }

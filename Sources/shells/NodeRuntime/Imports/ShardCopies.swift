@@ -50,7 +50,7 @@ struct ShardCopies {
         /// Places in `parts`, by their tokens.
         private(set) var unanswered: [UInt64: Int]
 
-        init(_ operation: Operation, _ waiter: Waiter, deadline: Instant, parts: [Part]) {
+        init(_ operation: ClientOperation, _ waiter: Waiter, deadline: Instant, parts: [Part]) {
             self.operation = Bytes(operation.bytes)
             self.waiter = waiter
             self.deadline = deadline

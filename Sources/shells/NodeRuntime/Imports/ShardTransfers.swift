@@ -79,7 +79,9 @@ final class ShardTransfers: TransferParty {
         var isSuspect = changes.contents.isSuspect
         if replica.node.level >= .sixth { changes.contents.importHints.startStoring() }
         for applied in changes.commands {
-            if changes.contents.importHints.trackRevival(applied.command, effect: applied.effect) {
+            if changes.contents.importHints.trackQuorumRecovery(
+                applied.command, effect: applied.effect)
+            {
                 isSuspect = true
             }
             // Nothing is ingested below level 6.

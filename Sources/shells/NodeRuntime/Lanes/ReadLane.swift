@@ -22,7 +22,7 @@ final class ReadLane {
 
     /// What the loop has to take note of.
     struct Outcome {
-        var yield = LanePace.Yield()
+        var yield = LaneScheduler.Yield()
         /// How many were answered of each frame, by `Waiter.received`.
         var frames: [(received: UInt32, count: Int)] = []
         var tallies: [(group: GroupID, reads: ReadTally)] = []
@@ -53,14 +53,14 @@ final class ReadLane {
     /// Takes the reads that it answers out of the first of `frames`. `clock`: as `ReadTime` wants it. `waits`: an earlier
     /// request for the key is not answered yet. `leased`: asked once for a group.
     func answer(
-        _ frames: inout UnreadFrames, clock: UInt64, waits: (Operation) -> Bool,
+        _ frames: inout UnreadFrames, clock: UInt64, waits: (ClientOperation) -> Bool,
         leased: (GroupID) -> LeasedGroup?
     ) -> Outcome {
         var outcome = Outcome()
         var sources = Sources(clock: clock)
         var passed = PassedKeys()
         let start = Frame.begin(.responses, in: &responses)
-        let left = frames.sift(bytesMax: LanePace.laneBytesMax) {
+        let left = frames.sift(bytesMax: LaneScheduler.laneBytesMax) {
             (reader, frame) throws(DatabaseError) in
             guard frame.isLed else {
                 let before = reader.remaining
@@ -69,7 +69,7 @@ final class ReadLane {
                 return false
             }
             let token = try reader.readUInt32()
-            let operation = try Operation(from: &reader)
+            let operation = try ClientOperation(from: &reader)
             guard operation.isPlainRead, !passed.precede(operation), !waits(operation),
                 let source = sources.source(of: operation.group, leased),
                 (try? answer(operation, token, from: source)) == true
@@ -98,7 +98,7 @@ final class ReadLane {
 
     /// What it throws, the loop will tell.
     private func answer(
-        _ operation: Operation, _ token: UInt32, from source: Source
+        _ operation: ClientOperation, _ token: UInt32, from source: Source
     ) throws(DatabaseError) -> Bool {
         let owned = try source.state.owned(operation.shard, operation.epoch)
         guard case .owned = owned.phase, operation.key.count <= Self.recordBytesMax else {
@@ -158,7 +158,7 @@ final class ReadLane {
     }
 }
 
-extension Operation {
+extension ClientOperation {
     /// A read of one record that trusts the lease.
     fileprivate var isPlainRead: Bool {
         (code == .get || code == .look) && flags.isSubset(of: .withoutValue)

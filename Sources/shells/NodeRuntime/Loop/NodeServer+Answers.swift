@@ -138,7 +138,7 @@ extension NodeServer {
             case .keep:
                 var response = ByteWriter()
                 body(&response)
-                return unconfirmed.keep(response.take(), for: waiter)
+                return unconfirmed.hold(response.take(), for: waiter)
             case .refuse:
                 return answerNotLeader(waiter, LeaderHint(term: .none, node: .none))
             }

@@ -75,7 +75,7 @@ extension NodeServer {
         defer { metrics.loopWait.observe(waited, count: count) }
         while !reader.isAtEnd, allowance.takeRequest(at: now) {
             let token = try reader.readUInt32()
-            let operation = try Operation(from: &reader)
+            let operation = try ClientOperation(from: &reader)
             guard !operation.flags.contains(.previousImported) else {
                 throw DatabaseError(.malformed, "a router may not send imported records")
             }

@@ -70,7 +70,7 @@ extension NodeServer {
             return place
         }
         _ = try reader.readUInt32()
-        let operation = try Operation(from: &reader)
+        let operation = try ClientOperation(from: &reader)
         guard let replica = replicas[operation.group],
             replica.isLeader || operation.flags.contains(.stale), let place = place(of: replica)
         else { return nil }

@@ -10,7 +10,7 @@ import WireProtocol
 
 extension NodeServer {
     /// Hands an operation to the replica of its group, or keeps it until there is room for the answer.
-    func carryOut(_ operation: Operation, _ waiter: Waiter, _ session: RouterSession) {
+    func carryOut(_ operation: ClientOperation, _ waiter: Waiter, _ session: RouterSession) {
         guard session.postponed.precede(operation) || !take(operation, waiter) else { return }
         session.postponed.append(operation, waiter)
         resumeSoon()
@@ -24,7 +24,7 @@ extension NodeServer {
         do throws(DatabaseError) {
             try operation.withRawBytes { (bytes) throws(DatabaseError) in
                 var reader = ByteReader(bytes)
-                let operation = try Operation(from: &reader)
+                let operation = try ClientOperation(from: &reader)
                 if let session { return carryOut(operation, waiter, session) }
                 guard take(operation, waiter) else {
                     throw DatabaseError(.overloaded, "too many requests are in flight; try again")
@@ -78,13 +78,13 @@ extension NodeServer {
     func take(_ operation: Bytes, _ waiter: Waiter) -> Bool {
         operation.withUnsafeBytes { bytes in
             var reader = ByteReader(bytes)
-            guard let operation = try? Operation(from: &reader) else { return true }
+            guard let operation = try? ClientOperation(from: &reader) else { return true }
             return take(operation, unconfirmed.withdraw(waiter))
         }
     }
 
     /// False when the operation has to come again later.
-    private func take(_ operation: Operation, _ waiter: Waiter) -> Bool {
+    private func take(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         guard let replica = replicas[operation.group], !replica.isFailed else {
             answer(
                 waiter,

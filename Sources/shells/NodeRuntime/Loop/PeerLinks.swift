@@ -22,7 +22,7 @@ final class PeerLink {
     private var frameStart = -1
     private(set) var isQueued = false
     /// The highest that both sides know.
-    private var level = Level.first
+    private var level = FormatVersion.first
     /// The last thing that was seen of the peer is a connection refused or broken.
     fileprivate(set) var isLost = false
     /// Messages that were dropped: no connection, or too much unsent.
@@ -88,7 +88,7 @@ extension PeerLink: RPCConnectionDelegate {
     func connectionDidOpen(_ connection: RPCConnection) {
         isLost = false
         let highest = connection.peer?.levels.highest ?? 0
-        level = Level.allCases.last { $0.rawValue <= highest } ?? .first
+        level = FormatVersion.allCases.last { $0.rawValue <= highest } ?? .first
         connection.didMeasure = { [unowned links] in links.didMeasure($0) }
         links.didConnect(target)
     }

@@ -44,7 +44,7 @@ struct AddressBook {
 
 /// The latest address book not yet on disk. Table creation can produce versions faster than they
 /// are written, so intermediate ones are skipped.
-final class UnwrittenBook: Sendable {
+final class PendingAddressBook: Sendable {
     private let newest = Mutex<AddressBook?>(nil)
 
     /// False when an older one waits to be written already: this one has taken its place.

@@ -20,7 +20,7 @@ struct NodeIdentity: Hashable {
     private static let fileName = "identity"
 
     /// What the file says in every directory of a node.
-    typealias Found = (identity: NodeIdentity, levels: DiskLevels)
+    typealias Found = (identity: NodeIdentity, levels: DiskFormatVersions)
 
     /// The identity in a directory; nil for a fresh one.
     static func read(directory: String) throws(DatabaseError) -> Found? {
@@ -36,16 +36,18 @@ struct NodeIdentity: Hashable {
             return field[1]
         }
         let damaged = DatabaseError(.damaged, "\(path) is damaged")
-        func mark() throws(DatabaseError) -> Level {
+        func mark() throws(DatabaseError) -> FormatVersion {
             guard let level = UInt8(try value("level")) else { throw damaged }
-            return try LevelMark(level: level, version: try value("version")).known(in: directory)
+            return try FormatVersionMarker(level: level, version: try value("version")).known(
+                in: directory)
         }
-        var levels = DiskLevels()
+        var levels = DiskFormatVersions()
         switch Int(try value("format")) ?? 0 {
         case 1: break
         case 2:
             levels.mark = try mark()
-            guard let inForce = UInt8(try value("in-force")).flatMap({ Level(rawValue: $0) })
+            guard
+                let inForce = UInt8(try value("in-force")).flatMap({ FormatVersion(rawValue: $0) })
             else { throw damaged }
             levels.inForce = inForce
         case let later where later > 2:
@@ -55,7 +57,7 @@ struct NodeIdentity: Hashable {
             } catch {
                 if error.fault == .newer { throw error }
             }
-            throw FormVersion.newer(path, later, known: 2)
+            throw EncodingVersion.newer(path, later, known: 2)
         default: throw damaged
         }
         guard let node = UInt32(try value("node")),
@@ -69,7 +71,7 @@ struct NodeIdentity: Hashable {
 
     /// Into data directories of the node, by their places. Durable when it returns.
     func write(
-        to directories: [(disk: Int, path: String)], _ levels: DiskLevels
+        to directories: [(disk: Int, path: String)], _ levels: DiskFormatVersions
     ) throws(DatabaseError) {
         for (disk, path) in directories {
             var own = self
@@ -79,7 +81,7 @@ struct NodeIdentity: Hashable {
     }
 
     /// Format 1 without a mark. Programs that know no other refuse format 2 before they open anything else.
-    private func write(directory: String, _ levels: DiskLevels) throws(DatabaseError) {
+    private func write(directory: String, _ levels: DiskFormatVersions) throws(DatabaseError) {
         let mark = levels.mark ?? levels.inForce
         var text = """
             format \(mark == .first ? 1 : 2)

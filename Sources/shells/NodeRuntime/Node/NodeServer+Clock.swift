@@ -31,7 +31,7 @@ extension NodeServer {
 
     /// A controller that acts has answered.
     func compareClock(_ trip: RoundTrip, with name: String) {
-        clockOffset.take(
+        clockOffset.record(
             trip, from: name, now: now, wallClock: EventLoop.wallClockNanoseconds())
     }
 }

@@ -10,7 +10,7 @@ import WireProtocol
 
 extension NodeServer {
     /// In force in the cluster, as far as this node knows: it writes no form of a higher level. Never falls.
-    var level: Level { cluster.levels.onDisk.inForce }
+    var level: FormatVersion { cluster.levels.onDisk.inForce }
 
     /// An active controller tells which level is in force, and whether one is about to be.
     func hear(_ news: ControllerStanding.Levels) {
@@ -29,14 +29,14 @@ extension NodeServer {
         let directories = healthy.map { (disk: $0.index, path: $0.path) }
         first.worker.submit {
             _ = marks.post(
-                Result { () throws(DatabaseError) -> DiskLevels in
+                Result { () throws(DatabaseError) -> DiskFormatVersions in
                     try identity.write(to: directories, wanted)
                     return wanted
                 })
         }
     }
 
-    func didMark(_ result: Result<DiskLevels, DatabaseError>) {
+    func didMark(_ result: Result<DiskFormatVersions, DatabaseError>) {
         let before = level
         switch result {
         case .failure(let error):

@@ -48,9 +48,9 @@ final class NodeServer: LoopService {
     private(set) var peers: PeerLinks
     let keyring: Keyring
     var cluster: ClusterView
-    let unwrittenBook = UnwrittenBook()
+    let unwrittenBook = PendingAddressBook()
     /// From the thread that writes them to the disks; there since the start.
-    private(set) var marks: Mailbox<Result<DiskLevels, DatabaseError>>?
+    private(set) var marks: Mailbox<Result<DiskFormatVersions, DatabaseError>>?
     /// Of the wall clock; shared with whoever shows it.
     var clockOffset: ClockOffset { status.clockOffset }
     /// The monotonic clock, read again at each call.
@@ -77,7 +77,7 @@ final class NodeServer: LoopService {
 
     /// Quorum shards.
     var ranges = RangeRequests()
-    let keepers: RangeKeepers
+    let keepers: AntiEntropyWorkers
     var rollbackGuard = RollbackGuard()
 
     @exclusivity(unchecked) var ticks: TickSchedule
@@ -108,7 +108,7 @@ final class NodeServer: LoopService {
     var readsLater = false
     /// They look keys up ahead of the loop, and run lanes beside it.
     let readers: Helpers
-    @exclusivity(unchecked) var lanePace: LanePace
+    @exclusivity(unchecked) var lanePace: LaneScheduler
     var isStopping = false
     /// Leaders take no more requests in: this node is about to end.
     @exclusivity(unchecked) var refusesRequests = false
@@ -128,7 +128,7 @@ final class NodeServer: LoopService {
         load = LoadMeter(seed: UInt64.random(in: 0 ... .max), now: loop.now)
         tableLoads = TableLoads(now: loop.now)
         times = RequestTimes(slowAfter: settings.slowRequest)
-        keepers = RangeKeepers()
+        keepers = AntiEntropyWorkers()
         self.log = log
         self.metrics = metrics
         self.status = status
@@ -139,7 +139,7 @@ final class NodeServer: LoopService {
             name: "read", countMax: settings.readThreads - 1,
             processors: ProcessLimits.processors())
         self.readers = readers
-        lanePace = LanePace(threadsMax: min(settings.readThreads, readers.processors))
+        lanePace = LaneScheduler(threadsMax: min(settings.readThreads, readers.processors))
         var opening = directories
         disks = try opening.open {
             (index, path, expectExisting) throws(DatabaseError) in

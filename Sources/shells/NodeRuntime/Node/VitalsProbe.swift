@@ -25,7 +25,7 @@ final class VitalsProbe: Sendable {
 
     /// The figures since the previous call.
     func take() -> NodeVitals {
-        meter.withLock { $0.take(cpuTime: Self.threadCPUTime, now: .monotonic) }
+        meter.withLock { $0.sample(cpuTime: Self.threadCPUTime, now: .monotonic) }
     }
 
     func close() { closed.open(()) }

@@ -16,7 +16,7 @@ extension NodeServer {
 
     /// What may change something goes through the replica's log, and is answered from there. The rest shows what is
     /// applied, and so durable.
-    func ask(_ request: QuorumRequest, for asker: RangeAsker) {
+    func ask(_ request: QuorumRequest, for asker: RangeRequester) {
         guard let replica = ranges[request.replica], !replica.isFailed, replica.core.canPropose,
             !refusesRequests, !isBusy(asker)
         else { return answer(asker, request.number, .none, .key(.notTaken)) }
@@ -99,14 +99,14 @@ extension NodeServer {
     }
 
     /// A router that does not take its answers gets no more.
-    private func isBusy(_ asker: RangeAsker) -> Bool {
+    private func isBusy(_ asker: RangeRequester) -> Bool {
         guard case .router(let waiter) = asker else { return false }
         return sessions[waiter]?.isBusy(for: .max) ?? true
     }
 
     /// Sums that are finer than those that are kept.
     private func count(
-        _ request: QuorumRequest, in replica: GroupReplica, for asker: RangeAsker
+        _ request: QuorumRequest, in replica: GroupReplica, for asker: RangeRequester
     ) {
         guard case .compare(let compared) = request.content,
             let held = replica.store.ranges?[request.shard]
@@ -168,7 +168,7 @@ extension NodeServer {
     /// `NodeCommand.Action.hold`.
     func hold(
         _ shard: Shard, _ partitioning: Partitioning, _ id: ReplicaID, _ placement: QuorumPlacement,
-        _ terms: QuorumTerms, isFirst: Bool, _ waiter: Waiter
+        _ terms: QuorumPolicy, isFirst: Bool, _ waiter: Waiter
     ) {
         guard let replica = ranges[id], !replica.isFailed else {
             return finishCommand(
@@ -207,7 +207,7 @@ extension NodeServer {
     }
 
     private func answer(
-        _ asker: RangeAsker, _ number: UInt64, _ epoch: Epoch, _ content: QuorumAnswer.Content
+        _ asker: RangeRequester, _ number: UInt64, _ epoch: Epoch, _ content: QuorumAnswer.Content
     ) {
         let answer = QuorumAnswer(
             number: number, epoch: epoch, strain: UInt8(clamping: times.strain), content: content)

@@ -5,17 +5,17 @@ import NodeCore
 import QuorumCore
 
 /// The origin of a request.
-enum RangeAsker {
+enum RangeRequester {
     /// By the connection that it came in.
     case router(Waiter)
     case node(NodeID)
-    /// This node's own (`RangeKeepers`).
+    /// This node's own (`AntiEntropyWorkers`).
     case keeper
 }
 
 struct RangeRequests {
     private struct Waiting {
-        var asker: RangeAsker
+        var asker: RangeRequester
         var number: UInt64
     }
 
@@ -46,13 +46,13 @@ struct RangeRequests {
     mutating func remove(_ replica: ReplicaID) { replicas[replica] = nil }
 
     /// Who is answered when the replica's log has it.
-    mutating func wait(_ asker: RangeAsker, _ number: UInt64) -> Waiter {
+    mutating func wait(_ asker: RangeRequester, _ number: UInt64) -> Waiter {
         lastToken += 1
         waiting[lastToken] = Waiting(asker: asker, number: number)
         return Waiter(slot: Waiter.rangeSlot, generation: 0, token: lastToken)
     }
 
-    mutating func take(_ waiter: Waiter) -> (asker: RangeAsker, number: UInt64)? {
+    mutating func take(_ waiter: Waiter) -> (asker: RangeRequester, number: UInt64)? {
         guard waiter.slot == Waiter.rangeSlot else { return nil }
         return waiting.removeValue(forKey: waiter.token).map { ($0.asker, $0.number) }
     }

@@ -43,7 +43,7 @@ extension ReplicaStore {
     }
 
     private func hold(
-        _ owned: OwnedShard, _ placement: QuorumPlacement, _ terms: QuorumTerms, isFirst: Bool,
+        _ owned: OwnedShard, _ placement: QuorumPlacement, _ terms: QuorumPolicy, isFirst: Bool,
         _ sequencer: Sequencer
     ) throws(DatabaseError) {
         guard let ranges else { return }
@@ -103,7 +103,7 @@ extension ReplicaStore {
         case .step(let round):
             let isEmpty = ranges.recordCount(of: step.shard) == 0
             let before = held.core
-            let floors = held.core.take(round, epoch: step.epoch, isEmpty: isEmpty)
+            let floors = held.core.apply(round, epoch: step.epoch, isEmpty: isEmpty)
             if held.core != before { ranges.set(held) }
             if held.core.agreed != before.agreed {
                 ranges.didAgree(step.shard)
@@ -203,7 +203,7 @@ extension ReplicaStore {
                 held.core.answer(asked, epoch: request.epoch, held: record, wallClock: 0).reply)
         case .step(let step):
             var core = held.core
-            return core.take(step, epoch: request.epoch, isEmpty: false).map { .floors($0) }
+            return core.apply(step, epoch: request.epoch, isEmpty: false).map { .floors($0) }
                 ?? .key(.notTaken)
         case .compare(let compared):
             guard held.shard.range.contains(compared.range.start) else { return .key(.notTaken) }
@@ -216,7 +216,7 @@ extension ReplicaStore {
                     range: range, count: QuorumAnswer.keptMax, bytes: Limits.pieceBytesMax,
                     withValues: false), of: held)
             return .kept(
-                page.entries.map { KeptKey(key: $0.key, marks: $0.record.marks) }, end: page.end)
+                page.entries.map { HintedKey(key: $0.key, marks: $0.record.marks) }, end: page.end)
         case .page(let page): return .page(try self.page(page, of: held))
         case .copies, .fill: return .key(.notTaken)
         }

@@ -160,7 +160,7 @@ final class EngineChanges {
                 rebasing: bytes[..<StorageLayout.recordHeaderByteCount])
             batch.put(key: key, header: head, value: value)
         }
-        touched.note(key, hash: hash, .put(at: place))
+        touched.record(key, hash: hash, .put(at: place))
         note(sequencer, at: place)
     }
 
@@ -176,7 +176,7 @@ final class EngineChanges {
         header.write(head.flags)
         head.write(into: &header)
         header.bytes.withUnsafeBytes { batch.put(key: key, header: $0, value: value.content) }
-        touched.note(key, hash: hash, .put(at: place))
+        touched.record(key, hash: hash, .put(at: place))
         note(sequencer, at: place)
     }
 
@@ -192,7 +192,7 @@ final class EngineChanges {
     func remove(_ key: UnsafeRawBufferPointer, hash: UInt64, _ sequencer: Sequencer) {
         note(sequencer, at: batch.byteCount)
         batch.delete(key: key)
-        touched.note(key, hash: hash, .deleted)
+        touched.record(key, hash: hash, .deleted)
     }
 
     /// Deletes what lies in the range, in the engine and in the batch so far.

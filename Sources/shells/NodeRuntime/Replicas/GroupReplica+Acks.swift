@@ -38,17 +38,17 @@ extension GroupReplica {
 
     /// The write is applied. A replica that does not lead any more cannot tell who else has it.
     func keepForAll(_ outcome: EngineChanges.Outcome) {
-        let answer = AnswersForAll.Answer(
+        let answer = PendingFullAcks.Answer(
             waiter: outcome.waiter, found: outcome.found, sequencer: outcome.sequencer,
             payload: outcome.answer)
         guard isLeader else { return send(answer, []) }
-        answersForAll.keep(answer, until: store.state.applied.index, at: node.now)
+        answersForAll.hold(answer, until: store.state.applied.index, at: node.now)
         core.awaitAllVoters(through: store.state.applied.index)
     }
 
     func answerForAll() {
         let stored = isLeader ? core.storedByAll : core.lastStoredByAll
-        for answer in answersForAll.take(through: stored) { send(answer, .byAll) }
+        for answer in answersForAll.release(through: stored) { send(answer, .byAll) }
         guard !isLeader else { return }
         for answer in answersForAll.takeAll() { send(answer, []) }
     }
@@ -58,7 +58,7 @@ extension GroupReplica {
     }
 
     /// Without `.byAll` the router says that the outcome is not what was asked for.
-    func send(_ answer: AnswersForAll.Answer, _ flags: ResponseFlags) {
+    func send(_ answer: PendingFullAcks.Answer, _ flags: ResponseFlags) {
         answer.payload.withUnsafeBytes {
             node.answer(
                 answer.waiter, flags: answer.found ? flags.union(.found) : flags,

@@ -112,7 +112,7 @@ extension GroupReplica {
         node.capture?.take(backlog.entries[..<count], of: self, behind: before)
         backlog.didApply(count)
         clock.observe(store.state.floor)
-        for number in changes.settled { settledWrites.note(number) }
+        for number in changes.settled { settledWrites.record(number) }
         // Another store may be lent the changes by what follows.
         let commands = changes.commands
         let (changedState, movedCursor) = (changes.changedState, changes.movedCursor)
@@ -254,7 +254,7 @@ extension GroupReplica {
 
     private func answer(_ outcome: EngineChanges.Outcome) {
         if let number = outcome.inherited, (outcome.error?.code).settlesWrite {
-            settledWrites.note(
+            settledWrites.record(
                 SettledWrites.Outcome(
                     error: outcome.error, found: outcome.found, sequencer: outcome.sequencer,
                     answer: outcome.answer, previous: outcome.previous), of: number)

@@ -20,7 +20,7 @@ extension GroupReplica {
     /// `overlays`: what the former owners of shards that are being copied hold, once it is known. False, and only without
     /// them: it has to come again.
     func serveList(
-        _ operation: Operation, overlays: [Bytes: ShardRecords]? = nil, waiter: Waiter
+        _ operation: ClientOperation, overlays: [Bytes: ShardRecords]? = nil, waiter: Waiter
     ) throws(DatabaseError) -> Bool {
         var reader = ByteReader(operation.value)
         let request = try ListRequest(from: &reader)
@@ -62,7 +62,7 @@ extension GroupReplica {
 
     /// As `serveList`.
     private func serveCount(
-        _ operation: Operation, _ request: ListRequest, _ all: [OwnedShard],
+        _ operation: ClientOperation, _ request: ListRequest, _ all: [OwnedShard],
         overlays: [Bytes: ShardRecords]?, waiter: Waiter
     ) throws(DatabaseError) -> Bool {
         if overlays == nil {
@@ -92,7 +92,7 @@ extension GroupReplica {
 
     /// Counts a page of the first shard by merging its records with those of its former owner.
     private func countImporting(
-        _ operation: Operation, _ request: ListRequest, _ parts: [OwnedShard],
+        _ operation: ClientOperation, _ request: ListRequest, _ parts: [OwnedShard],
         overlays: [Bytes: ShardRecords]?, waiter: Waiter
     ) throws(DatabaseError) {
         // In a RANGE table the order of a list is that of routed keys.

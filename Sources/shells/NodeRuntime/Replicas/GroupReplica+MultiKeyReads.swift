@@ -13,7 +13,9 @@ extension GroupReplica {
     private static let needsLog = DatabaseError(.refused, "this read must go through the log")
 
     /// Answers now, or behind the last pending write to any of the keys. False: the operation has to come again.
-    func takeMultiKeyRead(_ operation: Operation, _ waiter: Waiter) throws(DatabaseError) -> Bool {
+    func takeMultiKeyRead(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError)
+        -> Bool
+    {
         let looks = try operation.looks()
         let (time, end) = (readTime, node.now + NodeServer.engineShare)
         var subjects: [RequestQueue.Subject] = []
@@ -51,7 +53,7 @@ extension GroupReplica {
 
     /// Answers at the read's position in the batch under construction, whose current entry begins with `sequencer`.
     func serveMultiKeyRead(
-        _ operation: Operation, _ waiter: Waiter, _ sequencer: Sequencer
+        _ operation: ClientOperation, _ waiter: Waiter, _ sequencer: Sequencer
     ) throws(DatabaseError) {
         let looks = try operation.looks()
         var answers = ByteWriter()
@@ -67,7 +69,7 @@ extension GroupReplica {
 
     /// Leaves the storage key in `store.key`.
     private func read(
-        _ look: Operation, at time: ReadTime, into answers: inout ByteWriter
+        _ look: ClientOperation, at time: ReadTime, into answers: inout ByteWriter
     ) throws(DatabaseError) {
         let owned = try store.locate(look)
         if owned.isImporting,
@@ -96,8 +98,8 @@ extension GroupReplica {
     }
 }
 
-extension Operation {
-    fileprivate func looks() throws(DatabaseError) -> [Operation] {
+extension ClientOperation {
+    fileprivate func looks() throws(DatabaseError) -> [ClientOperation] {
         var reader = ByteReader(value)
         let parts = try Transaction(from: &reader)
         guard parts.watched.isEmpty, parts.operations.allSatisfy({ $0.code == .look }) else {

@@ -25,7 +25,7 @@ extension GroupReplica {
     /// Answers a get or look now, or gives it its place between the writes of its key that are under way. False:
     /// it has to come again. Precondition: `store.key` holds its key.
     func takeRead(
-        _ operation: Operation, _ owned: OwnedShard, _ waiter: Waiter
+        _ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter
     ) throws(DatabaseError) -> Bool {
         let key = store.key.bytes
         let names = try operation.code == .look ? operation.fieldNames() : nil
@@ -66,7 +66,7 @@ extension GroupReplica {
 
     /// The next entry passes the deadline, and the read is answered behind it.
     private func takePlaceBehindExpiry(
-        _ operation: Operation, _ owned: OwnedShard, _ waiter: Waiter, _ recordBytes: Int
+        _ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter, _ recordBytes: Int
     ) throws(DatabaseError) -> Bool {
         guard node.sessions[waiter]?.isBusy(for: recordBytes) != true else { return false }
         let hash = stableHash(store.key.bytes)
@@ -92,7 +92,7 @@ extension GroupReplica {
         do throws(DatabaseError) {
             try read.operation.withRawBytes { (bytes) throws(DatabaseError) in
                 var reader = ByteReader(bytes)
-                let operation = try Operation(from: &reader)
+                let operation = try ClientOperation(from: &reader)
                 guard operation.code != .lookMany else {
                     return try serveMultiKeyRead(operation, read.waiter, sequencer)
                 }
@@ -112,7 +112,7 @@ extension GroupReplica {
         }
     }
 
-    func answer(_ operation: Operation, _ waiter: Waiter, _ found: ReadAnswer) {
+    func answer(_ operation: ClientOperation, _ waiter: Waiter, _ found: ReadAnswer) {
         node.metrics.gets.increment()
         if operation.flags.contains(.watches), found.isMissing {
             return node.answer(waiter, flags: [], sequencer: absenceToken(for: operation))
@@ -120,7 +120,7 @@ extension GroupReplica {
         found.tell(operation) { node.answer(waiter, flags: $0, sequencer: $1, payload: $2) }
     }
 
-    private func absenceToken(for look: Operation) -> Sequencer {
+    private func absenceToken(for look: ClientOperation) -> Sequencer {
         // If the shard has changed, no token is valid for the key.
         let key = (try? store.locate(look)).map { _ in stableHash(store.key.bytes) } ?? 0
         return store.absenceWatches.token(for: key, nonce: node.random.next())

@@ -17,7 +17,7 @@ extension GroupReplica {
     /// connection or for a majority, and the operation has to come again.
     ///
     /// `ReadLane` answers plain reads without coming here: what holds a read back has to hold it back there too.
-    func take(_ operation: Operation, _ waiter: Waiter) -> Bool {
+    func take(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         guard isLed else {
             node.answer(
                 waiter,
@@ -76,13 +76,13 @@ extension GroupReplica {
 
     /// The router keeps such a write, and tries again until its deadline. Each group gets one at a time whatever others
     /// do to the disk, and what has waited for a former owner was admitted before.
-    private func isTooMuch(_ operation: Operation) -> Bool {
+    private func isTooMuch(_ operation: ClientOperation) -> Bool {
         operation.code.isWrite && !requests.isEmpty && !operation.flags.contains(.previousImported)
             && disk.allowance.isUsedUp(unstaged: requests.unloggedBytes, at: node.now)
     }
 
     private func takeSingle(
-        _ operation: Operation, _ waiter: Waiter
+        _ operation: ClientOperation, _ waiter: Waiter
     ) throws(DatabaseError) -> Bool {
         let owned = try store.locate(operation)
         if operation.flags.contains(.watches) {
@@ -97,7 +97,7 @@ extension GroupReplica {
     /// Gives an operation on one record its place behind those that came before it. Precondition:
     /// `store.key` holds its key.
     private func takePlace(
-        _ operation: Operation, _ owned: OwnedShard, _ waiter: Waiter
+        _ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter
     ) throws(DatabaseError) -> Bool {
         switch operation.code {
         case .put, .delete:

@@ -10,7 +10,7 @@ import WireProtocol
 
 extension GroupReplica {
     /// The key has not been copied here yet. Only the leader can ask the former group, as for an ordinary read.
-    func needsDualRead(_ operation: Operation) -> Bool {
+    func needsDualRead(_ operation: ClientOperation) -> Bool {
         guard isLeader, operation.code == .get, !store.imports.isEmpty,
             let owned = try? store.locate(operation)
         else { return false }
@@ -20,7 +20,7 @@ extension GroupReplica {
     /// Answers with what is applied here, and how old that may be. Such a read has no place among the writes of its
     /// key. Whoever cannot answer says so as one that does not lead, and the router asks another replica. False: it has
     /// to come again.
-    func takeStale(_ operation: Operation, _ waiter: Waiter) -> Bool {
+    func takeStale(_ operation: ClientOperation, _ waiter: Waiter) -> Bool {
         do throws(DatabaseError) {
             let ageMax = try operation.ageMax()
             guard operation.code == .get, !isInstallingSnapshot,
@@ -56,7 +56,7 @@ extension GroupReplica {
     }
 
     private func answerStale(
-        _ operation: Operation, _ waiter: Waiter, _ age: Nanoseconds
+        _ operation: ClientOperation, _ waiter: Waiter, _ age: Nanoseconds
     ) throws(DatabaseError) -> Bool {
         let owned = try store.locate(operation)
         guard owned.isFinal(store.key.routedKey), try !mayAwaitConversion(owned) else {

@@ -11,13 +11,15 @@ import ValueCore
 extension GroupReplica {
     /// Gives an update its place. False: enough answers are on their way, and it has to come again.
     /// Precondition: `store.key` holds its key.
-    func takeUpdate(_ operation: Operation, _ waiter: Waiter) throws(DatabaseError) -> Bool {
+    func takeUpdate(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError) -> Bool {
         try checkLevel()
         return try log(operation.bytes, [try subject(operation)], waiter)
     }
 
     /// The same for a transaction. Every shard that it names must be here.
-    func takeTransaction(_ operation: Operation, _ waiter: Waiter) throws(DatabaseError) -> Bool {
+    func takeTransaction(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError)
+        -> Bool
+    {
         try checkLevel()
         var reader = ByteReader(operation.value)
         let transaction = try Transaction(from: &reader)
@@ -47,7 +49,7 @@ extension GroupReplica {
 
     /// The bytes of `operation`, with `.zero` in place of each valid token of `AbsenceWatches`.
     private func resolvingAbsences(
-        in transaction: Transaction, _ operation: Operation
+        in transaction: Transaction, _ operation: ClientOperation
     ) throws(DatabaseError) -> Bytes {
         var watched = transaction.watched
         for (place, one) in transaction.watched.enumerated()
@@ -81,7 +83,7 @@ extension GroupReplica {
 
     /// The record that the operation depends on, which `store.key` names. Throws when no replica could read the
     /// operation.
-    private func subject(_ operation: Operation, looks: Bool = true) throws(DatabaseError)
+    private func subject(_ operation: ClientOperation, looks: Bool = true) throws(DatabaseError)
         -> RequestQueue.Subject
     {
         let key = store.key.bytes
@@ -128,7 +130,7 @@ extension GroupReplica {
     func logExpiry(
         of routedKey: Bytes, _ hash: UInt64, in owned: OwnedShard, recordBytes: Int = 0
     ) throws(DatabaseError) {
-        var writer = ByteWriter(reserving: Operation.headerByteCount + routedKey.count + 1)
+        var writer = ByteWriter(reserving: ClientOperation.headerByteCount + routedKey.count + 1)
         routedKey.withUnsafeBytes { routedKey in
             let key = UnsafeRawBufferPointer(
                 rebasing: routedKey[owned.partitioning.prefixByteCount...])

@@ -55,7 +55,7 @@ final class GroupReplica {
     var clock: SequencerClock
     @exclusivity(unchecked) var requests = RequestQueue()
     @exclusivity(unchecked) var settledWrites: SettledWrites
-    var answersForAll = AnswersForAll()
+    var answersForAll = PendingFullAcks()
     /// Until then what was logged may still be answered although another replica leads.
     var orphansUntil = Instant.distantFuture
 
@@ -67,7 +67,7 @@ final class GroupReplica {
     var isFailed: Bool { if case .some = failure { true } else { false } }
     /// The highest sequencer that applied entries were logged with; `.zero` after a start and a snapshot, until there is one.
     var mark = Sequencer.zero
-    var markPace = MarkPace()
+    var markPace = WatermarkSchedule()
     /// What leaders have said to be committed since then.
     private(set) var committedElsewhere = LogIndex.none
     /// The last term in which routers were told that this replica leads.
@@ -121,7 +121,7 @@ final class GroupReplica {
 
     /// Counts a request for one record; `store.key` holds its key. What is carried out again
     /// after it waited for the former owner was counted before.
-    func count(_ operation: Operation, _ owned: OwnedShard) {
+    func count(_ operation: ClientOperation, _ owned: OwnedShard) {
         guard !operation.flags.contains(.previousImported) else { return }
         count(
             owned, routedKey: store.key.routedKey, isWrite: operation.code.isWrite,

@@ -17,7 +17,7 @@ enum ReadFinding {
     /// `names`: the operation's. Only records that have a deadline, or fields, are worth a look at the `time`.
     @inline(__always)
     init(
-        _ bytes: UnsafeRawBufferPointer?, for operation: Operation, _ names: FieldNames?,
+        _ bytes: UnsafeRawBufferPointer?, for operation: ClientOperation, _ names: FieldNames?,
         at time: @autoclosure () -> ReadTime
     ) {
         self = .answer(ReadAnswer(), presentBytes: 0)
@@ -52,7 +52,7 @@ struct ReadAnswer {
     /// Lends what the response to `operation` says.
     @inline(__always)
     func tell(
-        _ operation: Operation,
+        _ operation: ClientOperation,
         to respond: (ResponseFlags, Sequencer, UnsafeRawBufferPointer) -> Void
     ) {
         guard let record, !record.isTombstone else {

@@ -15,7 +15,7 @@ extension ReplicaStore {
     /// `waiter`: whoever is to hear of the outcome, if it is answered here. `inherited`: the operation's number, when a
     /// former leader had logged it.
     func apply(
-        _ operation: Operation, _ sequencer: Sequencer, _ waiter: Waiter?,
+        _ operation: ClientOperation, _ sequencer: Sequencer, _ waiter: Waiter?,
         inherited: RequestNumber? = nil
     ) throws(DatabaseError) {
         if operation.code == .transact {
@@ -71,7 +71,7 @@ extension ReplicaStore {
     /// operations of the entry that begins with `sequencer`, and with the fields that it wants of
     /// an inline hash.
     func read(
-        _ operation: Operation, _ sequencer: Sequencer,
+        _ operation: ClientOperation, _ sequencer: Sequencer,
         _ body: (StoredRecord?, HashExcerpt?) -> Void
     ) throws(DatabaseError) {
         _ = try locateInBatch(operation.shard, operation.epoch, operation.key)
@@ -92,7 +92,7 @@ extension ReplicaStore {
     }
 
     /// By which deadlines are judged.
-    func time(of sequencer: Sequencer) -> Moment { changes.contents.state.time(of: sequencer) }
+    func time(of sequencer: Sequencer) -> Timestamp { changes.contents.state.time(of: sequencer) }
 
     /// As `locate`, with the shards as the batch leaves them so far.
     func locateInBatch(
@@ -105,7 +105,7 @@ extension ReplicaStore {
 
     /// Calls `body` with the record of `key`, nil when there is none or it is over.
     func withRecord<R>(
-        _ hash: UInt64, at time: Moment, _ body: (StoredRecord?) -> R
+        _ hash: UInt64, at time: Timestamp, _ body: (StoredRecord?) -> R
     ) throws(DatabaseError) -> R {
         try changes.withRecord(of: key.bytes, hash: hash, in: engine) { record in
             body(record.flatMap { $0.isThere(at: time) ? $0 : nil })
@@ -118,7 +118,7 @@ extension ReplicaStore {
 
     /// Nil when there is no room for it.
     private func previousRecord(
-        _ hash: UInt64, at time: Moment
+        _ hash: UInt64, at time: Timestamp
     ) throws(DatabaseError) -> SettledWrites.PreviousRecord? {
         try withRecord(hash, at: time) { record in
             Result { () throws(DatabaseError) -> SettledWrites.PreviousRecord? in
@@ -138,7 +138,7 @@ extension ReplicaStore {
 
     /// What a write does to the record of `key`.
     func decide(
-        _ operation: Operation, in owned: OwnedShard, _ sequencer: Sequencer, _ hash: UInt64,
+        _ operation: ClientOperation, in owned: OwnedShard, _ sequencer: Sequencer, _ hash: UInt64,
         asksPrevious: Bool
     ) throws(DatabaseError) -> WriteDecision {
         guard operation.code == .update || operation.code == .updateName else {
@@ -179,7 +179,7 @@ extension ReplicaStore {
     }
 
     /// Notes a write that need not come again.
-    func settle(_ operation: Operation, _ error: DatabaseError?) {
+    func settle(_ operation: ClientOperation, _ error: DatabaseError?) {
         guard let number = operation.number, (error?.code).settlesWrite else { return }
         changes.settled.append(number)
     }

@@ -11,7 +11,7 @@ extension ReplicaStore {
     /// decided of it so far. Precondition: `key` holds the name's, in the shard `owned`; so it does
     /// afterwards.
     func grow(
-        _ claim: Operation, in owned: OwnedShard, _ sequencer: Sequencer, _ hash: UInt64,
+        _ claim: ClientOperation, in owned: OwnedShard, _ sequencer: Sequencer, _ hash: UInt64,
         _ decision: inout WriteDecision
     ) throws(DatabaseError) {
         let time = time(of: sequencer)
@@ -24,10 +24,10 @@ extension ReplicaStore {
         changes.stepSequencer = sequencer
         defer { changes.stepSequencer = nil }
         try record.withStored { (record) throws(DatabaseError) in
-            let packed = try SmallHash(record)
+            let packed = try InlineHash(record)
             let heir: OwnedShard
             do throws(DatabaseError) {
-                heir = try changes.contents.state.heir(
+                heir = try changes.contents.state.successor(
                     of: packed, by: try RecordUpdate(claim.value))
             } catch {
                 decision.error = error
@@ -40,7 +40,7 @@ extension ReplicaStore {
             }
             try key.set(changes.contents.id, owned, claim.key)
             decision.error = nil
-            decision.take(.claimed(by: heir.shard.table), of: claim, in: owned)
+            decision.adopt(.claimed(by: heir.shard.table), of: claim, in: owned)
         }
     }
 }

@@ -11,7 +11,7 @@ import StorageAPI
 
 extension ReplicaStore {
     /// While it is taken in. Puts and deletes look only when they are applied.
-    func addKeysRead(taking operation: Operation, to wanted: inout WantedKeys) {
+    func addKeysRead(taking operation: ClientOperation, to wanted: inout WantedKeys) {
         switch operation.code {
         case .get, .look, .update, .updateName: addKey(of: operation, to: &wanted)
         case .transact, .lookMany:
@@ -66,14 +66,14 @@ extension ReplicaStore {
             + transaction.watched.flatMap { keys($0.shard, $0.epoch, $0.key) }
     }
 
-    private static func small(_ operation: Operation) -> Transaction? {
+    private static func small(_ operation: ClientOperation) -> Transaction? {
         var reader = ByteReader(operation.value)
         return (try? Transaction(from: &reader)).flatMap { $0.isLarge ? nil : $0 }
     }
 
     // MARK: Keys
 
-    private func keys(of operation: Operation) -> [Bytes] {
+    private func keys(of operation: ClientOperation) -> [Bytes] {
         keys(operation.shard, operation.epoch, operation.key)
     }
 
@@ -83,7 +83,7 @@ extension ReplicaStore {
         return [Bytes(key.bytes)]
     }
 
-    private func addKey(of operation: Operation, to wanted: inout WantedKeys) {
+    private func addKey(of operation: ClientOperation, to wanted: inout WantedKeys) {
         if (try? locate(operation)) != nil { wanted.add(key.bytes) }
     }
 

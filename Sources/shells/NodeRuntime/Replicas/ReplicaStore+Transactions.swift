@@ -16,7 +16,7 @@ extension ReplicaStore {
 
     /// Everything that decides whether it takes effect is looked at by every replica, answered there or not.
     func applyTogether(
-        _ operation: Operation, _ sequencer: Sequencer, _ waiter: Waiter?,
+        _ operation: ClientOperation, _ sequencer: Sequencer, _ waiter: Waiter?,
         inherited: RequestNumber?
     ) throws(DatabaseError) {
         var reader = ByteReader(operation.value)
@@ -34,7 +34,7 @@ extension ReplicaStore {
 
     /// Why nothing of it happens, or nil.
     private func objection(
-        to transaction: Transaction, _ whole: Operation, _ sequencer: Sequencer
+        to transaction: Transaction, _ whole: ClientOperation, _ sequencer: Sequencer
     ) throws(DatabaseError) -> DatabaseError? {
         func objection(
             _ shard: ShardID, _ epoch: Epoch, _ bytes: UnsafeRawBufferPointer,
@@ -69,7 +69,7 @@ extension ReplicaStore {
     /// Does all of it, and writes the answers. An error: it is too much, or wants fields of an
     /// inline hash that has become a table; what was done is to be taken back.
     private func carryOut(
-        _ transaction: Transaction, _ whole: Operation, _ sequencer: Sequencer,
+        _ transaction: Transaction, _ whole: ClientOperation, _ sequencer: Sequencer,
         into answers: inout ByteWriter
     ) throws(DatabaseError) -> DatabaseError? {
         let end = changes.workBytes + Self.transactionWorkMax
@@ -96,7 +96,7 @@ extension ReplicaStore {
     /// Does what begins with `first`, and returns the answers by their places. None: nothing was done, since one of the
     /// updates fails, and each has to show how it ends.
     private func carryOut(
-        _ updates: JoinedUpdates, _ first: Operation, _ sequencer: Sequencer
+        _ updates: JoinedUpdates, _ first: ClientOperation, _ sequencer: Sequencer
     ) throws(DatabaseError) -> [Int: Bytes] {
         try updates.encode().withRawBytes { (value) throws(DatabaseError) in
             var operation = first
@@ -117,7 +117,7 @@ extension ReplicaStore {
     }
 
     private func carryOut(
-        _ operation: Operation, _ sequencer: Sequencer, into answers: inout ByteWriter
+        _ operation: ClientOperation, _ sequencer: Sequencer, into answers: inout ByteWriter
     ) throws(DatabaseError) -> DatabaseError? {
         guard operation.code.isWrite else {
             var claimant: TableID?
@@ -157,7 +157,7 @@ extension ByteWriter {
     }
 
     mutating func writeAnswer(
-        to operation: Operation, _ record: StoredRecord?, _ excerpt: HashExcerpt?
+        to operation: ClientOperation, _ record: StoredRecord?, _ excerpt: HashExcerpt?
     ) {
         func write(_ payload: UnsafeRawBufferPointer) {
             TransactionAnswer(

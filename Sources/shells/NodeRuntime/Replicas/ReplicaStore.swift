@@ -82,7 +82,7 @@ final class ReplicaStore {
     var key: StorageKey { changes.key }
 
     /// The shard that holds the operation's key, which `key` has afterwards.
-    func locate(_ operation: Operation) throws(DatabaseError) -> OwnedShard {
+    func locate(_ operation: ClientOperation) throws(DatabaseError) -> OwnedShard {
         try locate(operation.shard, operation.epoch, operation.key)
     }
 

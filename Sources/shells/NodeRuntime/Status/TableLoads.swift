@@ -8,7 +8,7 @@ struct TableLoads {
     /// The lines are found again so often.
     private static let interval = Nanoseconds.seconds(5)
 
-    private var book = UsageBook<TableID>()
+    private var book = UsageTotals<TableID>()
     private var recent = TableUsage()
     private var span: UsageSpan
     private var foundAt = Instant.origin
@@ -46,7 +46,7 @@ struct TableReport: Sendable {
     var span = Nanoseconds.zero
     /// For how long of it the loop was at work.
     var busy = Nanoseconds.zero
-    var tables: (lines: [UsageBook<TableID>.Line], rest: Usage) = ([], Usage())
+    var tables: (lines: [UsageTotals<TableID>.Line], rest: Usage) = ([], Usage())
 
     var json: String {
         let lines = tables.lines.map { "{\"table\":\($0.key.rawValue),\($0.usage.json)}" }

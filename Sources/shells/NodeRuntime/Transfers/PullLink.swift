@@ -8,7 +8,7 @@ import StorageAPI
 import WireProtocol
 
 /// A response whose blocks are not verified yet.
-struct SealedAnswer: Sendable {
+struct UnverifiedResponse: Sendable {
     var blocks: [Bytes] = []
     var summary: Bytes = []
     var load = PeerLoad()
@@ -22,7 +22,7 @@ struct SealedAnswer: Sendable {
 
 /// Lives as long as one connection: any failure ends all its pulls.
 final class PullLink {
-    typealias Completion = (Result<SealedAnswer, DatabaseError>) -> Void
+    typealias Completion = (Result<UnverifiedResponse, DatabaseError>) -> Void
 
     private static let silenceMax = Nanoseconds.seconds(5)
     /// For one pull while its source answers pings: a disk there may hang.
@@ -34,7 +34,7 @@ final class PullLink {
         var request: PullRequest
         var completion: Completion
         var heard: Instant
-        var answer = SealedAnswer()
+        var answer = UnverifiedResponse()
         var byteCount = 0
     }
 

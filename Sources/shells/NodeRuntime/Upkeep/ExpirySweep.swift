@@ -52,7 +52,7 @@ final class ExpirySweep {
             return endStep(on: disk)
         }
         let store = replica.store
-        let time = Moment(milliseconds: node.versionTime / 1_000_000)
+        let time = Timestamp(milliseconds: node.versionTime / 1_000_000)
         let from = StorageLayout.key(store.id, owned.shard.table, place.from)
         var rest = StorageLayout.range(store.id, owned.shard.table, owned.shard.range)
         if compareBytes(rest.start, from) < 0 { rest.start = from }

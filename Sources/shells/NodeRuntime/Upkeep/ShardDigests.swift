@@ -13,7 +13,7 @@ import Threads
 /// One shard as a replica held it behind one entry of the log, digested piece by piece. The view
 /// ends with the last reference, which may be the surveyor's. It cannot be renewed between pieces: replicas are
 /// comparable only at the same log index, and each reads at its own speed.
-final class ShardDigestion: Sendable {
+final class ShardDigestScan: Sendable {
     struct Progress: Sendable {
         var digest = RecordDigest()
         /// The storage key to go on from; nil at the end.
@@ -104,12 +104,12 @@ struct ShardDigests {
     /// Each holds a view of an engine.
     private static let digestionsMax = 16
 
-    private var digestions: [ShardDigestion] = []
+    private var digestions: [ShardDigestScan] = []
     /// Those with a slice that waits for the scheduler or is being digested.
     private var busyDisks: Set<Int> = []
     private(set) var made: [ShardDigest] = []
 
-    func oldest(on disk: Int) -> ShardDigestion? { digestions.first { $0.disk == disk } }
+    func oldest(on disk: Int) -> ShardDigestScan? { digestions.first { $0.disk == disk } }
 
     /// One of the same shard that is not reported yet is given up. False when too many are under way.
     mutating func makeRoom(for shard: ShardID, of group: GroupID) -> Bool {
@@ -123,14 +123,14 @@ struct ShardDigests {
         digestions.removeAll { $0.group == group && $0.owned.shard.id == shard }
     }
 
-    mutating func add(_ digestion: ShardDigestion) { digestions.append(digestion) }
-    mutating func remove(_ digestion: ShardDigestion) { digestions.removeAll { $0 === digestion } }
+    mutating func add(_ digestion: ShardDigestScan) { digestions.append(digestion) }
+    mutating func remove(_ digestion: ShardDigestScan) { digestions.removeAll { $0 === digestion } }
     /// False if the disk has a slice already.
     mutating func beginSlice(on disk: Int) -> Bool { busyDisks.insert(disk).inserted }
     mutating func endSlice(on disk: Int) { busyDisks.remove(disk) }
 
     /// Nothing newer was asked for.
-    func isNewest(_ digestion: ShardDigestion) -> Bool { digestions.contains { $0 === digestion } }
+    func isNewest(_ digestion: ShardDigestScan) -> Bool { digestions.contains { $0 === digestion } }
 
     mutating func add(_ digest: ShardDigest) { made.append(digest) }
     /// The others say nothing of what is here any more.
@@ -149,7 +149,7 @@ extension NodeServer {
         let store = replica.store
         if replica.isLeader { store.sizes.track(store.state, in: store.id) }
         digests.add(
-            try ShardDigestion(owned, in: store, disk: replica.disk.index, floor: replica.mark))
+            try ShardDigestScan(owned, in: store, disk: replica.disk.index, floor: replica.mark))
         continueDigests(on: replica.disk)
     }
 
@@ -183,7 +183,7 @@ extension NodeServer {
     }
 
     /// The oldest one that is still wanted.
-    private func nextDigestion(on disk: Disk) -> ShardDigestion? {
+    private func nextDigestion(on disk: Disk) -> ShardDigestScan? {
         while let digestion = digests.oldest(on: disk.index) {
             if replica(for: digestion) != nil { return digestion }
             digests.remove(digestion)
@@ -197,7 +197,7 @@ extension NodeServer {
         continueDigests(on: disk)
     }
 
-    private func finish(_ digestion: ShardDigestion, _ digest: RecordDigest) {
+    private func finish(_ digestion: ShardDigestScan, _ digest: RecordDigest) {
         guard replica(for: digestion) != nil else { return }
         digests.add(
             ShardDigest(
@@ -209,7 +209,7 @@ extension NodeServer {
     }
 
     /// Nil when the digest is not wanted any more.
-    private func replica(for digestion: ShardDigestion) -> GroupReplica? {
+    private func replica(for digestion: ShardDigestScan) -> GroupReplica? {
         let shard = digestion.owned.shard
         let replica = replica(
             digestion.replica, of: digestion.group, with: shard.id, shard.epoch)

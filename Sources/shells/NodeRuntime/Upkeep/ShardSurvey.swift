@@ -39,7 +39,7 @@ struct ShardSurvey {
 extension NodeServer {
     /// Called every second.
     func surveyShards() {
-        let time = Moment(milliseconds: versionTime / 1_000_000)
+        let time = Timestamp(milliseconds: versionTime / 1_000_000)
         var expiring: [Int: SweepWork] = [:]
         for replica in replicas.elements {
             let store = replica.store

@@ -7,7 +7,7 @@ import SecurityCore
 final class Account: Sendable {
     let name: String
     let role: OperatorRole?
-    let rights: CompiledRights
+    let rights: CompiledPermissions
     /// Of the user's current passwords.
     let verifiers: [Bytes]
     /// One of the cluster's users, and not whoever is held to none of them.
@@ -18,7 +18,7 @@ final class Account: Sendable {
     init(_ user: User) {
         name = user.name
         role = user.role
-        rights = CompiledRights(user.rules)
+        rights = CompiledPermissions(user.rules)
         verifiers = user.passwords
         isUser = true
         isFree = rights.everywhere == .all
@@ -27,7 +27,7 @@ final class Account: Sendable {
     init(free name: String) {
         self.name = name
         role = .admin
-        rights = CompiledRights([AccessRule(GlobPattern(Bytes("*".utf8)), .all)])
+        rights = CompiledPermissions([AccessRule(GlobPattern(Bytes("*".utf8)), .all)])
         verifiers = []
         isUser = false
         isFree = true

@@ -34,12 +34,12 @@ final class PasswordChecks {
     /// Who says a password.
     struct Source: Hashable, Sendable {
         var user: String
-        /// The network as `GuessBrake` groups addresses, without a port.
+        /// The network as `LoginThrottle` groups addresses, without a port.
         var address: SocketAddress
 
         init(user: String, host: String) {
             self.user = user
-            address = SocketAddress(host: GuessBrake.network(of: host), port: 0)
+            address = SocketAddress(host: LoginThrottle.network(of: host), port: 0)
         }
     }
 
@@ -103,7 +103,7 @@ final class PasswordChecks {
     /// Attempts that succeeded before. Only these skip the delay.
     private var trusted: [Source: KnownPasswords] = [:]
     private var trustedCount = 0
-    private var brake = GuessBrake()
+    private var brake = LoginThrottle()
     /// Whoever says the same meanwhile waits for the same answer.
     private var askers: [Attempt: [Asker]] = [:]
     private var waitingByAddress: [SocketAddress: Int] = [:]

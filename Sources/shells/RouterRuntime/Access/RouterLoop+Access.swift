@@ -26,7 +26,7 @@ extension RouterLoop {
 
     /// Requests under way keep their rights.
     func renewAccess() {
-        access = AccessBook(
+        access = AccessPolicy(
             keyring.state, ownPasswords: options.ownPasswords,
             formerAuthorities: keyring.credentials.issuers.former)
         var judged: [Bytes: Account?] = [:]

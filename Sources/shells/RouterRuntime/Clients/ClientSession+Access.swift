@@ -14,9 +14,9 @@ import SystemdSupport
 import WireProtocol
 
 /// How a client authenticated.
-enum ClientProof {
+enum ClientAuthentication {
     case nothing
-    case password(AccessBook.PasswordLogin)
+    case password(AccessPolicy.PasswordLogin)
     case certificate(Certificate)
 }
 
@@ -140,7 +140,7 @@ extension ClientSession {
         noteRefusal(isBarred ? .plainText : .login, cause)
         discardInput(
             router.access.isUntold
-                ? AccessBook.untold
+                ? AccessPolicy.untold
                 : DatabaseError(
                     .unauthenticated, isBarred ? Self.needsTLS : "Authentication required: \(cause)"
                 ))
@@ -153,7 +153,7 @@ extension ClientSession {
     func logIn(
         _ user: Bytes, _ password: Bytes, _ welcome: @escaping (ClientSession, UInt32) -> Void
     ) {
-        guard !router.access.isUntold else { return reply(AccessBook.untold) }
+        guard !router.access.isUntold else { return reply(AccessPolicy.untold) }
         guard password.count <= PasswordChecks.passwordBytesMax else {
             return reply(
                 DatabaseError(
@@ -218,7 +218,7 @@ extension ClientSession {
 
     /// Rejects an unauthenticated client.
     func refuseStranger() {
-        guard !router.access.isUntold else { return reply(AccessBook.untold) }
+        guard !router.access.isUntold else { return reply(AccessPolicy.untold) }
         router.statistics.count(isBarred ? .plainText : .login)
         reply { writer in
             if isBarred {
@@ -241,7 +241,7 @@ extension ClientSession {
 
     func mayRead(_ name: Bytes) -> Bool { isFree || may(.read, name) }
 
-    private func may(_ rights: TableRights, _ name: Bytes) -> Bool {
+    private func may(_ rights: TablePermissions, _ name: Bytes) -> Bool {
         account?.rights.cover(rights, on: name) ?? false
     }
 
@@ -249,7 +249,7 @@ extension ClientSession {
     func has(_ role: OperatorRole) -> Bool { account?.role.map { $0 >= role } ?? false }
 
     /// Checks the client's permissions for a command. Returns false after replying with an error.
-    func checkRights(_ command: ParsedCommand, _ spec: CommandSpec) -> Bool {
+    func checkPermissions(_ command: ParsedCommand, _ spec: CommandSpec) -> Bool {
         switch spec.access {
         case .nothing, .allNames, .clients: return true
         case .role(let role):
@@ -258,7 +258,7 @@ extension ClientSession {
         case .names, .pair:
             return isFree
                 || spec.keyPositions(in: command.count)!.enumerated().allSatisfy { number, place in
-                    checkRights(spec.rights(onName: number), on: command[place])
+                    checkPermissions(spec.rights(onName: number), on: command[place])
                 }
         }
     }
@@ -271,7 +271,7 @@ extension ClientSession {
     }
 
     /// Checks permissions that depend on execution: `perhaps` in the command's `CommandAccess`.
-    func checkRights(_ wanted: TableRights, on name: UnsafeRawBufferPointer) -> Bool {
+    func checkPermissions(_ wanted: TablePermissions, on name: UnsafeRawBufferPointer) -> Bool {
         if isFree || account?.rights.cover(wanted, on: name) ?? false { return true }
         noteRefusal(.rights, "missing permission \(wanted.text)")
         let key = String(decoding: name.prefix(64), as: UTF8.self)

@@ -110,7 +110,7 @@ extension ClientSession {
         // Releasing the claim counts as a change: until then the node cannot certify that the key is missing.
         case .gone where id == .watch:
             var unknown = OperationAnswer.nothing
-            unknown.sequencer = WatchedName.neverMatches
+            unknown.sequencer = WatchedKey.neverMatches
             settle(destination, id, unknown)
         case .gone: settle(destination, id, .nothing)
         case .unknown where id == .nameLook: settle(destination, id, answer)
@@ -417,11 +417,11 @@ extension StoredValue {
 
 extension CommandID {
     /// What TTL and its like ask.
-    var deadlineQuestion: DeadlineQuestion? {
+    var deadlineQuestion: TTLQuery? {
         func question(
             _ asksMoment: Bool, inSeconds: Bool, isField: Bool = false
-        ) -> DeadlineQuestion {
-            DeadlineQuestion(asksMoment: asksMoment, inSeconds: inSeconds, isField: isField)
+        ) -> TTLQuery {
+            TTLQuery(asksMoment: asksMoment, inSeconds: inSeconds, isField: isField)
         }
         return switch self {
         case .ttl: question(false, inSeconds: true)

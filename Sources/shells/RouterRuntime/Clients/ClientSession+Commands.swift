@@ -43,12 +43,12 @@ extension ClientSession {
             return nil
         }
         hasAsked = true
-        return checkRights(command, spec) ? spec : nil
+        return checkPermissions(command, spec) ? spec : nil
     }
 
     func carryOut(_ command: ParsedCommand, _ spec: CommandSpec) {
         guard router.hasPlainKeys || !spec.isOfSecondLevel else { return refuseLevel(command) }
-        if spec.isBarrier, !readsSmallHash(command, spec) {
+        if spec.isBarrier, !readsInlineHash(command, spec) {
             guard collecting == nil else { return readBehindTransaction(command, spec) }
             if !ring.isEmpty, reopened == nil { return postpone(command, .waitingForEarlier) }
         }

@@ -46,7 +46,7 @@ extension ClientSession {
                 submit(.look, .withoutValue, nil, route, name, Self.nothing, destination)
                 // Other parts of the command may yet have to find their table by the slot.
                 if isWaiting(for: destination) {
-                    ring.note(table, slot.shard, in: destination.slot)
+                    ring.recordDestination(table, slot.shard, in: destination.slot)
                 }
             }
         }

@@ -9,7 +9,8 @@ import ValueCore
 
 extension CommandTable {
     private static func spec(
-        _ id: CommandID, arity: Int, _ rights: TableRights, perhaps: TableRights = [], form: String,
+        _ id: CommandID, arity: Int, _ rights: TablePermissions, perhaps: TablePermissions = [],
+        form: String,
         summary: String,
         _ run: @escaping @Sendable (ClientSession, ParsedCommand) -> Void
     ) -> CommandSpec {

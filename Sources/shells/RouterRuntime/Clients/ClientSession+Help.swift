@@ -147,7 +147,7 @@ extension ClientSession {
     }
 
     /// Redis's words for what is done with a name.
-    private static let flags: [(right: TableRights, name: String)] = [
+    private static let flags: [(right: TablePermissions, name: String)] = [
         (.read, "access"), (.write, "update"), (.create, "insert"), (.drop, "delete"),
     ]
 

@@ -16,7 +16,7 @@ struct RunningWalk {
     var walk: ListWalk
     var scan: (page: ScanPage, options: ScanOptions)?
     /// KEYS.
-    var names: NameSearch?
+    var names: KeySearch?
     /// RANDOMKEY, HRANDFIELD.
     var choice: RecordSample?
     /// HRANDFIELD with a count.

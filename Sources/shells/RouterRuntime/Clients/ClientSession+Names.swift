@@ -182,10 +182,10 @@ extension ClientSession {
 
     /// For deadlines, which nodes go by. Theirs is the active controller's time, as far as it is
     /// known.
-    var time: Moment {
+    var time: Timestamp {
         let wallClock = EventLoop.wallClockNanoseconds()
         let reference = router.status.clockOffset.reference(wallClock, at: router.loop.now)
-        return Moment(milliseconds: reference / 1_000_000)
+        return Timestamp(milliseconds: reference / 1_000_000)
     }
 
     // MARK: Changing
@@ -252,7 +252,7 @@ extension ClientSession {
                 guard isMapConfirmed || reopened != nil else { return confirmMap(command) }
                 continue
             }
-            guard checkRights(.drop, on: command[place]) else { return }
+            guard checkPermissions(.drop, on: command[place]) else { return }
         }
         let hasKeys = router.core.map.route(ofName: command[1]) != nil
         guard hasKeys || isMapConfirmed || !isTable.contains(false) else {

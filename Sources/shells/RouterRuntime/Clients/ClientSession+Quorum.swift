@@ -164,7 +164,7 @@ extension ClientSession {
     }
 }
 
-extension QuorumWish {
+extension QuorumTableOptions {
     /// Reads the option of KV.CREATE at `place` if it is one of these: how many arguments it has.
     mutating func read(_ command: ParsedCommand, at place: Int) throws(DatabaseError) -> Int {
         if command.argument(place, is: "SLOPPY") {
@@ -210,13 +210,13 @@ extension QuorumEffects.Result {
     }
 }
 
-extension QuorumTerms {
+extension QuorumPolicy {
     static let pairCount = 6
 }
 
 extension RESPWriter {
-    /// What KV.DESCRIBE tells of a quorum table: `QuorumTerms.pairCount` pairs.
-    mutating func pairs(of terms: QuorumTerms) {
+    /// What KV.DESCRIBE tells of a quorum table: `QuorumPolicy.pairCount` pairs.
+    mutating func pairs(of terms: QuorumPolicy) {
         bulk("consistency")
         bulk("QUORUM")
         bulk("write")

@@ -52,11 +52,11 @@ extension ClientSession {
             begin(id, options)
         case .keys:
             guard let pattern = readPattern(command.bytes(1)) else { return }
-            let names = NameSearch(pattern, within: beginning)
+            let names = KeySearch(pattern, within: beginning)
             begin(id, names.query) { $0.names = names }
         case .dbsize where isFree: begin(id, countQuery(of: ClusterMap.namesTable))
         case .dbsize:
-            let names = NameSearch(
+            let names = KeySearch(
                 GlobPattern(Bytes("*".utf8)), within: beginning, isCountOnly: true)
             begin(id, names.query) { $0.names = names }
         default:

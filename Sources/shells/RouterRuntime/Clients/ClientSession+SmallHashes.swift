@@ -27,7 +27,7 @@ extension ClientSession {
     }
 
     /// Whether a command that a table has to itself is one operation here.
-    func readsSmallHash(_ command: ParsedCommand, _ spec: CommandSpec) -> Bool {
+    func readsInlineHash(_ command: ParsedCommand, _ spec: CommandSpec) -> Bool {
         spec.id.readsWholeHash && router.hasPlainKeys
             && router.core.map.clientTable(named: command[1]) == nil
     }
@@ -127,7 +127,7 @@ extension ClientSession {
         var encoded: Bytes = []
         encoded.reserveCapacity(command.byteCount + 32)
         command.encode(into: &encoded)
-        kept.keep(encoded, for: slot, at: router.core.map.revision, in: ring)
+        kept.track(encoded, for: slot, at: router.core.map.revision, in: ring)
         return Destination(client, slot, 0)
     }
 
@@ -203,7 +203,7 @@ extension ClientSession {
 
     /// HMGET and HRANDFIELD can repeat fields, so their replies are measured before they are built.
     private func objection(
-        toReplyOf id: CommandID, _ command: ParsedCommand, _ fields: [SmallHash.Field]
+        toReplyOf id: CommandID, _ command: ParsedCommand, _ fields: [InlineHash.Field]
     ) -> DatabaseError? {
         var (byteCount, elements) = (0, 0)
         if id == .hmget {
@@ -277,7 +277,8 @@ extension ClientSession {
     }
 
     /// False: it is not yet time.
-    private func execute(_ command: ParsedCommand, _ refused: KeptCommands.Refused) -> Bool {
+    private func execute(_ command: ParsedCommand, _ refused: InFlightHashCommands.Refused) -> Bool
+    {
         let destination = Destination(client, refused.slot, 0)
         let spec = CommandTable.find(command)!
         switch router.core.claimant(refused.table) {
@@ -320,7 +321,7 @@ extension ClientSession {
             carryOut(command, spec)
             reopened = nil
             if spec.id == .del, ring.isOpen(refused.slot) {
-                ring.note(refused.table, .none, in: refused.slot)
+                ring.recordDestination(refused.table, .none, in: refused.slot)
             }
         }
         return true
@@ -348,7 +349,7 @@ extension ClientSession {
 
     /// Of a command that reads `fields`, which are there.
     private func write(
-        _ id: CommandID, _ command: ParsedCommand, _ fields: [SmallHash.Field],
+        _ id: CommandID, _ command: ParsedCommand, _ fields: [InlineHash.Field],
         _ sequencer: Sequencer, _ writer: inout RESPWriter
     ) {
         switch id {
@@ -402,7 +403,7 @@ extension ClientSession {
 
     /// HTTL and its like.
     private func writeDeadlines(
-        _ id: CommandID, _ command: ParsedCommand, _ fields: [SmallHash.Field],
+        _ id: CommandID, _ command: ParsedCommand, _ fields: [InlineHash.Field],
         _ writer: inout RESPWriter
     ) {
         do throws(DatabaseError) {
@@ -440,7 +441,7 @@ extension ClientSession {
     }
 }
 
-extension [SmallHash.Field] {
+extension [InlineHash.Field] {
     /// They are sorted by name.
     fileprivate func value(of name: UnsafeRawBufferPointer) -> StoredValue? {
         var low = 0
@@ -456,7 +457,7 @@ extension [SmallHash.Field] {
 }
 
 extension ListedRecord {
-    fileprivate init(_ field: SmallHash.Field) {
+    fileprivate init(_ field: InlineHash.Field) {
         self.init(key: Bytes(field.name), value: Bytes(field.value.content), sequencer: .zero)
     }
 }

@@ -9,8 +9,8 @@ import ValueCore
 
 extension CommandTable {
     private static func spec(
-        _ id: CommandID, _ name: String, arity: Int, _ rights: TableRights,
-        perhaps: TableRights = [], last: Int? = nil, step: Int = 1, isBarrier: Bool = false,
+        _ id: CommandID, _ name: String, arity: Int, _ rights: TablePermissions,
+        perhaps: TablePermissions = [], last: Int? = nil, step: Int = 1, isBarrier: Bool = false,
         form: String, summary: String,
         _ run: @escaping @Sendable (ClientSession, ParsedCommand) -> Void
     ) -> CommandSpec {
@@ -23,7 +23,7 @@ extension CommandTable {
 
     /// One that changes a value as its arguments say.
     private static func update(
-        _ id: CommandID, _ name: String, arity: Int, _ rights: TableRights, form: String,
+        _ id: CommandID, _ name: String, arity: Int, _ rights: TablePermissions, form: String,
         summary: String,
         _ read: @escaping @Sendable (ParsedCommand) throws(DatabaseError) -> ValueUpdate
     ) -> CommandSpec {
@@ -168,7 +168,7 @@ extension ClientSession {
         do throws(DatabaseError) {
             let value = try ValueArguments.set(command)
             guard
-                !value.options.contains(.answersValue) || checkRights(.read, on: command[1])
+                !value.options.contains(.answersValue) || checkPermissions(.read, on: command[1])
             else { return }
             update(command, value.options.contains(.answersValue) ? .getset : .set, value)
         } catch {

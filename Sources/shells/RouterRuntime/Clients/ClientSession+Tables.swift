@@ -86,7 +86,7 @@ extension ClientSession {
         var partition: String?
         var ranges: UInt16?
         var isLed = true
-        var quorum = QuorumWish()
+        var quorum = QuorumTableOptions()
         var engine = EngineKind.lsm
         var replicas: UInt8?
         var acks = WriteAcks.majority
@@ -168,7 +168,7 @@ extension ClientSession {
         guard isLed || !hasAcks else {
             return refuse("ACKS is for CONSISTENCY LEADER; WRITE is a number of replicas")
         }
-        guard !isLed || quorum == QuorumWish() else {
+        guard !isLed || quorum == QuorumTableOptions() else {
             return refuse("WRITE, READ, CONFLICTS, SLOPPY and WEAK are for CONSISTENCY QUORUM")
         }
         guard isHash || ranges == nil else { return refuse("VRANGES is for PARTITION HASH") }
@@ -272,7 +272,7 @@ extension ClientSession {
         for group in groups where distinct.last != group { distinct.append(group) }
         let table = named.table
         reply { writer in
-            writer.map(pairs: 8 + (table.quorum == nil ? 1 : QuorumTerms.pairCount))
+            writer.map(pairs: 8 + (table.quorum == nil ? 1 : QuorumPolicy.pairCount))
             writer.bulk("name")
             writer.bulk(table.name)
             writer.bulk("id")

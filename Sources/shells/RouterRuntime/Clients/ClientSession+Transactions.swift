@@ -113,7 +113,7 @@ struct TableRequests {
 }
 
 /// A key that WATCH named.
-struct WatchedName {
+struct WatchedKey {
     /// No record has this sequencer.
     static let neverMatches = Sequencer(time: .max, counter: 0, node: .none)
 
@@ -148,7 +148,7 @@ extension ClientSession {
         case .watch: reply(DatabaseError(.invalidRequest, "WATCH inside MULTI is not allowed"))
         // Until the level is known, what depends on it is queued: EXEC waits for it.
         case _
-        where spec.isBarrier && !readsSmallHash(command, spec)
+        where spec.isBarrier && !readsInlineHash(command, spec)
             && (router.knowsLevel || !spec.id.readsWholeHash):
             refuse(Self.isRefusedWithin(spec))
         case .del where command.names.contains { isTable(command[$0]) }: refuse(Self.keepsTables)
@@ -203,7 +203,7 @@ extension ClientSession {
         let slot = openSlot(.watch, parts: names.count)
         let start = watched.count
         ring[slot].tally = UInt32(start)
-        watched += names.map { WatchedName(name: command.bytes($0)) }
+        watched += names.map { WatchedKey(name: command.bytes($0)) }
         for (part, place) in names.enumerated() {
             look(
                 at: command[place], [.withoutValue, .watches],

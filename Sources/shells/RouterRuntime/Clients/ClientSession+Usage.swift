@@ -49,7 +49,7 @@ extension ClientSession {
         usage.add(operations: 1, received: byteCount)
         let (shard, ticket) = (route.location.shard, validTicket())
         router.meter.count(isWrite: isWrite, bytes: byteCount, of: shard, by: ticket)
-        ring.note(route.table, shard, in: destination.slot)
+        ring.recordDestination(route.table, shard, in: destination.slot)
         if router.quotas.hasQuotas {
             chargeQuotas(
                 isAdditionalKey ? .additionalKey : .request(bytes: byteCount),
@@ -59,7 +59,7 @@ extension ClientSession {
 
     /// An answer to an operation of the slot has so many bytes.
     func charge(sent byteCount: Int, _ destination: Destination) {
-        let table = ring.take(byteCount, in: destination.slot)
+        let table = ring.recordResponse(byteCount, in: destination.slot)
         if router.quotas.hasQuotas {
             chargeQuotas(.response(bytes: byteCount), slot: destination.slot)
         }

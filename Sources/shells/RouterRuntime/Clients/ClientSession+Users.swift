@@ -75,7 +75,7 @@ private struct ShownUser {
         rules.map { rule in
             let pattern = String(decoding: rule.pattern.bytes, as: UTF8.self)
             guard rule.rights != .all else { return "~\(pattern)" }
-            let letters: [(TableRights, String)] = [
+            let letters: [(TablePermissions, String)] = [
                 (.read, "R"), (.write, "W"), (.create, "C"), (.drop, "D"),
             ]
             let own = letters.filter { rule.rights.contains($0.0) }.map(\.1).joined()

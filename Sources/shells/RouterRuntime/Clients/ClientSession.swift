@@ -79,12 +79,12 @@ final class ClientSession {
     var collecting: TransactionPlan?
     /// For whom the answers to EXEC's operations are.
     var gathered: [Destination] = []
-    var watched: [WatchedName] = []
+    var watched: [WatchedKey] = []
     @exclusivity(unchecked) var failedWatches = FailedWatches()
     /// RENAME and its like.
     var exchange: RunningExchange?
     /// On inline hashes, which may become tables.
-    var kept = KeptCommands()
+    var kept = InFlightHashCommands()
     /// Of the command that is executed again at this moment, on a table.
     @exclusivity(unchecked) var reopened: UInt32?
     /// Of the last such command that runs alone.
@@ -121,7 +121,7 @@ final class ClientSession {
     @exclusivity(unchecked) private(set) var inputShare = InputBudget.Share()
     /// May do everything with every name.
     @exclusivity(unchecked) private(set) var isFree = false
-    var proof = ClientProof.nothing
+    var proof = ClientAuthentication.nothing
     /// Speaks plain text where only TLS is taken.
     var isBarred = false
     /// Its first bytes came, and with them what the connection tells of it.
@@ -325,7 +325,7 @@ final class ClientSession {
         // What is a hash already only gets more room, and the table of names belongs to nobody.
         guard
             isHash || name == ClusterMap.namesTable
-                || name.withUnsafeBytes({ checkRights(.create, on: $0) })
+                || name.withUnsafeBytes({ checkPermissions(.create, on: $0) })
         else { return }
         if let late = lateForControllers { return reply(late) }
         if name != awaitedTable { (awaitedTable, deferredAttempts) = (name, 0) }
@@ -556,7 +556,7 @@ final class ClientSession {
             share.unfinished =
                 reader.unfinishedBytes + deferred.count + (transaction?.commands.count ?? 0)
             for key in watched {
-                share.unfinished += key.name.count + MemoryLayout<WatchedName>.stride
+                share.unfinished += key.name.count + MemoryLayout<WatchedKey>.stride
             }
         }
         if share != inputShare {

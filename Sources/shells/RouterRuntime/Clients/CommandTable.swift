@@ -35,9 +35,9 @@ enum CommandAccess: Equatable {
     /// Nothing that anybody owns.
     case nothing
     /// All this with each of its names. `perhaps`: only when it comes to that, which shows while it is carried out.
-    case names(TableRights, perhaps: TableRights = [])
+    case names(TablePermissions, perhaps: TablePermissions = [])
     /// All this with the first name, and that with the second one.
-    case pair(TableRights, TableRights)
+    case pair(TablePermissions, TablePermissions)
     /// Looks at all names, and tells of those that its user may read.
     case allNames
     /// Is about clients of this router: those of the same user, and with that role of all.
@@ -78,7 +78,7 @@ struct CommandSpec {
     func accepts(_ count: Int) -> Bool { arity >= 0 ? count == arity : count >= -arity }
 
     var isWrite: Bool {
-        let changes: TableRights = [.write, .create, .drop]
+        let changes: TablePermissions = [.write, .create, .drop]
         return switch access {
         case .names(let rights, _): !rights.isDisjoint(with: changes)
         case .pair(let first, let second): !first.union(second).isDisjoint(with: changes)
@@ -87,7 +87,7 @@ struct CommandSpec {
     }
 
     /// What it does with the name of that number, from 0 on.
-    func rights(onName number: Int) -> TableRights {
+    func rights(onName number: Int) -> TablePermissions {
         switch access {
         case .names(let rights, _): rights
         case .pair(let first, let second): number == 0 ? first : second
@@ -115,7 +115,7 @@ enum CommandTable {
     ].flatMap { $0 }
 
     /// What the commands want of their names that `ClientSession.execute` knows without this table.
-    static var dataPathRights: TableRights { [.read, .write] }
+    static var dataPathRights: TablePermissions { [.read, .write] }
 
     /// Without subcommands.
     static let commands = specs.filter { !$0.isSubcommand }

@@ -48,7 +48,7 @@ extension ListWalk.Query {
     /// Writes the reply of KV.LIST for an inline hash, whose fields are sorted and share its
     /// sequencer.
     func writePage(
-        of fields: [SmallHash.Field], _ sequencer: Sequencer, _ writer: inout RESPWriter
+        of fields: [InlineHash.Field], _ sequencer: Sequencer, _ writer: inout RESPWriter
     ) {
         let selected = fields.drop { field in
             from.withUnsafeBytes { compareBytes(field.name, $0) < (isFromExclusive ? 1 : 0) }

@@ -74,11 +74,11 @@ struct OperationAnswer {
     }
 
     /// The fields of an inline hash, by rising name. Throws `.wrongKind` for a string.
-    func hashFields() throws(DatabaseError) -> [SmallHash.Field] {
+    func hashFields() throws(DatabaseError) -> [InlineHash.Field] {
         guard let value = try storedValue() else { return [] }
         // The node has left out what is over by its time.
-        var found = try SmallHash(value).fields(at: Moment(milliseconds: 0))
-        var fields: [SmallHash.Field] = []
+        var found = try InlineHash(value).fields(at: Timestamp(milliseconds: 0))
+        var fields: [InlineHash.Field] = []
         while let field = try found.next() { fields.append(field) }
         return fields
     }

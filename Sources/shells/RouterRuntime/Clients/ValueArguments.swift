@@ -228,7 +228,7 @@ enum ValueArguments {
                     .invalidRequest, "invalid expire time in '\(name)' command")
             }
             let number = UInt64(max(0, milliseconds))
-            return isMoment ? .until(Moment(milliseconds: number)) : .lasting(number)
+            return isMoment ? .until(Timestamp(milliseconds: number)) : .lasting(number)
         }
     }
 

@@ -170,7 +170,7 @@ extension RouterLoop {
         controllers.tell(meter.take())
         for session in sessions { session?.use(session?.usage.table ?? .none) }
         usage.answers.take(
-            AnswerBook.Counts(statistics, options.requestDurations), uptime: now - startTime,
+            ResponseHistory.Counts(statistics, options.requestDurations), uptime: now - startTime,
             clock: EventLoop.wallClockNanoseconds() / 1_000_000)
         usage.turn(now: now, busy: loop.busyNanoseconds)
         let names = core.map.tables

@@ -136,7 +136,7 @@ struct RouterSnapshot: Sendable {
 /// The last snapshot, for the threads that scrape and probe.
 final class RouterStatus: Sendable {
     let clockOffset = ClockOffset()
-    let unprovenClients = Mutex(UnprovenClients())
+    let unprovenClients = Mutex(UnauthenticatedClients())
     let quotas = Mutex<[QuotaLimiter.Statistics]>([])
     private let snapshot = Mutex(RouterSnapshot())
     private let report = Mutex(UsageReport())

@@ -69,7 +69,7 @@ extension UsageReport {
     }
 }
 
-extension AnswerBook {
+extension ResponseHistory {
     fileprivate var json: String {
         let recent = recent
         let durations = recent.durations.enumerated().map { place, count in

@@ -17,7 +17,7 @@ final class ClusterController {
     /// What one that acts says of itself.
     struct Acting {
         var term: Term
-        var level: Level
+        var level: FormatVersion
         /// Of the closing before the next level; 0 for none.
         var closing: UInt64
     }

@@ -33,7 +33,7 @@ final class ClusterNode {
     private var stored = SortedRecords<GroupID, StoredReplica>()
     /// Replicas that were removed, and are never made again.
     private(set) var buried: Set<ReplicaID> = []
-    private(set) var levels = NodeLevels(DiskLevels())
+    private(set) var levels = NodeFormatUpgrade(DiskFormatVersions())
     var isDiskFull = false
     /// A thousandth of it is free.
     var isDiskTight = false
@@ -81,7 +81,7 @@ final class ClusterNode {
         (creating, outcomes, digests, routers, answers) = ([], [], [], [], [])
         (staged, writing) = ([], [])
         unconfirmed = UnconfirmedAnswers()
-        levels = NodeLevels(levels.onDisk)
+        levels = NodeFormatUpgrade(levels.onDisk)
         map = ClusterMap(.withoutShards)
         controllerTerm = .none
         controllers = Array(repeating: nil, count: cluster.controllers.count)
@@ -267,7 +267,7 @@ final class ClusterNode {
             var reader = ByteReader(frame)
             while !reader.isAtEnd {
                 guard let token = try? reader.readUInt32(),
-                    let operation = try? Operation(from: &reader)
+                    let operation = try? ClientOperation(from: &reader)
                 else { return cluster.fail(.history, "a router sent what cannot be read") }
                 carryOut(
                     operation,
@@ -280,11 +280,11 @@ final class ClusterNode {
         let waiter = unconfirmed.withdraw(waiter)
         operation.withUnsafeBytes { bytes in
             var reader = ByteReader(bytes)
-            if let operation = try? Operation(from: &reader) { carryOut(operation, waiter) }
+            if let operation = try? ClientOperation(from: &reader) { carryOut(operation, waiter) }
         }
     }
 
-    private func carryOut(_ operation: Operation, _ waiter: Waiter) {
+    private func carryOut(_ operation: ClientOperation, _ waiter: Waiter) {
         guard let replica = replicas[operation.group], !replica.isFailed else {
             return answer(waiter, error: DatabaseError(.notLeader, "no replica of the group"))
         }
@@ -300,7 +300,7 @@ final class ClusterNode {
         case .keep:
             var response = ByteWriter()
             response.write(sequencer)
-            return unconfirmed.keep(response.take(), for: waiter)
+            return unconfirmed.hold(response.take(), for: waiter)
         case .refuse: return answer(waiter, error: DatabaseError(.notLeader, "no majority"))
         }
         if waiter.slot == Waiter.commandSlot {
@@ -430,7 +430,7 @@ final class ClusterNode {
     }
 
     /// In force, as far as this node knows: it writes no form of a higher one.
-    var level: Level { levels.onDisk.inForce }
+    var level: FormatVersion { levels.onDisk.inForce }
 
     private func markDisk() {
         guard id != .none, let wanted = levels.write() else { return }

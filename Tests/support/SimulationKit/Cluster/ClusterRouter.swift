@@ -165,7 +165,7 @@ final class ClusterRouter {
     ) {
         let verdicts = core.receive(
             fates.map {
-                WriteFate(
+                WriteResolution(
                     token: $0.write.token, serial: $0.write.serial, error: $0.error,
                     hasPrevious: $0.previous != nil)
             }, from: node, of: group, in: term, now: now, into: &effects)

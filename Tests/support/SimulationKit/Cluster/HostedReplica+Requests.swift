@@ -57,7 +57,7 @@ struct ClusterCopies {
 extension HostedReplica {
     // MARK: Requests
 
-    func take(_ operation: Operation, _ waiter: Waiter) {
+    func take(_ operation: ClientOperation, _ waiter: Waiter) {
         let isLeased =
             !operation.code.isWrite && !operation.flags.contains(.quorumRead)
             && core.canServeReads(at: node.now)
@@ -210,7 +210,7 @@ extension HostedReplica {
 
     /// Whatever comes for a key that is being fetched waits behind it, so that the order stays.
     private func waitsForFormerOwner(
-        _ operation: Operation, _ owned: OwnedShard, _ waiter: Waiter
+        _ operation: ClientOperation, _ owned: OwnedShard, _ waiter: Waiter
     ) -> Bool {
         guard owned.phase != .owned || !copies.fetches.isEmpty,
             !operation.flags.contains(.previousImported)
@@ -259,7 +259,7 @@ extension HostedReplica {
         if let record { enqueue(record, of: fetch.key, in: owned) }
         for (bytes, waiter) in fetch.operations {
             var marked = bytes
-            marked[Operation.flagsOffset] |= OperationFlags.previousImported.lowByte
+            marked[ClientOperation.flagsOffset] |= OperationFlags.previousImported.lowByte
             node.carryOut(marked, waiter)
         }
     }

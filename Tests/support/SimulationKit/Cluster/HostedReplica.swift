@@ -212,8 +212,8 @@ final class HostedReplica {
         let isInherited = isLeader && entry.term < core.term
         for (place, outcome) in result.outcomes.enumerated() {
             if let number = outcome.number, (outcome.error?.code).settlesWrite {
-                settled.note(number)
-                if isInherited { settled.note(outcome.settled, of: number) }
+                settled.record(number)
+                if isInherited { settled.record(outcome.settled, of: number) }
             }
             guard let batch else { continue }
             node.answer(batch.waiters[place], error: outcome.error, sequencer: outcome.sequencer)
@@ -341,7 +341,7 @@ extension MigrationReplica {
     func found(by operation: Bytes) throws(DatabaseError) -> Sequencer {
         try operation.withRawBytes { (bytes) throws(DatabaseError) in
             var reader = ByteReader(bytes)
-            let operation = try Operation(from: &reader)
+            let operation = try ClientOperation(from: &reader)
             return found(try locate(operation.shard, operation.epoch, operation.key).1)
         }
     }

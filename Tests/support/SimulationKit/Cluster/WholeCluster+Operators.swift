@@ -50,14 +50,14 @@ extension WholeCluster {
     }
 
     /// Controllers and routers, as the acting controller knows them. Copies of the metadata are marked by what they hold.
-    func daemons(marked: UInt64) -> [LevelRise.Daemon] {
+    func daemons(marked: UInt64) -> [FormatUpgrade.Daemon] {
         controllers.map {
-            LevelRise.Daemon(
+            FormatUpgrade.Daemon(
                 kind: .controller, name: $0.process.name, version: "", levels: .own(),
                 isUp: $0.process.isRunning, marked: marked)
         }
             + routers.map {
-                LevelRise.Daemon(
+                FormatUpgrade.Daemon(
                     kind: .router, name: $0.process.name, version: "", levels: .own(),
                     isUp: $0.process.isRunning, marked: nil)
             }

@@ -196,7 +196,7 @@ extension BalanceInput: ShardSource {
     /// Nodes of format versions 2 to 5 serve transactions without reporting them.
     private func outdatedLeader(of group: GroupID) -> Obstacle? {
         guard let leader = cluster.serving(group), let levels = cluster.nodes[leader]?.levels,
-            (Level.second.rawValue..<Level.sixth.rawValue).contains(levels.highest)
+            (FormatVersion.second.rawValue..<FormatVersion.sixth.rawValue).contains(levels.highest)
         else { return nil }
         return .refused(
             "\(cluster.name(leader)) must be upgraded to report which tables serve transactions")

@@ -27,12 +27,12 @@ extension ClusterView {
     func roomForCopy(on disk: DiskReport) -> Int? {
         let reserve = disk.totalBytes / 100 * runtime[.disksReserved]
         guard disk.state == .healthy,
-            disk.freeBytes >= max(reserve, ReplicaPlaces.bytesNeeded(for: 0))
+            disk.freeBytes >= max(reserve, ReplicaPlacer.bytesNeeded(for: 0))
         else { return nil }
         return Int(
             clamping: min(
                 disk.freeBytes - reserve,
-                ReplicaPlaces.bytesFitting(onEmptyDiskOf: disk.freeBytes, reservedPercent: 0)))
+                ReplicaPlacer.bytesFitting(onEmptyDiskOf: disk.freeBytes, reservedPercent: 0)))
     }
 
     /// Unlike `successors`, this ignores entries in flight. Otherwise the answer would change with every heartbeat, and

@@ -5,7 +5,7 @@ import ShardCore
 
 struct StepAdmission {
     /// With the copies admitted so far; nil before the first.
-    private var places: ReplicaPlaces?
+    private var places: ReplicaPlacer?
 
     /// Reserves room for the step's copy. Only relief for a busy node may copy while an outage stops repair.
     mutating func admit(_ step: RebalanceStep, isRelief: Bool, in cluster: any ClusterView)

@@ -6,7 +6,7 @@ import SecurityCore
 import ShardCore
 
 /// Queued security requests and the shell's latest report.
-struct SecurityDesk: Sendable {
+struct PendingSecurityWork: Sendable {
     enum Work: Sendable {
         case certify(CertificateRequest)
         case asked(SecurityRequest)
@@ -82,7 +82,7 @@ extension Controller {
     // MARK: Requests
 
     mutating func handle(
-        _ request: RequestID, _ work: SecurityDesk.Work, now: Instant,
+        _ request: RequestID, _ work: PendingSecurityWork.Work, now: Instant,
         into effects: inout ControllerEffects
     ) {
         guard isActing else { return effects.append(.securityAnswer(request, .failure(notActing))) }
@@ -100,7 +100,7 @@ extension Controller {
 
     /// Something that nobody waits for.
     mutating func enqueue(
-        _ work: SecurityDesk.Work, now: Instant, into effects: inout ControllerEffects
+        _ work: PendingSecurityWork.Work, now: Instant, into effects: inout ControllerEffects
     ) {
         desk.waiting.append((nil, work, now))
         pumpSecurity(now: now, into: &effects)
@@ -112,7 +112,7 @@ extension Controller {
         desk.waiting = all.filter { waitsForLevel($0.work, since: $0.since, now: now) }
         let taken = all.filter { !waitsForLevel($0.work, since: $0.since, now: now) }
         var next = security
-        var answers: [SecurityDesk.Answer] = []
+        var answers: [PendingSecurityWork.Answer] = []
         for (request, work, _) in taken {
             do throws(DatabaseError) {
                 let grant = try carryOut(work, on: &next, now: now, into: &effects)
@@ -135,7 +135,9 @@ extension Controller {
 
     /// A new cluster upgrades automatically to the format version that supports certificates.
     /// Earlier requests wait for that.
-    private func waitsForLevel(_ work: SecurityDesk.Work, since: Instant, now: Instant) -> Bool {
+    private func waitsForLevel(_ work: PendingSecurityWork.Work, since: Instant, now: Instant)
+        -> Bool
+    {
         guard case .asked = work else { return false }
         return level < .third && rise.isFounding && now - since < Self.foundingPatience
     }
@@ -163,7 +165,7 @@ extension Controller {
     }
 
     private func answer(
-        _ answers: [SecurityDesk.Answer], into effects: inout ControllerEffects
+        _ answers: [PendingSecurityWork.Answer], into effects: inout ControllerEffects
     ) {
         for (request, result) in answers { effects.append(.securityAnswer(request, result)) }
     }
@@ -171,7 +173,7 @@ extension Controller {
     // MARK: Each of them
 
     private mutating func carryOut(
-        _ work: SecurityDesk.Work, on next: inout Security, now: Instant,
+        _ work: PendingSecurityWork.Work, on next: inout Security, now: Instant,
         into effects: inout ControllerEffects
     ) throws(DatabaseError) -> CertificateGrant? {
         guard level >= .third else {
@@ -259,7 +261,7 @@ extension Controller {
         into effects: inout ControllerEffects
     ) {
         desk.rivals.removeAll { now >= $0.at + Self.rivalMemory }
-        let rival = SecurityDesk.Rival(
+        let rival = PendingSecurityWork.Rival(
             identity: request.identity, address: request.address, at: now)
         if let known = desk.rivals.firstIndex(where: {
             $0.identity == rival.identity && $0.address == rival.address

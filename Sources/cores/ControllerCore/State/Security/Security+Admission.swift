@@ -182,7 +182,8 @@ extension Security {
     // MARK: The certificate
 
     private mutating func issue(
-        to request: CertificateRequest, _ holder: CertificateHolder?, _ signing: Authority,
+        to request: CertificateRequest, _ holder: CertificateHolder?,
+        _ signing: CertificateAuthority,
         at clock: UInt64
     ) -> CertificateGrant {
         let identity = request.identity

@@ -173,7 +173,7 @@ extension Security {
     }
 
     private mutating func begin(
-        _ authority: Authority, _ lost: Set<UInt32>
+        _ authority: CertificateAuthority, _ lost: Set<UInt32>
     ) throws(DatabaseError) {
         if let objection = objectionToExchange(lost: lost) { throw objection }
         guard authority.number == nextAuthority else {

@@ -5,7 +5,7 @@ import SecurityCore
 
 /// A certificate request. The shell has already checked keys, hashes and passwords.
 public struct CertificateRequest: Hashable, Sendable {
-    public enum Proof: Hashable, Sendable {
+    public enum Credential: Hashable, Sendable {
         /// SHA-256 of the token's secret.
         case token(number: UInt64, secretHash: Bytes)
         /// The password fits this one of the user's verifiers.
@@ -19,14 +19,14 @@ public struct CertificateRequest: Hashable, Sendable {
     public var identity: Identity
     /// SHA-256 of the requester's public key.
     public var key: Bytes
-    public var proof: Proof
+    public var proof: Credential
     /// A daemon of this name is connected from the same machine.
     public var isPresent: Bool
     /// Where it comes from.
     public var address: String
 
     public init(
-        identity: Identity, key: Bytes, proof: Proof, isPresent: Bool, address: String
+        identity: Identity, key: Bytes, proof: Credential, isPresent: Bool, address: String
     ) {
         self.identity = identity
         self.key = key
@@ -50,7 +50,7 @@ public struct CertificateGrant: Hashable, Sendable {
 /// What an operator asks for.
 public enum SecurityRequest: Hashable, Sendable {
     /// Accepts both plaintext and mTLS. Carries the new CA if the cluster has no signing CA yet.
-    case accept(Authority?)
+    case accept(CertificateAuthority?)
     /// No connection without proof. Daemons of these names are not waited for.
     case require(without: [String])
     /// No proof on any connection.
@@ -61,7 +61,7 @@ public enum SecurityRequest: Hashable, Sendable {
     /// All certificates of the identity are void from now on.
     case revoke(Identity)
     /// Rotates to this CA. `lost`: the numbers of CAs whose keys are lost.
-    case exchange(Authority, lost: Set<UInt32> = [])
+    case exchange(CertificateAuthority, lost: Set<UInt32> = [])
     /// What the authority that leaves has signed counts no more.
     case endExchange
     case change(user: String, UserChange)

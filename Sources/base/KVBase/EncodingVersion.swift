@@ -1,0 +1,31 @@
+// File format versions.
+
+/// The version of a file format. A program reads all versions up to its own and never modifies
+/// files of a newer one. The version number and its checksum are at fixed offsets, which
+/// distinguishes a newer version from corruption.
+public enum EncodingVersion {
+    /// What a program ends with that finds the version `found` at `place` and knows those up to `known`.
+    public static func newer(_ place: String, _ found: Int, known: Int) -> DatabaseError {
+        DatabaseError(
+            .newer,
+            "\(place) was written by a later version, in format \(found); this is"
+                + " \(Product.version), which supports formats up to \(known). Install the later"
+                + " version. Nothing was changed.")
+    }
+
+    /// The same check for a file that starts with `magic`: six letters and a two-digit version. Nil
+    /// unless it is a newer version of the format whose latest supported magic is `known`.
+    public static func newer(
+        _ place: String, magic: UInt64, known: UInt64
+    ) -> DatabaseError? {
+        guard magic << 16 == known << 16, let found = number(magic), let newest = number(known),
+            found > newest
+        else { return nil }
+        return newer(place, found, known: newest)
+    }
+
+    private static func number(_ magic: UInt64) -> Int? {
+        let digits = [magic >> 48 & 0xFF, magic >> 56].map { Int($0) - 0x30 }
+        return digits.allSatisfy { 0...9 ~= $0 } ? digits[0] * 10 + digits[1] : nil
+    }
+}

@@ -1,0 +1,88 @@
+// Cluster format versions for log entries, records, frames and files.
+
+/// One version number for all formats. Reads never consult it: a daemon reads every format it
+/// supports. Writes use the finalized version, which advances once all daemons support the next.
+/// Each release with new formats adds a case; released versions are frozen.
+public enum FormatVersion: UInt8, Comparable, CaseIterable, Sendable {
+    /// Release 0.1, which predates format versions.
+    case first = 1
+    case second = 2
+    case third = 3
+    case fourth = 4
+    /// 0.3.
+    case fifth = 5
+    case sixth = 6
+
+    /// The highest that this program knows.
+    public static let highest = FormatVersion.sixth
+
+    public static func < (a: FormatVersion, b: FormatVersion) -> Bool { a.rawValue < b.rawValue }
+}
+
+/// The format versions a daemon supports. Raw numbers, because a newer daemon's may have no case in
+/// `FormatVersion`.
+public struct FormatVersionRange: Hashable, Sendable {
+    public var lowest: UInt8
+    public var highest: UInt8
+
+    /// What a daemon that says nothing can do.
+    public static let first = FormatVersionRange(lowest: 1, highest: 1)
+
+    public init(lowest: UInt8, highest: UInt8) {
+        self.lowest = lowest
+        self.highest = highest
+    }
+
+    /// This program's range in a cluster at `level`, whose formats lower versions cannot read.
+    public static func own(from level: FormatVersion = .first) -> FormatVersionRange {
+        FormatVersionRange(lowest: level.rawValue, highest: FormatVersion.highest.rawValue)
+    }
+
+    public func overlaps(_ other: FormatVersionRange) -> Bool {
+        lowest <= other.highest && other.lowest <= highest
+    }
+}
+
+/// The highest format version a store may contain. Written before any data of that version, so that
+/// older programs refuse the store. Also records the finalized version in the metadata.
+public struct FormatVersionMarker: Hashable, Sendable {
+    /// The metadata key of the record, which is absent at format version 1.
+    public static let key = Bytes("level".utf8)
+
+    public var level: UInt8
+    /// The version of the program that raised the format version.
+    public var version: String
+
+    public init(level: UInt8, version: String) {
+        self.level = level
+        self.version = version
+    }
+
+    /// Newer programs may have more to say behind it.
+    public init(_ bytes: Bytes) throws(DatabaseError) {
+        self = try bytes.withRawBytes { (buffer) throws(DatabaseError) in
+            var reader = ByteReader(buffer)
+            return FormatVersionMarker(
+                level: try reader.readUInt8(), version: try reader.readString())
+        }
+    }
+
+    public func encode() -> Bytes {
+        var writer = ByteWriter()
+        writer.write(level)
+        writer.write(version)
+        return writer.take()
+    }
+
+    /// The format version of `place`. Throws `.newer`, which stops a daemon permanently, if this
+    /// program does not support it.
+    public func known(in place: String) throws(DatabaseError) -> FormatVersion {
+        if let level = FormatVersion(rawValue: level) { return level }
+        throw DatabaseError(
+            .newer,
+            "\(place) was written at format version \(level) by \(version); this is"
+                + " \(Product.version), which supports format versions up to"
+                + " \(FormatVersion.highest.rawValue). Install \(version) or later. Nothing was changed."
+        )
+    }
+}

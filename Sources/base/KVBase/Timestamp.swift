@@ -1,0 +1,22 @@
+// Wall-clock timestamps, used for record expiry times.
+
+/// Whole milliseconds since 1970.
+public struct Timestamp: Hashable, Comparable, Sendable {
+    public var milliseconds: UInt64
+    public init(milliseconds: UInt64) { self.milliseconds = milliseconds }
+    /// Later than every real moment: "no deadline".
+    public static let never = Timestamp(milliseconds: .max)
+
+    /// The time of a sequencer, which may be ahead of every clock.
+    public init(_ sequencer: Sequencer) { milliseconds = sequencer.time / 1_000_000 }
+
+    public static func < (left: Timestamp, right: Timestamp) -> Bool {
+        left.milliseconds < right.milliseconds
+    }
+
+    /// So many milliseconds later. Saturates at `never`.
+    public static func + (left: Timestamp, milliseconds: UInt64) -> Timestamp {
+        let (sum, overflow) = left.milliseconds.addingReportingOverflow(milliseconds)
+        return overflow ? .never : Timestamp(milliseconds: sum)
+    }
+}

@@ -1,0 +1,146 @@
+// Finds keys to back up: those in no page, and those whose page has many later changes.
+
+import KVBase
+import ShardCore
+
+/// The latest backup pages of a group, with the volume of changes since each.
+///
+/// A page is copied again once its changes exceed its object's size. A backup therefore stores at
+/// most about two bytes per byte written, and a restore reads at most about twice the data.
+public struct PageIndex: Sendable {
+    /// Fewer changes are read in no time: a small shard is not copied for each of its writes.
+    public static let changedBytesMin: UInt64 = 4 << 20
+
+    /// Keys that one page has, or what newer pages have left of them.
+    private struct Piece {
+        var range: KeyRange
+        /// Of the page's object.
+        var bytes: UInt64
+        var changed: UInt64 = 0
+
+        var isDue: Bool { changed > max(bytes, PageIndex.changedBytesMin) }
+    }
+
+    /// In order of their keys. They do not overlap.
+    private var pieces: [TableID: [Piece]] = [:]
+
+    public init() {}
+
+    /// A page was stored.
+    public mutating func add(_ page: StoredPage) {
+        insert(Piece(range: page.header.range, bytes: page.bytes), page.header.table)
+    }
+
+    /// All records that the keys ever had are in the log.
+    public mutating func create(_ range: KeyRange, of table: TableID) {
+        insert(Piece(range: range, bytes: 0), table)
+    }
+
+    /// No page that there is leads to the present.
+    public mutating func renew(_ range: KeyRange, of table: TableID) {
+        insert(Piece(range: range, bytes: 0, changed: .max), table)
+    }
+
+    private mutating func insert(_ piece: Piece, _ table: TableID) {
+        forget(piece.range, of: table)
+        let place = pieces[table]?.firstIndex {
+            compareBytes(piece.range.start, $0.range.start) < 0
+        }
+        pieces[table, default: []].insert(piece, at: place ?? pieces[table]?.count ?? 0)
+    }
+
+    /// The keys are not the group's any more, or nothing is known of their pages.
+    public mutating func forget(_ range: KeyRange, of table: TableID) {
+        pieces[table] = pieces[table]?.flatMap { piece in
+            piece.range.without(range).map {
+                Piece(range: $0, bytes: piece.bytes, changed: piece.changed)
+            }
+        }
+        if pieces[table]?.isEmpty == true { pieces[table] = nil }
+    }
+
+    /// Adopts an existing page for the keys of `range` that have none yet. Precondition: pages are
+    /// passed newest first.
+    public mutating func learn(_ page: StoredPage, in range: KeyRange) {
+        for hole in holes(in: range, of: page.header.table) {
+            let part = hole.common(with: page.header.range)
+            if !part.isEmpty { insert(Piece(range: part, bytes: page.bytes), page.header.table) }
+        }
+    }
+
+    /// A change of so many bytes was stored.
+    public mutating func count(_ key: UnsafeRawBufferPointer, of table: TableID, bytes: UInt64) {
+        guard let place = place(of: key, in: table) else { return }
+        let changed = pieces[table]?[place].changed ?? 0
+        let (sum, isTooMuch) = changed.addingReportingOverflow(bytes)
+        pieces[table]?[place].changed = isTooMuch ? .max : sum
+    }
+
+    private func place(of key: UnsafeRawBufferPointer, in table: TableID) -> Int? {
+        guard let list = pieces[table] else { return nil }
+        let place = Self.firstPlace(in: list, notBelow: key)
+        return place < list.count && list[place].range.contains(key) ? place : nil
+    }
+
+    /// Of the first piece that does not end in front of the key.
+    private static func firstPlace(in list: [Piece], notBelow key: UnsafeRawBufferPointer) -> Int {
+        var (low, high) = (0, list.count)
+        while low < high {
+            let middle = (low + high) / 2
+            let isBelow =
+                list[middle].range.end?.withUnsafeBytes { compareBytes($0, key) <= 0 } ?? false
+            if isBelow { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+
+    private func pieces(of table: TableID, in range: KeyRange) -> some Sequence<Piece> {
+        let list = pieces[table] ?? []
+        let first = range.start.withUnsafeBytes { Self.firstPlace(in: list, notBelow: $0) }
+        return list[first...].prefix { $0.range.overlaps(range) }
+    }
+
+    /// The keys of which no page is known.
+    public func holes(in range: KeyRange, of table: TableID) -> [KeyRange] {
+        pieces(of: table, in: range).reduce([range]) { rest, piece in
+            // Pieces come in order: what lies in front of one is done with.
+            rest.dropLast() + (rest.last?.without(piece.range) ?? [])
+        }
+    }
+
+    /// The first keys of the range that are to be copied, up to the next ones that are not.
+    public func due(in range: KeyRange, of table: TableID) -> KeyRange? {
+        var start: Bytes?
+        /// Up to here everything was looked at.
+        var reached = range.start
+        for piece in pieces(of: table, in: range) {
+            if piece.isDue || compareBytes(reached, piece.range.start) < 0 {
+                start = start ?? reached
+            }
+            if !piece.isDue, let start { return KeyRange(start: start, end: piece.range.start) }
+            guard let end = piece.range.end else {
+                return start.map { KeyRange(start: $0, end: range.end) }
+            }
+            reached = end
+        }
+        if range.end.map({ compareBytes(reached, $0) < 0 }) ?? true { start = start ?? reached }
+        return start.map { KeyRange(start: $0, end: range.end) }
+    }
+}
+
+extension KeyRange {
+    /// The keys that are in both.
+    func common(with other: KeyRange) -> KeyRange {
+        KeyRange(
+            start: compareBytes(start, other.start) < 0 ? other.start : start,
+            end: [end, other.end].compactMap { $0 }.min { compareBytes($0, $1) < 0 })
+    }
+
+    /// What is left of it, in order.
+    func without(_ other: KeyRange) -> [KeyRange] {
+        guard overlaps(other) else { return [self] }
+        var rest = [KeyRange(start: start, end: other.start)]
+        if let end = other.end { rest.append(KeyRange(start: end, end: self.end)) }
+        return rest.filter { !$0.isEmpty }
+    }
+}

@@ -1,0 +1,20 @@
+// Schedules no-op log entries (watermarks), which show up to when a backup is complete.
+
+import KVBase
+
+/// Decides when a watermark is due; polled once a second. Every entry implies that no older one
+/// follows, so a group with writes needs none. An idle group gets one, then one a minute.
+public struct WatermarkSchedule: Sendable {
+    private var last = LogIndex.none
+    private var marked = LogIndex.none
+
+    public init() {}
+
+    /// `last`: the end of the leader's log. `isFullMinute`: alike for all groups, whose marks then share an object.
+    public mutating func isDue(last: LogIndex, isFullMinute: Bool) -> Bool {
+        defer { self.last = last }
+        guard last == marked ? isFullMinute : last == self.last else { return false }
+        marked = last.next()
+        return true
+    }
+}

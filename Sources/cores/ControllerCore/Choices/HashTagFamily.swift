@@ -1,0 +1,20 @@
+// Valid split points in the table of Redis keys.
+
+import KVBase
+import ShardCore
+
+/// Redis keys with the same prefix up to the first `}`, such as `{cart:7}:items` and
+/// `{cart:7}:total`. They stay in one shard, so that a transaction can always span them.
+enum HashTagFamily {
+    private static let end = UInt8(ascii: "}")
+
+    /// The cut next to `key` that parts no family: in front of its own, or behind that where the range begins with it.
+    /// Nil when the range has no other family.
+    static func cut(near key: Bytes, in range: KeyRange) -> Bytes? {
+        guard let place = key.firstIndex(of: end) else { return key }
+        let first = Bytes(key[...place])
+        if compareBytes(range.start, first) < 0 { return first }
+        let next = Bytes(key[..<place]) + [end + 1]
+        return range.contains(next) ? next : nil
+    }
+}

@@ -1,0 +1,63 @@
+// Limits automatic repair when many nodes are down or degraded. A single failed node is replaced.
+// Mass failures usually have a shared cause (a rack, a switch, this controller's network) and end
+// together, and copying would starve the nodes that still serve.
+
+import KVBase
+import ShardCore
+
+/// Limits on automatic actions that remove replicas or move leaders.
+struct RepairLimits: Sendable {
+    enum Pace: Sendable { case full, oneAtATime, stopped }
+
+    private(set) var pace = Pace.full
+    /// `40 % of the nodes are silent`: the largest share.
+    private(set) var reason = ""
+
+    /// `lostMax`: the share in percent above which nothing is taken away; above half of it one at a time. Nodes in
+    /// maintenance do not count, nor do full disks: they serve, and only giving replicas away helps them.
+    init(_ nodes: some Sequence<NodeStatus>, lostMax: UInt64) {
+        var silent = 0
+        var ill = 0
+        var count = 0
+        var disks = (lost: 0, count: 0)
+        // For look-up and counting only.
+        var zones: [String: Bool] = [:]
+        for node in nodes where !node.isInMaintenance {
+            let isLost =
+                !node.isLive || node.loopIllness?.isFading == false
+                || node.probation.isReplacementDue
+            count += 1
+            if !node.isLive { silent += 1 } else if isLost { ill += 1 }
+            if !node.record.zone.isEmpty {
+                zones[node.record.zone] = isLost && zones[node.record.zone] ?? true
+            }
+            guard node.isLive else { continue }
+            disks.count += node.disks.count
+            disks.lost += node.disks.indices.count { index in
+                node.disks[index].state == .failed
+                    || index < node.diskIllnesses.count
+                        && node.diskIllnesses[index].map { !$0.isFull && !$0.isFading } == true
+            }
+        }
+        let state = ill == 0 ? "lost" : silent == 0 ? "ill" : "lost or degraded"
+        let lostZones = zones.values.count { $0 }
+        brake(silent + ill, of: count, lostMax) { "\($0) % of the nodes are \(state)" }
+        brake(disks.lost, of: disks.count, lostMax) {
+            "\($0) % of the disks are slow or failed"
+        }
+        brake(lostZones, of: zones.count, lostMax) { _ in
+            "\(lostZones) of \(zones.count) zones are lost"
+        }
+    }
+
+    /// What is lost alone never brakes.
+    private mutating func brake(
+        _ lost: Int, of count: Int, _ lostMax: UInt64, _ words: (Int) -> String
+    ) {
+        guard lost > 1, pace != .stopped else { return }
+        let share = UInt64(lost) * 200 / UInt64(count)
+        guard share > lostMax else { return }
+        pace = share > 2 * lostMax ? .stopped : .oneAtATime
+        reason = words(lost * 100 / count)
+    }
+}

@@ -1,0 +1,141 @@
+// Degraded nodes: reachable, but with a slow disk or a stalled event loop.
+//
+// A degraded node still votes and replicates, but its leaders are moved away and it is the last
+// choice for leadership and new replicas. It recovers after a period of healthy reports, which
+// grows with each relapse. If it stays degraded, its replicas are replaced. Degradation applies to
+// one disk or, for the event loop, to the whole node.
+
+import KVBase
+import ShardCore
+
+/// Why a node or one of its disks is degraded.
+public struct Degradation: Hashable, Sendable {
+    /// The start of the current period of degradation.
+    public var since: Instant
+    /// The newest report that showed it, and the newest one of all.
+    var shownAt: Instant
+    var judgedAt: Instant
+    /// How long reports showed it, less the time in which they did not.
+    var lasted = Nanoseconds.zero
+    /// With the numbers of that report.
+    public var reason: String
+    /// Of a disk that answers in time, but takes no more.
+    var isFull = false
+    /// It shows only in comparison with the node's peers.
+    var isRelative = false
+
+    /// Whether a relative illness no longer shows. Its symptoms are already smoothed over seconds, so the node can be
+    /// expected to answer in time.
+    var isFading: Bool { isRelative && shownAt < judgedAt }
+
+    /// The illness after another report. `overLimit` and `relative` are the symptoms that the report shows.
+    static func after(
+        _ before: Degradation?, overLimit: String?, relative: String?, wellAfter: Nanoseconds,
+        now: Instant
+    ) -> Degradation? {
+        let passed = before.map { now - $0.judgedAt } ?? .zero
+        guard let reason = overLimit ?? relative else {
+            guard var illness = before, now - illness.shownAt < wellAfter else { return nil }
+            illness.judgedAt = now
+            illness.lasted = illness.lasted - passed
+            return illness
+        }
+        return Degradation(
+            since: before?.since ?? now, shownAt: now, judgedAt: now,
+            lasted: (before?.lasted ?? .zero) + passed, reason: reason, isRelative: overLimit == nil
+        )
+    }
+}
+
+extension NodeStatus {
+    public var isIll: Bool { loopIllness != nil || diskIllnesses.contains { $0 != nil } }
+
+    /// Ill for more than a full disk, which answers in time.
+    var isSlow: Bool { loopIllness != nil || diskIllnesses.contains { $0?.isFull == false } }
+
+    /// What ails the node, the loop first.
+    public var illness: Degradation? { loopIllness ?? diskIllnesses.lazy.compactMap { $0 }.first }
+
+    /// What ails the replicas on one of its disks.
+    func illness(onDisk disk: UInt8) -> Degradation? {
+        if let loopIllness { return loopIllness }
+        return Int(disk) < diskIllnesses.count ? diskIllnesses[Int(disk)] : nil
+    }
+
+    /// For an operator who moves a leader to a replica on the disk.
+    public func leadershipWarning(disk: UInt8) -> String? {
+        if let illness = illness(onDisk: disk) {
+            return
+                "\(record.name) is degraded (\(illness.reason)), so the leader may be moved away again"
+        }
+        return probation.isActive
+            ? "\(record.name) is on probation after \(probation.summary)" : nil
+    }
+
+    /// Whether replicas on the disk may be expected to answer in time.
+    func isFit(disk: UInt8) -> Bool { isSound(disk: disk) && !reportsSlow(disk: disk) }
+
+    /// Like `isFit`, but a passing stall does not count.
+    func isSound(disk: UInt8) -> Bool {
+        isLive && illness(onDisk: disk) == nil && !probation.isReplacementDue
+    }
+
+    /// By the latest heartbeat alone, whatever other nodes report.
+    func reportsSlow(disk: UInt8) -> Bool {
+        Int(disk) < disks.count && disks[Int(disk)].state == .slow
+    }
+
+    /// Slow disks to report: degraded ones, and those that have been slow for `patience` along with
+    /// the rest of the cluster.
+    public func slowDisks(patience: Nanoseconds) -> [(path: String, isIll: Bool)] {
+        disks.indices.compactMap { index in
+            let isIll = index < diskIllnesses.count && diskIllnesses[index] != nil
+            guard disks[index].state == .slow, isIll || delays.slowTime(ofDisk: index) >= patience
+            else { return nil }
+            return (disks[index].path, isIll)
+        }
+    }
+}
+
+extension ClusterView {
+    /// The places that count when a leader is sought: those of fit replicas when they are a majority,
+    /// else all that are live.
+    func electablePlaces(of group: Group) -> [Int] {
+        let live = group.placements.indices.filter {
+            nodes[group.placements[$0].node]?.isLive ?? false
+        }
+        let fit = live.filter {
+            nodes[group.placements[$0].node]?.isFit(disk: group.placements[$0].disk) ?? false
+        }
+        return fit.count > group.placements.count / 2 ? fit : live
+    }
+
+    /// The nodes against which a node is judged: those that share a group with it, and therefore its writes. If there
+    /// are none, all others. Nodes that are down are left out.
+    func peers(of node: NodeStatus) -> [NodeID] {
+        let members = Set(node.groups.flatMap { groups[$0]?.record.placements.map(\.node) ?? [] })
+        let id = node.record.id
+        let sharing = members.sorted().filter { $0 != id && nodes.pulses[$0]?.isDown == false }
+        guard sharing.isEmpty else { return sharing }
+        return nodes.pulses.elements.filter { !$0.isDown && $0.node != id }.map(\.node)
+    }
+
+    /// Groups whose replica on the node is to be replaced, and why: it has been ill for long, or the node keeps failing.
+    func incurable(on node: NodeStatus, now: Instant) -> [(group: GroupID, reason: String)] {
+        if node.probation.isReplacementDue, node.health != .down {
+            let reason = "\(node.record.name) keeps failing: \(node.probation.summary)"
+            return node.groups.map { ($0, reason) }
+        }
+        guard node.isIll, node.isLive else { return [] }
+        return node.groups.compactMap { group in
+            guard let status = groups[group],
+                let index = status.placementIndex(node: node.record.id),
+                let illness = node.illness(onDisk: status.record.placements[index].disk),
+                // A replica that is merely slower than its peers does little harm as a follower.
+                illness.lasted >= settings.illAfter * (illness.isRelative ? 10 : 1)
+            else { return nil }
+            let seconds = illness.lasted.count / 1_000_000_000
+            return (group, "\(node.record.name) is degraded for \(seconds) s: \(illness.reason)")
+        }
+    }
+}

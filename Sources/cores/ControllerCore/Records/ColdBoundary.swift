@@ -1,0 +1,34 @@
+// The stored state of the rule that merges cold shards.
+
+import KVBase
+import ShardCore
+
+/// The boundary between two cold shards. Stored every few minutes, so that the timer survives a
+/// failover. Times are wall-clock milliseconds since 1970.
+struct ColdBoundary: Hashable, Sendable {
+    /// In the key, not in the value.
+    var upper: ShardID
+    var since: UInt64
+    /// The last time when they were known to be cold.
+    var seen: UInt64
+    /// `seen` as it is in the store; 0 for not there.
+    var stored: UInt64 = 0
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(since)
+        writer.write(seen)
+    }
+
+    init(_ upper: ShardID, since: UInt64) {
+        self.upper = upper
+        self.since = since
+        seen = since
+    }
+
+    init(_ upper: ShardID, from reader: inout ByteReader) throws(DatabaseError) {
+        self.upper = upper
+        since = try reader.readUInt64()
+        seen = try reader.readUInt64()
+        stored = seen
+    }
+}

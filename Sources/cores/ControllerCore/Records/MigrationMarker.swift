@@ -1,0 +1,49 @@
+// The last transaction in the source store of a metadata migration.
+
+import KVBase
+
+/// The migration marker and its audit entry. They share one revision, so each store has both or
+/// neither.
+public enum MigrationMarker {
+    /// What the audit log says of the request to move.
+    public struct Request: Hashable, Sendable {
+        public var number: UInt64
+        public var caller: String
+        /// As its certificate names it; see `AuditEntry`.
+        public var proven: String?
+        public var address: String
+        public var verb: String
+
+        public init(
+            number: UInt64, caller: String, proven: String? = nil, address: String, verb: String
+        ) {
+            self.number = number
+            self.caller = caller
+            self.proven = proven
+            self.address = address
+            self.verb = verb
+        }
+    }
+
+    /// `get` reads the state that is to move; `move` is the record of the move. Whatever another controller
+    /// did since makes the comparison of the term fail: it raises the term first.
+    public static func transaction(
+        _ get: (Bytes) -> MetadataRecord?, move: Bytes, request: Request, said text: String,
+        at: UInt64, hash: (Bytes) -> Bytes
+    ) throws(DatabaseError) -> MetadataTransaction {
+        var transaction = MetadataTransaction()
+        for key in [StoreKey.term, StoreKey.home, StoreKey.auditHead] {
+            transaction.comparisons.append(
+                .init(key: key, modRevision: get(key)?.modRevision ?? .none))
+        }
+        transaction.put(StoreKey.home) { $0.writeRaw(move) }
+        var head = try AuditHead(get(StoreKey.auditHead))
+        let entry = AuditEntry(
+            after: head, at: at, caller: request.caller, proven: request.proven,
+            address: request.address, verb: request.verb,
+            event: .answered(request: request.number, isDone: true, text: text), hash: hash)
+        transaction.audit(entry, behind: &head)
+        transaction.put(StoreKey.auditHead) { head.encode(into: &$0) }
+        return transaction
+    }
+}

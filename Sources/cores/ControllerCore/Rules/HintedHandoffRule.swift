@@ -1,0 +1,160 @@
+// Adds and removes the substitutes of leaderless groups: replicas that store writes for unavailable owners. They use
+// only nodes that no owner needs.
+
+import KVBase
+import QuorumCore
+import ShardCore
+
+struct HintedHandoffRule: Rule {
+    enum Change: Sendable {
+        /// Its replica id is not assigned yet.
+        case add(Placement)
+        case remove(Placement)
+        /// Brings the group's shards in line with the substitutes that were created.
+        case updateShards
+    }
+
+    private static let substitutesMax = 2
+    /// A node that is down for this long is not expected back soon.
+    private static let lossPatience = Nanoseconds.seconds(300)
+
+    /// At most one change for each group.
+    func evaluate(_ cluster: any ClusterView) -> [Proposal] {
+        guard cluster.now - cluster.actingSince >= cluster.settings.takeOverGrace else { return [] }
+        var search = FreeNodeSearch(cluster)
+        return cluster.groups.select { !$0.record.isLed }.compactMap { group in
+            // Changes of owners go first.
+            guard group.record.state == .active, !group.isStoring,
+                cluster.operations.working(on: group.record.id) == nil
+            else { return nil }
+            return proposal(for: group, &search, in: cluster)
+        }
+    }
+
+    private func proposal(
+        for group: GroupStatus, _ search: inout FreeNodeSearch, in cluster: any ClusterView
+    ) -> Proposal? {
+        let id = group.record.id
+        if let place = group.stored.others.first(where: {
+            mayLeave($0, group, &search, in: cluster)
+        }) {
+            return Proposal(
+                action: .substitutes(id, .remove(place)),
+                reason: cluster.isLost(extra: place)
+                    ? "has lost its hint store" : "no longer stores hints")
+        }
+        if group.stored.others.count < Self.substitutesMax {
+            // One node stays free for the next owner, and one for each that lacks.
+            let free = search.best(2 + group.lacking, for: group)
+            if free.count > 1 + group.lacking {
+                return Proposal(
+                    action: .substitutes(id, .add(free[0])),
+                    reason: "stores hints for unavailable replicas")
+            }
+        }
+        guard !cluster.lateShards(of: group.current).isEmpty else { return nil }
+        return Proposal(action: .substitutes(id, .updateShards))
+    }
+
+    /// A substitute of a sloppy table may hold the only copy of a write. It stays until it has handed all writes over,
+    /// or an operator drains its dead node.
+    private func mayLeave(
+        _ place: Placement, _ group: GroupStatus, _ search: inout FreeNodeSearch,
+        in cluster: any ClusterView
+    )
+        -> Bool
+    {
+        guard let node = cluster.nodes[place.node] else { return true }
+        let owned = cluster.owners.of(group.record.id)
+        let isSloppy = owned.contains { status in
+            cluster.shards[status.shard].flatMap { cluster.tables[$0.table]?.quorum?.isSloppy }
+                == true
+        }
+        if node.hasReported, cluster.isLost(extra: place) {
+            // Its disk may just be unmounted.
+            return !isSloppy || cluster.now - node.lostExtras.since >= Self.lossPatience
+        }
+        let isDiskLost =
+            Int(place.disk) < node.disks.count && node.disks[Int(place.disk)].state == .failed
+        if node.isLive, node.hasReported, isDiskLost { return true }
+        let areOwnersUp = group.record.placements.allSatisfy {
+            cluster.nodes[$0.node]?.isLive == true
+        }
+        let isUnwanted =
+            node.isHeld || node.record.isSpare || node.weight == 0
+            || isSubstituteInTheWay(of: group, &search, in: cluster)
+        if isSloppy {
+            // Unless it says so it may keep something; and it may have taken more since its last report.
+            let keepsNothing =
+                node.isLive
+                && owned.allSatisfy { status in
+                    let report = status.members.first { $0.replica == place.replica }?.report
+                    return report?.kept == 0 && report?.epoch == status.placement.epoch
+                }
+            return node.isHeld && isGone(node, in: cluster)
+                || keepsNothing && areOwnersUp && isUnwanted
+        }
+        return isUnwanted || node.health == .down
+    }
+
+    /// Whether the next owner would find no place: one is wanted now, or the node that stayed free is not just away for a while.
+    private func isSubstituteInTheWay(
+        of group: GroupStatus, _ search: inout FreeNodeSearch, in cluster: any ClusterView
+    ) -> Bool {
+        let isOwnerWanted =
+            group.lacking > 0
+            || group.record.placements.contains { place in
+                cluster.nodes[place.node].map { !$0.isLive || $0.isHeld } ?? true
+            }
+        if isOwnerWanted { return !search.hasAny(for: group) }
+        let taken = group.stored.places.map(\.node)
+        return cluster.nodes.elements.allSatisfy { node in
+            taken.contains(node.record.id) || node.isHeld || node.weight == 0
+                || node.wasWiped || isGone(node, in: cluster)
+        }
+    }
+
+    private func isGone(_ node: NodeStatus, in cluster: any ClusterView) -> Bool {
+        node.downSince.map { cluster.now - $0 >= Self.lossPatience } ?? false
+    }
+}
+
+/// Finds nodes that could take another replica of a group. It reads the cluster once for all groups, and only on demand.
+private struct FreeNodeSearch {
+    private let cluster: any ClusterView
+    private lazy var places = cluster.places(now: cluster.now)
+    private lazy var eligible = cluster.nodes.select { $0.isEligible }.map {
+        (id: $0.record.id, replicas: $0.replicas)
+    }
+
+    init(_ cluster: any ClusterView) { self.cluster = cluster }
+
+    mutating func hasAny(for group: GroupStatus) -> Bool {
+        let others = group.stored.places.map(\.node)
+        return eligible.contains {
+            !others.contains($0.id) && place(on: $0.id, for: group.record.id, beside: others) != nil
+        }
+    }
+
+    /// At most `count` places. Other failure domains come first, then fuller nodes: emptier ones stay free for owners.
+    mutating func best(_ count: Int, for group: GroupStatus) -> [Placement] {
+        let others = group.stored.places.map(\.node)
+        let ranked = eligible.filter { !others.contains($0.id) }.map {
+            (places.neighbours(of: $0.id, among: others), -$0.replicas, $0.id)
+        }
+        var found: [Placement] = []
+        for (_, _, node) in ranked.sorted(by: <) where found.count < count {
+            if let place = place(on: node, for: group.record.id, beside: others) {
+                found.append(place)
+            }
+        }
+        return found
+    }
+
+    private mutating func place(on node: NodeID, for group: GroupID, beside others: [NodeID])
+        -> Placement?
+    {
+        let wish = ReplicaPlacer.Wish(group: group, preference: .share, beside: others, only: node)
+        return places.best(for: wish).place
+    }
+}

@@ -1,0 +1,296 @@
+// Upgrades of the cluster's format version. See docs/internals/format-versions.md.
+
+import KVBase
+
+/// The state of a format upgrade. Each step is persisted before it takes effect.
+///
+/// First, all daemons must support the next version for a waiting period. Then older daemons are no
+/// longer admitted, and the others mark their disks so that older programs refuse them. Once all
+/// have, the version is finalized. Until then, `hold` reverses the upgrade.
+///
+/// A new cluster has nothing to roll back to and skips the waiting period.
+public struct FormatUpgrade: Hashable, Sendable {
+    /// A daemon as the active controller knows it.
+    public struct Daemon: Hashable, Sendable {
+        /// In the order in which they are upgraded.
+        public enum Kind: UInt8, Sendable { case controller, node, router }
+
+        public var kind: Kind
+        public var name: String
+        /// Empty for the first release.
+        public var version: String
+        /// Nil while this controller has not heard it.
+        public var levels: FormatVersionRange?
+        public var isUp: Bool
+        /// The closing for which its disks are marked; nil for one that keeps nothing.
+        public var marked: UInt64?
+        public var replicas: Int
+        /// All groups of its replicas have lost their majority, so the replicas cannot be replaced.
+        public var isIrreplaceable: Bool
+
+        public init(
+            kind: Kind, name: String, version: String, levels: FormatVersionRange?, isUp: Bool,
+            marked: UInt64?, replicas: Int = 0, isIrreplaceable: Bool = false
+        ) {
+            self.kind = kind
+            self.name = name
+            self.version = version
+            self.levels = levels
+            self.isUp = isUp
+            self.marked = marked
+            self.replicas = replicas
+            self.isIrreplaceable = isIrreplaceable
+        }
+    }
+
+    public struct Closing: Hashable, Sendable {
+        /// The metadata's revision when it began: no other closing has the same. Not 0.
+        public var number: UInt64
+        /// Daemons that are not waited for, by name: they have no data, or none that could be saved.
+        public var without: [String]
+    }
+
+    /// No daemon was heard that cannot do the next level.
+    private struct Watch: Hashable, Sendable {
+        /// Without a break since then; wall clock in milliseconds since 1970. Nil: since the cluster was founded, and
+        /// no time is waited for.
+        var since: UInt64?
+        /// Of the controller that watches.
+        var term: Term
+    }
+
+    public enum Phase: String, Sendable { case mixed, waiting, held, closing, done }
+
+    /// The finalized format version.
+    public private(set) var level = FormatVersion.first
+    private var watch: Watch?
+    public private(set) var closing: Closing?
+
+    public init(level: FormatVersion = .first) { self.level = level }
+
+    /// Since when all daemons have continuously supported the next version, in wall-clock
+    /// milliseconds since 1970. Nil if no waiting period is running.
+    public var since: UInt64? { watch?.since }
+
+    /// The cluster is new and has not reached the highest format version yet.
+    public var isFounding: Bool { watch != nil && since == nil }
+
+    /// The next format version, if this program supports one.
+    public var target: FormatVersion? { FormatVersion(rawValue: level.rawValue + 1) }
+
+    /// The format version that a daemon must support to be admitted.
+    public var admitted: FormatVersion { closing == nil ? level : target ?? level }
+
+    public func phase(isHeld: Bool) -> Phase {
+        if target == nil { return .done }
+        if closing != nil { return .closing }
+        return isHeld ? .held : watch != nil ? .waiting : .mixed
+    }
+
+    // MARK: Who is in the way
+
+    /// Why `daemon` blocks the upgrade, and the remedy. Nil if it does not.
+    public func obstacle(_ daemon: Daemon) -> String? {
+        if target == nil || !daemon.isUp && closing?.without.contains(daemon.name) == true {
+            return nil
+        }
+        if isOld(daemon) {
+            return "to be upgraded" + (daemon.isUp ? "" : "; " + wayOut(of: daemon))
+        }
+        // Routers keep nothing: one that comes back is admitted or not.
+        if daemon.kind == .router { return nil }
+        guard daemon.isUp else { return wayOut(of: daemon) }
+        guard daemon.levels != nil else { return "has not responded yet" }
+        guard let closing, let marked = daemon.marked, marked != closing.number else { return nil }
+        return "is updating the format version on its disks"
+    }
+
+    private func wayOut(of daemon: Daemon) -> String {
+        switch daemon.kind {
+        case .router: "down"
+        case .node where daemon.isIrreplaceable:
+            "down: start it; permanently lost: kvctl upgrade finish --without "
+                + "\(Shell.quote(daemon.name))"
+        case .node where daemon.replicas > 0:
+            "down: start it, or " + Shell.kvctl("replace", daemon.name)
+        case .node: "down: start it, or " + Shell.kvctl("node remove", daemon.name)
+        case .controller: "down: start it, or " + Shell.kvctl("controller remove", daemon.name)
+        }
+    }
+
+    private func isOld(_ daemon: Daemon) -> Bool {
+        guard let target, let levels = daemon.levels else { return false }
+        return levels.highest < target.rawValue
+    }
+
+    // MARK: Steps
+
+    /// What follows from these daemons; equal to this one while nothing does. `wait`: how long all must be
+    /// able to. `clock` in milliseconds since 1970; `revision` is the newest of the metadata; `term` that of the
+    /// controller which looks.
+    func next(
+        _ daemons: [Daemon], after wait: Nanoseconds, isHeld: Bool, clock: UInt64,
+        revision: Revision, term: Term
+    ) -> FormatUpgrade {
+        // Restored metadata may predate an upgrade; nodes report the format version they write.
+        let written = daemons.compactMap { $0.kind == .node ? $0.levels?.lowest : nil }.max()
+        if let written = written.flatMap({ FormatVersion(rawValue: $0) }), written > level {
+            return FormatUpgrade(level: written)
+        }
+        guard let target, !isHeld else { return FormatUpgrade(level: level) }
+        let isBlocked = daemons.contains { obstacle($0) != nil }
+        if closing != nil { return isBlocked ? self : risen(to: target) }
+        var next = self
+        if daemons.contains(where: isOld) {
+            next.watch = nil
+        } else if !isBlocked {
+            next.watch = watch ?? Watch(since: clock, term: term)
+            let hasPassed = next.since.map { clock >= $0 && clock - $0 >= wait.count / 1_000_000 }
+            if hasPassed ?? true {
+                next.closing = Closing(number: revision.rawValue, without: [])
+            }
+        }
+        return next
+    }
+
+    /// A new cluster goes on to the next level without a pause.
+    private func risen(to level: FormatVersion) -> FormatUpgrade {
+        var next = FormatUpgrade(level: level)
+        if since == nil, level < .highest { next.watch = watch }
+        return next
+    }
+
+    /// The time in which all daemons were able to starts over, where it counts.
+    func interrupted() -> FormatUpgrade {
+        var next = self
+        if since != nil { next.watch = nil }
+        return next
+    }
+
+    /// As the controller of `term` founds the cluster.
+    func founded(in term: Term) -> FormatUpgrade {
+        var next = self
+        next.watch = Watch(since: nil, term: term)
+        return next
+    }
+
+    /// As the controller of `term` takes it over, behind the one of term `last`. One of the first release that acted
+    /// in between did not watch who came and went.
+    func passed(from last: Term, to term: Term) -> FormatUpgrade {
+        var next = self
+        next.watch = watch?.term == last ? watch : nil
+        next.watch?.term = term
+        return next
+    }
+
+    /// Closes at once. Throws `.refused` with who is in the way.
+    func finish(
+        _ daemons: [Daemon], without: [String], isHeld: Bool, revision: Revision
+    ) throws(DatabaseError) -> FormatUpgrade {
+        guard target != nil else {
+            throw DatabaseError(
+                .refused,
+                "the cluster is at format version \(level.rawValue), the latest that this "
+                    + "controller supports")
+        }
+        guard !isHeld else {
+            throw DatabaseError(.refused, "the upgrade is held; first: kvctl upgrade hold --end")
+        }
+        for name in without {
+            guard daemons.contains(where: { $0.name == name }) else {
+                throw DatabaseError(.refused, "there is no daemon named \(name)")
+            }
+            // Routers may share a name.
+            for daemon in daemons where daemon.name == name {
+                guard daemon.kind != .controller else {
+                    throw DatabaseError(
+                        .refused,
+                        "\(name) has a copy of the metadata: "
+                            + Shell.kvctl("controller remove", name))
+                }
+                guard daemon.replicas == 0 || daemon.isIrreplaceable else {
+                    throw DatabaseError(
+                        .refused,
+                        "\(name) holds \(plural(daemon.replicas, "replica")): "
+                            + Shell.kvctl("replace", name)
+                    )
+                }
+                guard !daemon.isUp else {
+                    throw DatabaseError(
+                        .refused, "\(name) is running: stop it first, or upgrade it")
+                }
+            }
+        }
+        var next = self
+        next.closing = nil
+        let left = daemons.filter { !without.contains($0.name) && next.obstacle($0) != nil }
+        guard left.isEmpty else {
+            let list = left.map { "\($0.name) (\(next.obstacle($0) ?? ""))" }
+            throw DatabaseError(
+                .refused,
+                "not all daemons are ready to finalize the upgrade: "
+                    + "\(list.joined(separator: ", ")); see: kvctl upgrade status"
+            )
+        }
+        next.closing = Closing(number: revision.rawValue, without: without)
+        return next
+    }
+
+    // MARK: Records
+
+    /// Among the settings, where controllers of the first release read past what they do not know: one of them
+    /// may act in between.
+    static let sinceKey = Bytes("setting/upgrade.since".utf8)
+    static let closingKey = Bytes("setting/upgrade.closing".utf8)
+
+    /// As a copy of the metadata has it.
+    public init(_ value: (Bytes) -> Bytes?) throws(DatabaseError) {
+        for key in [StoreKey.level, Self.sinceKey, Self.closingKey] {
+            if let value = value(key) { _ = try take(key, value) }
+        }
+    }
+
+    /// Reads a record; false when it is none of these.
+    mutating func take(_ key: Bytes, _ value: Bytes) throws(DatabaseError) -> Bool {
+        switch key {
+        case StoreKey.level:
+            level = try FormatVersionMarker(value).known(in: "the metadata")
+        case Self.sinceKey:
+            let numbers = String(decoding: value, as: UTF8.self).split(separator: ",")
+                .compactMap { UInt64($0) }
+            if numbers.count == 2 {
+                let since = numbers[0] == 0 ? nil : min(numbers[0], .max / 2)
+                watch = Watch(since: since, term: Term(numbers[1]))
+            }
+        case Self.closingKey:
+            let words = String(decoding: value, as: UTF8.self).split(separator: ",")
+            closing = words.first.flatMap { UInt64($0) }.map {
+                Closing(number: $0, without: words.dropFirst().map(String.init))
+            }
+        default: return false
+        }
+        return true
+    }
+
+    /// What makes the records of this one those of `next`. `version` is that of this program.
+    func changes(to next: FormatUpgrade, version: String) -> [MetadataChange] {
+        func change(_ key: Bytes, _ text: String?) -> MetadataChange {
+            guard let text else { return .delete(key: key) }
+            return .put(key: key, value: Bytes(text.utf8), lease: .none)
+        }
+        var changes: [MetadataChange] = []
+        if next.level != level {
+            let mark = FormatVersionMarker(level: next.level.rawValue, version: version)
+            changes.append(.put(key: StoreKey.level, value: mark.encode(), lease: .none))
+        }
+        if next.watch != watch {
+            let text = next.watch.map { "\($0.since ?? 0),\($0.term.rawValue)" }
+            changes.append(change(Self.sinceKey, text))
+        }
+        if next.closing != closing {
+            let text = next.closing.map { (["\($0.number)"] + $0.without).joined(separator: ",") }
+            changes.append(change(Self.closingKey, text))
+        }
+        return changes
+    }
+}

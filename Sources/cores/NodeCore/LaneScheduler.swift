@@ -1,0 +1,78 @@
+// Decides whether to serve reads in parallel lanes, and on how many threads.
+
+import KVBase
+
+/// Schedules lanes by their recent performance. Work is measured in request bytes: about 45 per
+/// get.
+public struct LaneScheduler: Sendable {
+    /// What a lane has done in a round.
+    public struct Yield: Sendable {
+        public var answered = 0
+        /// Requests that were looked at and stay.
+        public var left = 0
+        public var leftBytes = 0
+        /// That it had to look at.
+        public var groups = 0
+
+        public init() {}
+    }
+
+    /// A turn with less does not make up for the setting out of a lane.
+    static let turnBytesMin = 2 << 10
+    /// That a lane takes in one round: about half a millisecond of work.
+    public static let laneBytesMax = 32 << 10
+    /// The least work for which a thread is woken.
+    static let shareBytesMin = 8 << 10
+    /// A request that a lane answers saves what it costs to pass over so many.
+    static let answerWorth = 3
+    /// To keep so many bytes until the end of the turn costs as much as to pass over a request.
+    static let copiedBytes = 1 << 10
+    /// To look at a group costs as much as to pass over so many.
+    static let groupPrice = 24
+    /// In requests that are passed over: after a rest, and at most.
+    static let firstCredit = 128
+    static let creditMax = 4_096
+    static let rest = Nanoseconds.milliseconds(250)
+    /// After a wait in vain the loop works alone for so many times as long, a `rest` at most.
+    static let aloneFactor: UInt64 = 20
+
+    private let threadsMax: Int
+    /// Of this turn, and of the last one that had requests.
+    private var bytes = (present: 0, former: 0)
+    private var credit = firstCredit
+    private var restsUntil = Instant.origin
+    private var aloneUntil = Instant.origin
+
+    /// `threadsMax`: with the loop's.
+    public init(threadsMax: Int) { self.threadsMax = threadsMax }
+
+    public mutating func didReceive(bytes count: Int) { bytes.present += count }
+
+    public mutating func endTurn() {
+        if bytes.present > 0 { bytes = (0, bytes.present) }
+    }
+
+    /// For requests of so many bytes.
+    public func isWanted(unread: Int, at now: Instant) -> Bool {
+        max(unread, bytes.former) >= Self.turnBytesMin && now >= restsUntil
+    }
+
+    /// Beside the loop, for lanes that have so many bytes unread. The largest lane is one thread's in any case.
+    public func helpers(for unread: [Int], at now: Instant) -> Int {
+        guard now >= aloneUntil else { return 0 }
+        let lanes = unread.map { min($0, Self.laneBytesMax) }
+        let others = lanes.reduce(0, +) - (lanes.max() ?? 0)
+        return max(0, min(threadsMax - 1, lanes.count - 1, others / Self.shareBytesMin))
+    }
+
+    public mutating func didSift(_ yield: Yield, at now: Instant) {
+        let price = yield.left + yield.leftBytes / Self.copiedBytes + yield.groups * Self.groupPrice
+        credit = min(Self.creditMax, credit + Self.answerWorth * yield.answered - price)
+        if credit < 0 { (credit, restsUntil) = (Self.firstCredit, now + Self.rest) }
+    }
+
+    /// A helper that keeps the loop waiting for longer than that has worked has probably lost its processor.
+    public mutating func didShare(worked: Nanoseconds, waited: Nanoseconds, at now: Instant) {
+        if waited > worked { aloneUntil = now + min(Self.rest, waited * Self.aloneFactor) }
+    }
+}

@@ -1,0 +1,58 @@
+// A node's part in a format upgrade: new formats are written only after every disk is marked.
+
+import KVBase
+
+/// The format versions recorded in a node's data directories.
+public struct DiskFormatVersions: Hashable, Sendable {
+    /// The last finalized version known to the node.
+    public var inForce = FormatVersion.first
+    /// The highest format version the directories may contain: finalized or about to be. Nil if
+    /// they differ.
+    public var mark: FormatVersion? = .first
+
+    public init() {}
+}
+
+public struct NodeFormatUpgrade: Sendable {
+    /// Durable on all disks.
+    public private(set) var onDisk: DiskFormatVersions
+    /// The newest word of a controller.
+    private var heard: (term: Term, inForce: FormatVersion, closing: UInt64)?
+    private var isWriting = false
+
+    public init(_ onDisk: DiskFormatVersions) { self.onDisk = onDisk }
+
+    /// Records the finalized version announced by the active controller of `term`. A nonzero
+    /// `closing` means that the next version is being finalized.
+    public mutating func hear(_ inForce: FormatVersion, closing: UInt64, term: Term) {
+        if let heard, term < heard.term { return }
+        heard = (term, inForce, closing)
+    }
+
+    /// The desired state on disk. The finalized version never decreases; the marker of an abandoned
+    /// upgrade is removed.
+    public var wanted: DiskFormatVersions {
+        guard let heard else { return onDisk }
+        var levels = DiskFormatVersions()
+        levels.inForce = max(onDisk.inForce, heard.inForce)
+        let next = heard.closing == 0 ? nil : FormatVersion(rawValue: heard.inForce.rawValue + 1)
+        levels.mark = max(levels.inForce, next ?? .first)
+        return levels
+    }
+
+    /// What is to be written to all disks now, which `written` ends; nil while there is nothing to do.
+    public mutating func write() -> DiskFormatVersions? {
+        guard !isWriting, wanted != onDisk else { return nil }
+        isWriting = true
+        return wanted
+    }
+
+    /// Nil: it failed, and the disks may differ.
+    public mutating func written(_ levels: DiskFormatVersions?) {
+        isWriting = false
+        if let levels { onDisk = levels } else { onDisk.mark = nil }
+    }
+
+    /// The closing for which all disks are marked; 0 for none.
+    public var marked: UInt64 { !isWriting && onDisk == wanted ? heard?.closing ?? 0 : 0 }
+}

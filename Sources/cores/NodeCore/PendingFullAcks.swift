@@ -1,0 +1,57 @@
+// Write responses that wait for replication to every voter.
+
+import KVBase
+import ReplicationCore
+
+/// Writes that a leader has applied but not acknowledged. On timeout, the response says only that a
+/// majority has the write.
+public struct PendingFullAcks: Sendable {
+    public struct Answer: Sendable {
+        public var waiter: Waiter
+        public var found: Bool
+        public var sequencer: Sequencer
+        public var payload: Bytes
+
+        public init(waiter: Waiter, found: Bool, sequencer: Sequencer, payload: Bytes) {
+            self.waiter = waiter
+            self.found = found
+            self.sequencer = sequencer
+            self.payload = payload
+        }
+    }
+
+    /// Twice as long as a router waits, unless it is told otherwise. It keeps the bytes of a write until then.
+    public static let patience = Nanoseconds.seconds(10)
+
+    /// In the order of the log.
+    private var waiting: [(index: LogIndex, since: Instant, answer: Answer)] = []
+
+    public init() {}
+
+    public var isEmpty: Bool { waiting.isEmpty }
+
+    /// Holds the response to a write logged at or below the applied index `index`.
+    public mutating func hold(_ answer: Answer, until index: LogIndex, at now: Instant) {
+        waiting.append((index, now, answer))
+    }
+
+    /// Releases responses once every voter has the log up to `index`.
+    public mutating func release(through index: LogIndex) -> [Answer] {
+        takeFirst { $0.index <= index }
+    }
+
+    public mutating func takeOverdue(at now: Instant) -> [Answer] {
+        takeFirst { now - $0.since > Self.patience }
+    }
+
+    /// Releases all responses, for when replication progress can no longer be tracked here.
+    public mutating func takeAll() -> [Answer] { takeFirst { _ in true } }
+
+    private mutating func takeFirst(
+        while isDue: ((index: LogIndex, since: Instant, answer: Answer)) -> Bool
+    ) -> [Answer] {
+        let due = waiting.prefix(while: isDue).map(\.answer)
+        waiting.removeFirst(due.count)
+        return due
+    }
+}

@@ -1,0 +1,226 @@
+// The guarantees of a quorum table, and the replica set of each virtual range.
+
+import KVBase
+
+/// What becomes of two writes of one key that did not know of each other.
+public enum Conflicts: UInt8, Sendable {
+    /// The one with the higher sequencer stays.
+    case last = 1
+    /// Both stay, until a put says that it replaces them.
+    case keep = 2
+}
+
+/// A table's replication factor and its write and read quorums.
+public struct QuorumPolicy: Hashable, Sendable {
+    public var copies: Int
+    /// Copies on disk when a write is answered.
+    public var writes: Int
+    /// Owners that a read, and the first half of a write, hears.
+    public var reads: Int
+    public var conflicts: Conflicts
+    /// Substitutes count for owners that do not answer.
+    public var isSloppy: Bool
+    /// Reads may miss acknowledged writes.
+    public var isWeak: Bool
+
+    public init(
+        copies: Int = 3, writes: Int = 2, reads: Int = 2, conflicts: Conflicts = .last,
+        isSloppy: Bool = false, isWeak: Bool = false
+    ) {
+        self.copies = copies
+        self.writes = writes
+        self.reads = reads
+        self.conflicts = conflicts
+        self.isSloppy = isSloppy
+        self.isWeak = isWeak
+    }
+
+    /// Copies of what a read may show. Every later read then meets one of them.
+    public var shown: Int { isWeak ? 0 : copies - reads + 1 }
+
+    /// What they come to among so many owners: fewer than `copies` are left when an operator has given up the others.
+    /// What held for all of them holds for these: r + w > n stays true when n falls, and r and w no further than to n.
+    public func among(_ owners: Int) -> QuorumPolicy {
+        var terms = self
+        terms.copies = min(copies, owners)
+        terms.writes = min(writes, owners)
+        terms.reads = min(reads, owners)
+        return terms
+    }
+
+    /// Throws, with what to ask for instead, unless the terms keep what they promise.
+    public func check() throws(DatabaseError) {
+        guard copies >= 1, 1...copies ~= writes, 1...copies ~= reads else {
+            throw DatabaseError(
+                .invalidRequest, "WRITE and READ must be from 1 to REPLICAS (\(copies))")
+        }
+        guard !isWeak else { return }
+        guard reads + writes > copies else {
+            throw DatabaseError(
+                .invalidRequest,
+                "WRITE \(writes) and READ \(reads) of \(copies) replicas may not overlap: their"
+                    + " sum must be more than \(copies), or the table must be created as WEAK")
+        }
+        guard 2 * reads > copies else {
+            throw DatabaseError(
+                .invalidRequest,
+                "READ \(reads) of \(copies) replicas cannot tell a partial write from a"
+                    + " completed one: it must be more than half, or the table must be created as"
+                    + " WEAK")
+        }
+    }
+}
+
+extension QuorumPolicy {
+    public func encode(into writer: inout ByteWriter) {
+        for count in [copies, writes, reads] { writer.write(UInt8(count)) }
+        writer.write(conflicts.rawValue)
+        writer.write(isSloppy)
+        writer.write(isWeak)
+    }
+
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        copies = Int(try reader.readUInt8())
+        writes = Int(try reader.readUInt8())
+        reads = Int(try reader.readUInt8())
+        conflicts = try reader.readEnum()
+        isSloppy = try reader.readBool()
+        isWeak = try reader.readBool()
+        try check()
+    }
+}
+
+/// The replica set of a virtual range. Each change raises the epoch, and replicas serve only
+/// requests with their own epoch.
+///
+///     settled --fill--> filling --switch--> switched --finish--> settled
+public struct QuorumPlacement: Hashable, Sendable {
+    public private(set) var epoch: Epoch
+    /// Whom asks go to, the nearest first. Always one of the sets.
+    public var readers: [ReplicaID]
+    /// A write needs enough copies in each.
+    public private(set) var sets: [[ReplicaID]]
+    /// The replicas that store hints for unavailable owners; at most two.
+    public private(set) var substitutes: [ReplicaID]
+
+    public init(epoch: Epoch, owners: [ReplicaID], substitutes: [ReplicaID]) {
+        self.epoch = epoch
+        readers = owners
+        sets = [owners]
+        self.substitutes = substitutes
+    }
+
+    /// All replicas that accept writes, without duplicates.
+    public var owners: [ReplicaID] {
+        sets[0] + sets.dropFirst().joined().filter { !sets[0].contains($0) }
+    }
+
+    /// All replicas that hold data of the range.
+    public var members: [ReplicaID] { owners + substitutes }
+
+    public var isSettled: Bool { sets.count == 1 }
+
+    /// The owner being populated, which does not count for reads yet.
+    public var newcomer: ReplicaID? {
+        guard sets.count == 2 else { return nil }
+        return sets[1].first { !sets[0].contains($0) && !readers.contains($0) }
+    }
+
+    /// `new` gets every write from here on, and is filled, in the place of `old` or beside the others when that is no
+    /// owner. Preconditions: settled; `new` is no owner.
+    public func filling(_ new: ReplicaID, for old: ReplicaID) -> QuorumPlacement {
+        precondition(isSettled && !sets[0].contains(new))
+        var next = following()
+        next.sets.append(sets[0].filter { $0 != old } + [new])
+        return next
+    }
+
+    /// `new` holds what `reads` of the readers held in this epoch, and counts for reads. Precondition: filling.
+    public func switched() -> QuorumPlacement {
+        precondition(newcomer != nil)
+        var next = following()
+        next.readers = sets[1]
+        return next
+    }
+
+    /// The former set is left. Precondition: switched, and `mayFinish`.
+    public func finished() -> QuorumPlacement {
+        precondition(!isSettled && newcomer == nil)
+        var next = following()
+        next.sets.removeFirst()
+        next.readers = next.sets[0]
+        return next
+    }
+
+    /// The new replica is given up before it counted for reads. Precondition: filling.
+    public func withdrawn() -> QuorumPlacement {
+        precondition(newcomer != nil)
+        var next = following()
+        next.sets.removeLast()
+        return next
+    }
+
+    /// Drops permanently lost owners on an operator's request, losing data that only they held. A
+    /// copy to a new owner continues. Precondition: another owner remains.
+    public func without(_ lost: [ReplicaID]) -> QuorumPlacement {
+        var next = following()
+        // Once switched, the old and the new owner may each have a write that no other one has: both are asked.
+        next.sets = isSettled || newcomer != nil ? sets : [owners]
+        next.sets = next.sets.map { set in set.filter { !lost.contains($0) } }
+        next.readers = next.sets[0]
+        precondition(!next.readers.isEmpty)
+        return next
+    }
+
+    /// Precondition: settled. In a sloppy table a substitute that leaves has no records left, or is lost.
+    public func substituting(_ substitutes: [ReplicaID]) -> QuorumPlacement {
+        precondition(isSettled)
+        var next = following()
+        next.substitutes = substitutes
+        return next
+    }
+
+    /// Whether enough replicas have stored this epoch to rule out reads from the old set alone.
+    public func mayFinish(stored: [ReplicaID], _ terms: QuorumPolicy) -> Bool {
+        let terms = terms.among(sets[0].count)
+        return sets[0].count { stored.contains($0) } >= terms.copies - terms.reads + 1
+    }
+
+    private func following() -> QuorumPlacement {
+        var next = self
+        next.epoch = epoch.next()
+        return next
+    }
+}
+
+extension QuorumPlacement {
+    public func encode(into writer: inout ByteWriter) {
+        writer.write(epoch)
+        writer.write(list: sets) { writer, set in writer.write(list: set) { $0.write($1) } }
+        writer.write(newcomer != nil)
+        writer.write(list: substitutes) { $0.write($1) }
+    }
+
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        func replicas(_ reader: inout ByteReader) throws(DatabaseError) -> [ReplicaID] {
+            try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
+                try reader.read()
+            }
+        }
+        let epoch: Epoch = try reader.read()
+        let sets = try reader.readList(elementBytesMin: 4, replicas)
+        let isFilling = try reader.readBool()
+        let substitutes = try replicas(&reader)
+        guard 1...2 ~= sets.count, !sets[0].isEmpty, !isFilling || sets.count == 2,
+            sets.allSatisfy({ 0...1 ~= $0.count - sets[0].count && Set($0).count == $0.count }),
+            sets.count == 1 || sets[1].count(where: { !sets[0].contains($0) }) == 1,
+            substitutes.allSatisfy({ replica in !sets.contains { $0.contains(replica) } })
+        else {
+            throw DatabaseError(
+                .malformed, "replica sets \(sets) are not a valid step of a replacement")
+        }
+        self.init(epoch: epoch, owners: sets[0], substitutes: substitutes)
+        self.sets = sets
+        readers = isFilling ? sets[0] : sets[sets.count - 1]
+    }
+}

@@ -1,0 +1,131 @@
+// A client's in-flight inline hash commands and DELs.
+//
+// A hash that outgrows its record becomes a table. Affected commands are retried on the table, and
+// later commands for the same Redis key must not overtake them.
+
+import KVBase
+import ShardCore
+
+public struct InFlightHashCommands: Sendable {
+    /// One that is to be executed again.
+    public struct Refused: Equatable, Sendable {
+        public var slot: UInt32
+        /// Encoded.
+        public var command: Bytes
+        /// It claims the name.
+        public var table: TableID
+    }
+
+    private struct Entry {
+        var slot: UInt32
+        var command: Bytes
+        /// Of the map that had no table of the name.
+        var revision: Revision
+        var table = TableID.none
+    }
+
+    /// In the order of their slots. Those that are answered go when somebody looks.
+    private var entries: [Entry] = []
+    /// Of all entries.
+    private var byteCount = 0
+    /// Some may have to be executed again.
+    public private(set) var hasRefused = false
+    /// Atomic multi-key commands, which also may be sent again and must not be overtaken.
+    public var multiKey = MultiKeyQueue()
+
+    public init() {}
+
+    public var isEmpty: Bool { entries.isEmpty && multiKey.isEmpty }
+
+    /// Tracks the command in the newest slot of `ring`.
+    public mutating func track(
+        _ command: Bytes, for slot: UInt32, at revision: Revision, in ring: ReplyRing
+    ) {
+        if entries.count > 2 * ring.count { dropAnswered(ring) }
+        entries.append(Entry(slot: slot, command: command, revision: revision))
+        byteCount += command.count
+    }
+
+    public mutating func removeAll() {
+        entries.removeAll(keepingCapacity: entries.count <= 64)
+        byteCount = 0
+        hasRefused = false
+    }
+
+    /// Whether one is under way that was sent by another map than that of `revision`.
+    public mutating func isBehind(_ revision: Revision, in ring: ReplyRing) -> Bool {
+        guard let first = entries.first, first.revision != revision else { return false }
+        dropFirstAnswered(ring)
+        return entries.first.map { $0.revision != revision } ?? false
+    }
+
+    /// Whether more than `byteCountMax` bytes of commands are under way.
+    public mutating func exceeds(_ byteCountMax: Int, in ring: ReplyRing) -> Bool {
+        guard byteCount > byteCountMax else { return false }
+        dropAnswered(ring)
+        return byteCount > byteCountMax
+    }
+
+    /// Whether one that is under way in front of `slot` is such.
+    public func contains(
+        before slot: UInt32, in ring: ReplyRing,
+        where isSuch: (_ slot: UInt32, _ command: Bytes) -> Bool
+    ) -> Bool {
+        entries.contains {
+            Int32(bitPattern: $0.slot &- slot) < 0 && ring.isOpen($0.slot)
+                && isSuch($0.slot, $0.command)
+        }
+    }
+
+    /// Precondition for those that take a slot: it is open, and its command is kept.
+    public func command(of slot: UInt32) -> Bytes { entries[place(of: slot)].command }
+
+    /// The command met the claim of `table`.
+    public mutating func refuse(_ slot: UInt32, by table: TableID) {
+        entries[place(of: slot)].table = table
+        hasRefused = true
+    }
+
+    /// The oldest command that is to be executed again. Nil while one before it is under way, which may have to be as
+    /// well.
+    public mutating func nextRefused(in ring: ReplyRing) -> Refused? {
+        dropFirstAnswered(ring)
+        guard let first = entries.first, first.table != .none else {
+            hasRefused = entries.contains { $0.table != .none }
+            return nil
+        }
+        return Refused(slot: first.slot, command: first.command, table: first.table)
+    }
+
+    /// Removes the command returned by `nextRefused`, which is being retried.
+    public mutating func removeFirst() { byteCount -= entries.removeFirst().command.count }
+
+    /// Those in front of the first that is not: for what is asked with each command.
+    private mutating func dropFirstAnswered(_ ring: ReplyRing) {
+        let count = entries.firstIndex { ring.isOpen($0.slot) } ?? entries.count
+        guard count > 0 else { return }
+        for entry in entries[..<count] { byteCount -= entry.command.count }
+        entries.removeFirst(count)
+    }
+
+    private mutating func dropAnswered(_ ring: ReplyRing) {
+        entries.removeAll { !ring.isOpen($0.slot) }
+        byteCount = entries.reduce(0) { $0 + $1.command.count }
+    }
+
+    private func place(of slot: UInt32) -> Int {
+        var low = 0
+        var high = entries.count - 1
+        while low < high {
+            let middle = (low + high) / 2
+            // Serials wrap around.
+            if Int32(bitPattern: entries[middle].slot &- slot) < 0 {
+                low = middle + 1
+            } else {
+                high = middle
+            }
+        }
+        precondition(entries[low].slot == slot, "a command that is not kept")
+        return low
+    }
+}

@@ -1,0 +1,78 @@
+// A user's permissions, compiled for the check on each command.
+
+import KVBase
+
+public struct CompiledPermissions: Sendable {
+    private struct Rule: Sendable {
+        /// What every match begins with.
+        var beginning: Bytes
+        /// What follows that: nothing, anything, or what only the pattern knows.
+        var rest: Rest
+        var rights: TablePermissions
+
+        func matches(_ name: UnsafeRawBufferPointer) -> Bool {
+            guard name.count >= beginning.count, name.starts(with: beginning) else { return false }
+            return switch rest {
+            case .nothing: name.count == beginning.count
+            case .anything: true
+            case .pattern(let pattern): pattern.matches(Bytes(name))
+            }
+        }
+    }
+
+    private enum Rest: Sendable {
+        case nothing
+        case anything
+        case pattern(GlobPattern)
+    }
+
+    /// Permissions on all keys. If they cover a command, its keys need no check.
+    public let everywhere: TablePermissions
+    private let rules: [Rule]
+
+    public init(_ rules: [AccessRule]) {
+        let compiled = rules.map { rule in
+            let beginning = Bytes(rule.pattern.prefix)
+            let rest = rule.pattern.bytes.dropFirst(beginning.count)
+            return Rule(
+                beginning: beginning,
+                rest: rest.isEmpty
+                    ? .nothing : rest.elementsEqual("*".utf8) ? .anything : .pattern(rule.pattern),
+                rights: rule.rights)
+        }
+        var everywhere: TablePermissions = []
+        for case let rule in compiled where rule.beginning.isEmpty {
+            if case .anything = rule.rest { everywhere.formUnion(rule.rights) }
+        }
+        self.everywhere = everywhere
+        self.rules = compiled.filter { !everywhere.isSuperset(of: $0.rights) }
+    }
+
+    /// Whether all of `wanted` is allowed on `name`. Rules add up.
+    public func cover(_ wanted: TablePermissions, on name: UnsafeRawBufferPointer) -> Bool {
+        var missing = wanted.subtracting(everywhere)
+        for rule in rules where !missing.isDisjoint(with: rule.rights) {
+            if rule.matches(name) { missing.subtract(rule.rights) }
+        }
+        return missing.isEmpty
+    }
+
+    public func cover(_ wanted: TablePermissions, on name: Bytes) -> Bool {
+        name.withUnsafeBytes { cover(wanted, on: $0) }
+    }
+
+    /// Every name with one of `rights` starts with one of these.
+    public func prefixes(of rights: TablePermissions) -> [Bytes] {
+        guard everywhere.isDisjoint(with: rights) else { return [[]] }
+        return rules.filter { !$0.rights.isDisjoint(with: rights) }.map(\.beginning)
+    }
+
+    /// The common prefix of all keys that may have one of `rights`. Nil if there are none.
+    public func commonBeginning(of rights: TablePermissions) -> Bytes? {
+        let beginnings = prefixes(of: rights)
+        guard let first = beginnings.first else { return nil }
+        return beginnings.reduce(first) { common, other in
+            Bytes(zip(common, other).prefix { $0 == $1 }.map(\.0))
+        }
+    }
+}

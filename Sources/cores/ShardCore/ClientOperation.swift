@@ -1,0 +1,243 @@
+// The encoding of client operations. It is the same on the wire and in the log, so a leader copies
+// a write only once, from the receive buffer into the log entry.
+
+import KVBase
+
+public enum OperationCode: UInt8, Sendable {
+    case get = 1
+    case put = 2
+    case delete = 3
+    /// A page of a sorted list; the value is an encoded `ListRequest`.
+    case list = 4
+    /// Changes a field of a table by what is there; the value is an encoded `ValueUpdate`.
+    case update = 5
+    /// The same for the record of a name; an encoded `RecordUpdate`.
+    case updateName = 6
+    /// Reads a record with its kind and deadline: the flags byte, and what lies behind it. The
+    /// value may name fields of an inline hash (`FieldNames` in ValueCore): then only those, and of
+    /// any other record no content.
+    case look = 7
+    /// Several operations that take effect at once, or none; an encoded `Transaction`.
+    case transact = 8
+    /// Several looks at one position of the log, encoded and answered like a `Transaction`. Never logged.
+    case lookMany = 9
+    // From 16 on: what only a group's log holds (`LogCommand` and `ImportedRecord` in NodeCore).
+
+    /// Goes through the log.
+    @inlinable
+    public var isWrite: Bool { self != .get && self != .list && self != .look && self != .lookMany }
+
+    /// Most bytes of the value.
+    var valueBytesMax: Int {
+        switch self {
+        case .list: Limits.listRequestBytesMax
+        // With what an update says besides the new value.
+        case .update, .updateName: Limits.valueBytesMax + (64 << 10)
+        case .transact, .lookMany: Limits.atomicBytesMax
+        case .get, .put, .delete, .look: Limits.valueBytesMax
+        }
+    }
+}
+
+public struct OperationFlags: OptionSet, Hashable, Sendable {
+    /// The low byte stands where the first release has all flags; it knows nothing of the high one.
+    public var rawValue: UInt16
+    public init(rawValue: UInt16) { self.rawValue = rawValue }
+    /// Takes effect only when the record's sequencer is the expected one (`.zero`: no record).
+    public static let conditional = OperationFlags(rawValue: 1)
+    /// The answer tells whether there was a record before (put, delete).
+    public static let wantsPrevious = OperationFlags(rawValue: 2)
+    /// Read by a quorum round instead of the lease.
+    public static let quorumRead = OperationFlags(rawValue: 4)
+    /// The answer leaves the value out (get). Of a record with its kind and deadline, which a list then has too,
+    /// it leaves out all content but that of a claim.
+    public static let withoutValue = OperationFlags(rawValue: 8)
+    /// An imported record is a tombstone.
+    public static let tombstone = OperationFlags(rawValue: 16)
+    /// What the former owner holds of the key was logged before this operation, or is older. Set by
+    /// the new owner's leader, never by a router.
+    public static let previousImported = OperationFlags(rawValue: 32)
+    /// A `RequestNumber` stands behind the header.
+    public static let numbered = OperationFlags(rawValue: 64)
+    /// Any replica may answer with what it has, if that is not older than the value says (get). The answer then tells
+    /// how old it may be.
+    public static let stale = OperationFlags(rawValue: 256)
+    /// The acknowledgements a write needs, if not a majority (`WriteAcks`).
+    public static let acksLeader = OperationFlags(rawValue: 512)
+    public static let acksAll = OperationFlags(rawValue: 1_024)
+    /// The look of a WATCH: for a missing key, the answer has a token of `AbsenceWatches` as its sequencer.
+    public static let watches = OperationFlags(rawValue: 2_048)
+    /// Within a transaction: if this write fails, the whole transaction fails with its error.
+    public static let abortsOnError = OperationFlags(rawValue: 4_096)
+    /// A claim that converts an inline hash: the new records keep the sequencer of the hash.
+    public static let keepsSequencer = OperationFlags(rawValue: 8_192)
+
+    /// Those in the byte at `ClientOperation.flagsOffset`.
+    public var lowByte: UInt8 { UInt8(truncatingIfNeeded: rawValue) }
+}
+
+/// Names a write wherever it got to, so that the next leader of a group can tell what became of it when
+/// the last one does not answer.
+public struct RequestNumber: Hashable, Sendable {
+    public static let byteCount = 16
+    /// Of `leaderTerm` in an operation's bytes.
+    public static let leaderTermOffset = OperationEncoding.headerByteCount + 12
+
+    /// The router, as long as its process lives; drawn at random.
+    public var router: UInt64
+    /// Increases with each operation of the router, and wraps around.
+    public var serial: UInt32
+    /// The low half of the term in which the write may be logged. A leader of another one refuses it: once
+    /// there is a later term, it is known of each write whether it will ever take effect.
+    public var leaderTerm: UInt32
+
+    public init(router: UInt64, serial: UInt32, leaderTerm: UInt32) {
+        self.router = router
+        self.serial = serial
+        self.leaderTerm = leaderTerm
+    }
+
+    public func isFor(_ term: Term) -> Bool {
+        leaderTerm == UInt32(truncatingIfNeeded: term.rawValue)
+    }
+}
+
+/// A zero-copy view of the encoding shared by client operations and all other commands in a group's
+/// log. Does not validate the code, and checks lengths only against the buffer.
+///
+/// Layout, little-endian: group 4, shard 4, epoch 4, code 1, flags 1, flags of a record on its way 1, more flags 1,
+/// key length 4, value length 4, request number 16 (router 8, serial 4, leader's term 4; when numbered), expected
+/// sequencer 16 (when conditional), key, value.
+public struct OperationEncoding {
+    public static let headerByteCount = 24
+    /// Where the flags of a record lie that is on its way to another group.
+    public static let recordFlagsOffset = 14
+
+    public var group: GroupID
+    public var shard: ShardID
+    public var epoch: Epoch
+    public var code: UInt8
+    public var flags: OperationFlags
+    public var number: RequestNumber?
+    public var expected: Sequencer
+    public var key: UnsafeRawBufferPointer
+    public var value: UnsafeRawBufferPointer
+    /// All of it, header included.
+    public var bytes: UnsafeRawBufferPointer
+
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        let start = reader.offset
+        let header = try reader.readRaw(Self.headerByteCount)
+        func load<T: FixedWidthInteger>(_ offset: Int, as _: T.Type) -> T {
+            T(littleEndian: header.loadUnaligned(fromByteOffset: offset, as: T.self))
+        }
+        group = GroupID(load(0, as: UInt32.self))
+        shard = ShardID(load(4, as: UInt32.self))
+        epoch = Epoch(load(8, as: UInt32.self))
+        code = header[12]
+        flags = OperationFlags(rawValue: UInt16(header[13]) | UInt16(header[15]) << 8)
+        let keyCount = Int(load(16, as: UInt32.self))
+        let valueCount = Int(load(20, as: UInt32.self))
+        if flags.contains(.numbered) {
+            number = RequestNumber(
+                router: try reader.readUInt64(), serial: try reader.readUInt32(),
+                leaderTerm: try reader.readUInt32())
+        }
+        expected = flags.contains(.conditional) ? try reader.readSequencer() : .zero
+        key = try reader.readRaw(keyCount)
+        value = try reader.readRaw(valueCount)
+        bytes = UnsafeRawBufferPointer(rebasing: reader.buffer[start..<reader.offset])
+    }
+}
+
+/// A view of a client operation in a frame or log entry. Must not outlive that buffer.
+public struct ClientOperation {
+    public static let headerByteCount = OperationEncoding.headerByteCount
+    /// Where the low byte of the flags lies in an operation's bytes.
+    public static let flagsOffset = 13
+
+    /// How many bytes of an operation with these flags stand in front of its key.
+    public static func keyOffset(_ flags: OperationFlags) -> Int {
+        headerByteCount + (flags.contains(.numbered) ? RequestNumber.byteCount : 0)
+            + (flags.contains(.conditional) ? Sequencer.byteCount : 0)
+    }
+
+    public var group: GroupID
+    public var shard: ShardID
+    public var epoch: Epoch
+    public var code: OperationCode
+    public var flags: OperationFlags
+    public var number: RequestNumber?
+    public var expected: Sequencer
+    public var key: UnsafeRawBufferPointer
+    public var value: UnsafeRawBufferPointer
+    /// The whole operation, header included.
+    public var bytes: UnsafeRawBufferPointer
+
+    /// Reads one operation and checks its lengths against `Limits`.
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        try self.init(try OperationEncoding(from: &reader))
+    }
+
+    public init(_ form: OperationEncoding) throws(DatabaseError) {
+        guard let code = OperationCode(rawValue: form.code) else {
+            throw DatabaseError(.malformed, "unknown operation code \(form.code)")
+        }
+        guard form.key.count <= Limits.keyBytesMax, form.value.count <= code.valueBytesMax else {
+            throw DatabaseError(
+                .tooLarge,
+                "invalid size: key of \(form.key.count) bytes, value of \(form.value.count) bytes")
+        }
+        group = form.group
+        shard = form.shard
+        epoch = form.epoch
+        self.code = code
+        flags = form.flags
+        number = form.number
+        expected = form.expected
+        key = form.key
+        value = form.value
+        bytes = form.bytes
+    }
+}
+
+extension ByteWriter {
+    /// Appends one operation. `expected` makes it conditional.
+    public mutating func writeOperation(
+        group: GroupID, shard: ShardID, epoch: Epoch, code: OperationCode,
+        flags: OperationFlags = [], number: RequestNumber? = nil, expected: Sequencer? = nil,
+        key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer
+    ) {
+        writeOperationEncoding(
+            group: group, shard: shard, epoch: epoch, code: code.rawValue, flags: flags,
+            number: number, expected: expected, key: key, value: value)
+    }
+
+    /// Appends something in the layout of `OperationEncoding`.
+    public mutating func writeOperationEncoding(
+        group: GroupID, shard: ShardID, epoch: Epoch, code: UInt8, flags: OperationFlags = [],
+        recordFlags: UInt8 = 0, number: RequestNumber? = nil, expected: Sequencer? = nil,
+        key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer
+    ) {
+        var flags = flags
+        if number != nil { flags.insert(.numbered) }
+        if expected != nil { flags.insert(.conditional) }
+        writeRaw(
+            bytesOf: (
+                group.rawValue.littleEndian, shard.rawValue.littleEndian,
+                epoch.rawValue.littleEndian, code, flags.lowByte, recordFlags,
+                UInt8(flags.rawValue >> 8), UInt32(key.count).littleEndian,
+                UInt32(value.count).littleEndian
+            ))
+        if let number {
+            writeRaw(
+                bytesOf: (
+                    number.router.littleEndian, number.serial.littleEndian,
+                    number.leaderTerm.littleEndian
+                ))
+        }
+        if let expected { write(expected) }
+        writeRaw(key)
+        writeRaw(value)
+    }
+}

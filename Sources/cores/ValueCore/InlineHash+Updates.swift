@@ -1,0 +1,127 @@
+// Updates of fields: one pass over the hash, whatever their number.
+
+import KVBase
+
+/// Valid as long as the bytes that it was made from.
+public struct FieldUpdate {
+    public var name: UnsafeRawBufferPointer
+    public var update: ValueUpdate
+
+    public init(_ name: UnsafeRawBufferPointer, _ update: ValueUpdate) {
+        self.name = name
+        self.update = update
+    }
+}
+
+extension InlineHash {
+    /// Most bytes that the updates of one command make and answer together. Only one that names a large field many
+    /// times over comes to that.
+    static let workBytesMax = 4 * Limits.valueBytesMax
+
+    /// Does all updates or, with an error, none. Those of one field take effect one after the other.
+    /// `options`: what must hold for each field before the first of them (`ifAbsent`, `ifPresent`).
+    func apply(
+        _ updates: [FieldUpdate], _ options: UpdateOptions, at time: Timestamp
+    ) throws(DatabaseError) -> ValueOutcome {
+        var outcome = ValueOutcome(ValueAnswer(existed: !bytes.isEmpty))
+        outcome.fields = Array(repeating: ValueAnswer(existed: false), count: updates.count)
+        var writer = InlineHashWriter(reserving: bytes.count + 64)
+        var isChanged = false
+        var work = 0
+
+        var fields = fields(at: time)
+        var next = try fields.next()
+        var order = updates.indices.sorted {
+            let order = compareBytes(updates[$0].name, updates[$1].name)
+            return order < 0 || order == 0 && $0 < $1
+        }[...]
+        while let first = order.first {
+            let name = updates[first].name
+            let ofField = order.prefix { compareBytes(updates[$0].name, name) == 0 }
+            order = order.dropFirst(ofField.count)
+            while let field = next, compareBytes(field.name, name) < 0 {
+                writer.keep(field)
+                next = try fields.next()
+            }
+            var present: Field?
+            if let field = next, compareBytes(field.name, name) == 0 {
+                present = field
+                next = try fields.next()
+            }
+            if !options.allow(valueThere: present != nil) { outcome.answer.isMet = false }
+
+            var state = FieldState.stored(present?.value)
+            for index in ofField {
+                let done = try state.apply(updates[index].update, at: time)
+                outcome.fields[index] = done.answer
+                work += done.answer.value?.count ?? 0
+                if case .put(let value) = done.effect { work += value.content.count }
+                guard work <= Self.workBytesMax else {
+                    throw DatabaseError(
+                        .tooLarge,
+                        "the values of one command have more than \(Self.workBytesMax) bytes")
+                }
+            }
+            switch state {
+            case .stored: if let present { writer.keep(present) }
+            case .new(let value):
+                isChanged = isChanged || present != nil || value != nil
+                if let value { try writer.put(name, value) }
+            }
+        }
+        guard isChanged, outcome.answer.isMet else {
+            outcome.answer.isLarge = isLarge(bytes.count)
+            return outcome
+        }
+        while let field = next {
+            writer.keep(field)
+            next = try fields.next()
+        }
+        outcome.effect = try writer.finish(deadline)
+        if case .put(let value) = outcome.effect {
+            outcome.answer.isLarge = isLarge(value.content.count)
+        }
+        return outcome
+    }
+
+    /// A table does not expire as a whole.
+    private func isLarge(_ byteCount: Int) -> Bool {
+        deadline == .never && byteCount > Limits.smallHashBytes
+    }
+
+    /// Writes the same fields with another deadline of the hash.
+    func renewed(
+        until deadline: Timestamp, at time: Timestamp
+    ) throws(DatabaseError) -> ValueOutcome.Effect {
+        var writer = InlineHashWriter(reserving: bytes.count + 8)
+        var fields = fields(at: time)
+        while let field = try fields.next() { writer.keep(field) }
+        return try writer.finish(deadline)
+    }
+}
+
+/// What a field holds between two updates of one command.
+private enum FieldState {
+    case stored(StoredValue?)
+    case new(NewValue?)
+
+    mutating func apply(
+        _ update: ValueUpdate, at time: Timestamp
+    ) throws(DatabaseError) -> ValueOutcome {
+        let outcome =
+            switch self {
+            case .stored(let value): try update.apply(to: value, at: time, isField: true)
+            case .new(.none): try update.apply(to: nil, at: time, isField: true)
+            case .new(.some(let value)):
+                try value.withStored { (value) throws(DatabaseError) in
+                    try update.apply(to: value, at: time, isField: true)
+                }
+            }
+        switch outcome.effect {
+        case .unchanged: break
+        case .removed: self = .new(nil)
+        case .put(let value): self = .new(value)
+        }
+        return outcome
+    }
+}

@@ -1,0 +1,75 @@
+// The root secret from which CA keys are derived. Only controllers hold it.
+
+import KVBase
+import SecurityCore
+
+/// One or more concatenated secrets, newest last. There are several during rotation to a CA derived
+/// from a new secret.
+public enum RootSecret {
+    public static let secretByteCount = 32
+
+    public static func generate() -> Bytes { SecureRandom.bytes(secretByteCount) }
+
+    /// The CA and its key, or nil if no secret derives it.
+    public static func signer(for authority: CertificateAuthority, seal: Bytes) -> Signer? {
+        guard authority.number > 0, let known = Certificate(der: authority.certificate) else {
+            return nil
+        }
+        return secrets(of: seal).reversed().lazy
+            .map { Signer(seal: $0, number: authority.number) }
+            .first { $0.certificate.publicKey == known.publicKey }
+    }
+
+    /// The signing CA and its key, or nil if no secret derives it. While the previous CA is
+    /// trusted, it is cross-signed by that one, for peers that know only the previous CA.
+    public static func signing(in state: SecurityState, seal: Bytes) -> Signer? {
+        guard let signing = state.signing, let signer = signer(for: signing, seal: seal) else {
+            return nil
+        }
+        let former = state.authorities.lazy.filter { $0.phase == .leaving }
+            .compactMap { Self.signer(for: $0, seal: seal) }.first
+        return former.map { signer.vouched(by: $0) } ?? signer
+    }
+
+    /// Derives the CA with this number from the newest secret. Nil if the root secret is invalid.
+    public static func newest(_ seal: Bytes, number: UInt32) -> Signer? {
+        secrets(of: seal).last.map { Signer(seal: $0, number: number) }
+    }
+
+    /// Drops the secrets from which no CA is derived, except the newest.
+    public static func trimmed(_ seal: Bytes, to authorities: [CertificateAuthority]) -> Bytes {
+        let all = secrets(of: seal)
+        return all.enumerated().filter { place, secret in
+            place == all.count - 1
+                || authorities.contains { signer(for: $0, seal: secret) != nil }
+        }.flatMap(\.element)
+    }
+
+    /// Merges into `own` the secrets of `offered` from which a CA is derived. The newest CA's
+    /// secret comes last, followed only by a generated but unused one.
+    public static func joined(
+        _ own: Bytes, with offered: Bytes, for authorities: [CertificateAuthority]
+    ) -> Bytes {
+        let known = secrets(of: own)
+        func rank(_ secret: Bytes) -> UInt32 {
+            authorities.filter { signer(for: $0, seal: secret) != nil }.map(\.number).max()
+                ?? (secret == known.last ? .max : 0)
+        }
+        let new = secrets(of: offered).filter { !known.contains($0) && rank($0) > 0 }
+        guard !new.isEmpty else { return own }
+        let ranked = (known + new).map { (rank: rank($0), secret: $0) }.filter { $0.rank > 0 }
+        return ranked.sorted { $0.rank < $1.rank }.flatMap(\.secret)
+    }
+
+    /// Whether these bytes can be one.
+    public static func isValid(_ seal: Bytes) -> Bool {
+        !seal.isEmpty && seal.count % secretByteCount == 0
+    }
+
+    private static func secrets(of seal: Bytes) -> [Bytes] {
+        guard isValid(seal) else { return [] }
+        return stride(from: 0, to: seal.count, by: secretByteCount).map {
+            Bytes(seal[$0..<$0 + secretByteCount])
+        }
+    }
+}

@@ -1,0 +1,75 @@
+// Authentication for a daemon's restricted admin HTTP routes.
+//
+// The `Authorization` header holds a signature over method, path and time, and the signer's
+// certificate. It needs no TLS or session and works with curl. An eavesdropper can replay the
+// request for a minute.
+
+import KVBase
+import SecurityCore
+
+public enum SignedAuthorization {
+    private static let scheme = "Rangekeeper "
+    /// By how much the clocks of both sides may differ, with the time that it is under way.
+    public static let secondsMax: UInt64 = 60
+
+    /// The value of the field. `method`: in capitals; `path`: without the query. `now`: in seconds since 1970.
+    ///
+    /// Precondition: `certificate` is of `key`.
+    public static func make(
+        _ method: String, _ path: String, _ certificate: Certificate, _ key: PrivateKey, now: UInt64
+    ) -> String {
+        var writer = ByteWriter()
+        writer.write(now)
+        writer.write(certificate.der)
+        writer.write(key.sign(message(method, path, now)))
+        var text: Bytes = []
+        Base64.append(writer.take(), to: &text)
+        return scheme + String(decoding: text, as: UTF8.self)
+    }
+
+    /// Authenticates the requester. Throws `.unauthenticated` with the cause unless the signature
+    /// is recent and covers this page, and the certificate is from one of `issuers` and valid in
+    /// `state`.
+    public static func read(
+        _ field: String, _ method: String, _ path: String, _ state: SecurityState,
+        issuers: Issuers, now: UInt64
+    ) throws(DatabaseError) -> Identity {
+        func refuse(_ why: String) -> DatabaseError { DatabaseError(.unauthenticated, why) }
+        guard field.hasPrefix(scheme),
+            let bytes = Base64.decode(Bytes(field.dropFirst(scheme.count).utf8)),
+            let (time, der, signature) = try? ByteReader.decode(
+                bytes,
+                { (reader) throws(DatabaseError) in
+                    (try reader.readUInt64(), try reader.readBytes(), try reader.readBytes())
+                }),
+            let certificate = Certificate(der: der), let identity = certificate.identity
+        else { throw refuse("invalid signed authorization header: use kvctl debug page") }
+        guard max(time, now) - min(time, now) <= secondsMax else {
+            throw refuse(
+                "the request signature has expired or is not valid yet: try again, or synchronize the clocks"
+            )
+        }
+        guard certificate.validity.contains(Int64(now)) else {
+            throw refuse("the certificate of \(identity) has expired, or is not valid yet")
+        }
+        if let failure = issuers.verify(client: certificate, now: now) {
+            throw refuse(
+                failure.isUnknownIssuer
+                    ? "the certificate of \(identity) was issued by an unknown CA, or by an"
+                        + " intermediate CA missing from security.authorities"
+                    : "the certificate of \(identity) is not accepted: \(failure)")
+        }
+        guard !state.isRevoked(certificate) else {
+            throw refuse("the certificate of \(identity) was revoked")
+        }
+        guard certificate.verifies(signature, of: message(method, path, time)) else {
+            throw refuse("the request signature is for another page")
+        }
+        return identity
+    }
+
+    /// Nothing else that this key signs begins so.
+    private static func message(_ method: String, _ path: String, _ time: UInt64) -> Bytes {
+        Bytes("Rangekeeper page\n\(method) \(path)\n\(time)\n".utf8)
+    }
+}

@@ -1,0 +1,209 @@
+// Backup object format: blocks of rows, a table of contents, and a fixed-length trailer that
+// locates the rest.
+//
+// Object:   magic 8 | blocks | contents | trailer
+// Block:    rows, one zstd frame, encrypted when there is a key
+// Row:      length of the key 4 | of the record 4, all ones where it was deleted | sequencer 16 | key | record
+// Contents: length of the description 4 | description, by kind | list of blocks; compressed and encrypted as a block is
+// Trailer:  see `Trailer.encode`
+//
+// Everything is little-endian. Each block's checksum is in the contents, theirs is in the trailer, which has its own: so
+// every bit but those of the first magic is under one. A half-written object has no trailer.
+
+import Checksum
+import Compression
+import Cryptography
+import KVBase
+
+/// The owner and encryption parameters of backup objects.
+struct ObjectEncryption: Sendable {
+    var cluster: UInt64
+    var keys: ArchiveKeys
+}
+
+struct Trailer: Hashable {
+    static let magic: UInt64 = 0x3130_4154_4144_4B52  // "RKDATA01"
+    /// The same where something is of a quorum table: who does not know of streams must not take
+    /// them for tables.
+    static let streamMagic: UInt64 = 0x3230_4154_4144_4B52  // "RKDATA02"
+    static let byteCount = 109
+    static let saltByteCount = 32
+    /// The number of the contents among the blocks, for the cipher.
+    static let contentsNumber = UInt32.max
+
+    var id: ObjectID
+    var hasStreams = false
+    var ownMagic: UInt64 { hasStreams ? Self.streamMagic : Self.magic }
+    /// Of the master key; 0: it is not encrypted.
+    var key: UInt64
+    var salt: Bytes
+    /// Of the whole object.
+    var objectBytes: UInt64
+    /// Of the contents, as they are stored.
+    var contentsBytes: UInt64
+    /// Before they were compressed.
+    var contentsPlainBytes: UInt64
+    var contentsChecksum: UInt32
+
+    /// What binds blocks to their object.
+    var bound: Bytes {
+        var writer = ByteWriter()
+        writer.write(id.cluster)
+        writer.write(id.kind.rawValue)
+        writer.write(id.time)
+        writer.write(id.random)
+        return writer.take()
+    }
+
+    func encode() -> Bytes {
+        var writer = ByteWriter(reserving: Self.byteCount)
+        writer.writeRaw(bound)
+        writer.write(key)
+        writer.writeRaw(salt)
+        writer.write(objectBytes)
+        writer.write(contentsBytes)
+        writer.write(contentsPlainBytes)
+        writer.write(contentsChecksum)
+        // A later version may be longer: its length and magic stand where these do, under the same checksum.
+        writer.write(UInt32(Self.byteCount))
+        writer.write(ownMagic)
+        writer.write(crc32c(writer.bytes))
+        return writer.take()
+    }
+
+    /// `tail`: the end of the object, this long at least where the object is.
+    init(_ tail: Bytes, named name: String) throws(DatabaseError) {
+        func damaged(_ what: String) -> DatabaseError { StoredObject.damaged(name, what) }
+        guard tail.count >= 16 else { throw damaged("it has only \(tail.count) bytes") }
+        let (length, magic, checksum) = try ByteReader.decode(Bytes(tail.suffix(16))) {
+            (reader) throws(DatabaseError) in
+            (Int(try reader.readUInt32()), try reader.readUInt64(), try reader.readUInt32())
+        }
+        guard length >= 16, length <= tail.count,
+            crc32c(Bytes(tail.suffix(length).dropLast(4))) == checksum
+        else { throw damaged("its trailer is invalid") }
+        guard [Self.magic, Self.streamMagic].contains(magic), length == Self.byteCount else {
+            throw EncodingVersion.newer(
+                "the object \(name) of the data backup", magic: magic, known: Self.streamMagic)
+                ?? damaged("it is not in the expected format")
+        }
+        guard let id = ObjectID(name) else { throw damaged("it was renamed") }
+        self.id = id
+        var reading: Trailer?
+        try ByteReader.decode(Bytes(tail.suffix(length).dropLast(16))) {
+            (reader) throws(DatabaseError) in
+            let cluster = try reader.readUInt64()
+            let kind = try reader.readUInt8()
+            let time = try reader.readUInt64()
+            guard cluster == id.cluster, kind == id.kind.rawValue, time == id.time,
+                try reader.readUInt64() == id.random
+            else { throw damaged("it was renamed") }
+            reading = Trailer(
+                id: id, key: try reader.readUInt64(),
+                salt: Bytes(try reader.readRaw(Self.saltByteCount)),
+                objectBytes: try reader.readUInt64(), contentsBytes: try reader.readUInt64(),
+                contentsPlainBytes: try reader.readUInt64(),
+                contentsChecksum: try reader.readUInt32())
+        }
+        guard let found = reading,
+            found.objectBytes <= Self.objectBytesMax, found.contentsBytes <= found.objectBytes,
+            found.objectBytes - found.contentsBytes >= UInt64(Self.byteCount + 8),
+            found.contentsPlainBytes <= Self.contentsBytesMax
+        else { throw damaged("its lengths are inconsistent") }
+        self = found
+        hasStreams = magic == Self.streamMagic
+    }
+
+    init(
+        id: ObjectID, hasStreams: Bool = false, key: UInt64, salt: Bytes, objectBytes: UInt64 = 0,
+        contentsBytes: UInt64 = 0,
+        contentsPlainBytes: UInt64 = 0, contentsChecksum: UInt32 = 0
+    ) {
+        self.id = id
+        self.hasStreams = hasStreams
+        self.key = key
+        self.salt = salt
+        self.objectBytes = objectBytes
+        self.contentsBytes = contentsBytes
+        self.contentsPlainBytes = contentsPlainBytes
+        self.contentsChecksum = contentsChecksum
+    }
+
+    private static let objectBytesMax: UInt64 = 1 << 40
+    /// A damaged length must not exhaust the memory.
+    private static let contentsBytesMax: UInt64 = 4 << 30
+}
+
+/// The location and first key of a block of rows.
+struct BlockLocation: Hashable, Sendable {
+    var table: TableID
+    var firstKey: Bytes
+    /// From the start of the object.
+    var offset: UInt64
+    /// As it is stored.
+    var bytes: UInt32
+    var plainBytes: UInt32
+    var checksum: UInt32
+    var rows: UInt32
+
+    var range: Range<Int> { Int(offset)..<Int(offset) + Int(bytes) }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(table)
+        writer.write(firstKey)
+        writer.write(offset)
+        writer.write(bytes)
+        writer.write(plainBytes)
+        writer.write(checksum)
+        writer.write(rows)
+    }
+}
+
+extension BlockLocation {
+    static let encodedBytesMin = 32
+
+    init(from reader: inout ByteReader) throws(DatabaseError) {
+        table = try reader.read()
+        firstKey = try reader.readBytes()
+        offset = try reader.readUInt64()
+        bytes = try reader.readUInt32()
+        plainBytes = try reader.readUInt32()
+        checksum = try reader.readUInt32()
+        rows = try reader.readUInt32()
+    }
+}
+
+/// Seals and opens what an object consists of.
+struct BlockCipher {
+    /// Nil: nothing is encrypted.
+    private let key: Bytes?
+    private let bound: Bytes
+
+    /// Nil when the key that the object was encrypted with is not there.
+    init?(_ trailer: Trailer, _ keys: ArchiveKeys) {
+        bound = trailer.bound
+        if trailer.key == 0 {
+            key = nil
+        } else {
+            guard let key = keys.key(trailer.key, salt: trailer.salt) else { return nil }
+            self.key = key
+        }
+    }
+
+    func seal(_ plain: Bytes, number: UInt32, level: Int32) throws(DatabaseError) -> Bytes {
+        let packed = try Zstd.compress(plain, level: level)
+        guard let key else { return packed }
+        return EncryptedBlock.seal(packed, key: key, number: number, bound: bound)
+    }
+
+    /// Nil when it is damaged.
+    func open(_ stored: Bytes, number: UInt32, plainBytes: Int) -> Bytes? {
+        var packed = stored
+        if let key {
+            guard let opened = EncryptedBlock.open(stored, key: key, number: number, bound: bound)
+            else { return nil }
+            packed = opened
+        }
+        return Zstd.decompress(packed, byteCount: plainBytes)
+    }
+}

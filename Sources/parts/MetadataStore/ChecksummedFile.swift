@@ -1,0 +1,64 @@
+// Checksummed files: an 8-byte magic that ends in the format version, the payload, and a 4-byte
+// CRC32C of both.
+
+import Checksum
+import Glibc
+import KVBase
+
+enum ChecksummedFile {
+    /// What `body` makes of the content, which it reads to the end. `magics`: of the versions that are known, the
+    /// newest last. Throws `.newer` for a later one, else `.malformed`; `place` is for the message of the former.
+    static func decode<Value>(
+        _ bytes: Bytes, at place: String, _ magics: [UInt64],
+        _ body: (_ content: inout ByteReader, _ magic: UInt64) throws(DatabaseError) -> Value
+    ) throws(DatabaseError) -> Value {
+        try bytes.withRawBytes { (raw) throws(DatabaseError) in
+            guard raw.count >= 12 else { throw DatabaseError(.malformed, "it is too short") }
+            let sealed = UnsafeRawBufferPointer(rebasing: raw[..<(raw.count - 4)])
+            let sum = raw.loadUnaligned(fromByteOffset: sealed.count, as: UInt32.self)
+            guard crc32c(sealed) == UInt32(littleEndian: sum) else {
+                throw DatabaseError(.malformed, "its checksum does not match")
+            }
+            var reader = ByteReader(sealed)
+            let magic = try reader.readUInt64()
+            guard magics.contains(magic) else {
+                throw magics.last.flatMap { EncodingVersion.newer(place, magic: magic, known: $0) }
+                    ?? DatabaseError(.malformed, "it is not in the expected format")
+            }
+            let value = try body(&reader, magic)
+            try reader.expectEnd()
+            return value
+        }
+    }
+
+    /// The same for the file at `path`: what is not of a later version is damage, and named.
+    static func read<Value>(
+        _ bytes: Bytes, from path: String, _ magics: [UInt64],
+        _ body: (_ content: inout ByteReader, _ magic: UInt64) throws(DatabaseError) -> Value
+    ) throws(DatabaseError) -> Value {
+        do throws(DatabaseError) {
+            return try decode(bytes, at: path, magics, body)
+        } catch {
+            guard error.fault != .newer else { throw error }
+            throw DatabaseError(.damaged, "\(path) is damaged: \(error.message)")
+        }
+    }
+
+    /// Throws `.newer` when a later version wrote the file at `path`, which may be long: only then is all of it
+    /// read. Leaves damage to whoever reads it.
+    static func refuseNewer(_ path: String, _ magics: [UInt64]) throws(DatabaseError) {
+        let file = open(path, O_RDONLY | O_CLOEXEC)
+        guard file >= 0 else { return }
+        var magic: UInt64 = 0
+        let count = pread(file, &magic, 8, 0)
+        close(file)
+        guard count == 8, let newest = magics.last,
+            EncodingVersion.newer(path, magic: UInt64(littleEndian: magic), known: newest) != nil
+        else { return }
+        do throws(DatabaseError) {
+            try decode(try readFile(path), at: path, magics) { _, _ in }
+        } catch {
+            if error.fault == .newer { throw error }
+        }
+    }
+}

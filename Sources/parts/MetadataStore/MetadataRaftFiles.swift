@@ -1,0 +1,286 @@
+// What one controller of the metadata group keeps on its disk.
+//
+// In the directory: `LOCK`, `identity`, `snapshot-I` (I: 16 hexadecimal digits, the log index up to
+// which it holds everything) and `log/`, a replicated log with one group. The identity is written last
+// when a directory is made: without it nothing there counts, with it everything must be there.
+
+import Checksum
+import Glibc
+import KVBase
+import MetadataCore
+import ReplicatedLog
+import ReplicationCore
+import Threads
+
+/// Identifies the cluster and metadata replica that own a directory.
+public struct MetadataRaftIdentity: Hashable, Sendable {
+    /// The cluster's id.
+    public var cluster: UInt64
+    public var replica: ReplicaID
+    /// The controller's name when it was made.
+    public var name: String
+    /// Nil at format version 1.
+    public var mark: FormatVersionMarker?
+
+    public init(cluster: UInt64, replica: ReplicaID, name: String, mark: FormatVersionMarker? = nil)
+    {
+        self.cluster = cluster
+        self.replica = replica
+        self.name = name
+        self.mark = mark
+    }
+}
+
+/// The state recovered from a metadata directory.
+public struct OpenedMetadataRaft {
+    public var identity: MetadataRaftIdentity
+    public var image: MetadataImage
+    public var restored: RestoredState
+    public var log: ReplicatedLog
+    /// Length of the newest snapshot in bytes; 0 when there is none.
+    public var snapshotBytes: Int
+}
+
+/// A metadata replica's directory, locked by one process. All methods block.
+public final class MetadataRaftFiles: Sendable {
+    public let directory: String
+    private let lock: DirectoryLock
+    private static let magic: UInt64 = 0x3130_4D55_5251_4B52  // "RKQRUM01"
+    /// With a mark, which programs that know level 1 only refuse by it.
+    private static let markedMagic: UInt64 = 0x3230_4D55_5251_4B52  // "RKQRUM02"
+    private static let snapshotMagic: UInt64 = 0x3130_504E_5351_4B52  // "RKQSNP01"
+    /// Log bytes above the newest snapshot at which the next one is due.
+    public static let snapshotAfterBytes = 16 << 20
+
+    /// Takes the directory, which is made when it is not there.
+    public init(directory: String) throws(DatabaseError) {
+        self.directory = directory
+        try DurableFile.createDirectory(directory)
+        lock = try DirectoryLock(directory: directory)
+    }
+
+    // MARK: Identity
+
+    public func identity() throws(DatabaseError) -> MetadataRaftIdentity? {
+        try Self.identity(in: directory)
+    }
+
+    /// Reads it without taking the directory. Throws `.newer` when a later version wrote there.
+    public static func identity(in directory: String) throws(DatabaseError) -> MetadataRaftIdentity?
+    {
+        let path = "\(directory)/identity"
+        guard let bytes = try DurableFile.read(path) else { return nil }
+        let identity = try ChecksummedFile.read(bytes, from: path, [magic, markedMagic]) {
+            (reader, magic) throws(DatabaseError) in
+            var identity = MetadataRaftIdentity(
+                cluster: try reader.readUInt64(), replica: try reader.read(),
+                name: try reader.readString())
+            if magic == markedMagic {
+                identity.mark = try FormatVersionMarker(try reader.readBytes())
+            }
+            return identity
+        }
+        _ = try identity.mark?.known(in: directory)
+        return identity
+    }
+
+    /// Throws `.newer` when a later version wrote anything in the directory. Changes nothing.
+    static func refuseNewer(in directory: String) throws(DatabaseError) {
+        guard try identity(in: directory) != nil else { return }
+        for name in try listDirectory(directory) where index(of: name) != nil {
+            try ChecksummedFile.refuseNewer("\(directory)/\(name)", [snapshotMagic])
+        }
+        try ReplicatedLog.refuseNewer(in: "\(directory)/log")
+    }
+
+    /// Durable when it returns.
+    public func write(_ identity: MetadataRaftIdentity) throws(DatabaseError) {
+        var writer = ByteWriter()
+        writer.write(identity.mark == nil ? Self.magic : Self.markedMagic)
+        writer.write(identity.cluster)
+        writer.write(identity.replica)
+        writer.write(identity.name)
+        if let mark = identity.mark { writer.write(mark.encode()) }
+        writer.write(crc32c(writer.bytes))
+        try DurableFile.replace(path("identity"), with: writer.take())
+    }
+
+    /// Makes the directory that of a replica: of the founder with its first image, or of a new member
+    /// that knows nothing yet. A crash in between leaves a directory without identity. The level of the image is
+    /// marked.
+    public func create(
+        _ identity: MetadataRaftIdentity, image: MetadataImage?,
+        operations: FileOperations = .system
+    ) throws(DatabaseError) {
+        try clear()
+        let (log, _) = try ReplicatedLog.open(
+            directory: path("log"), options: Self.logOptions(operations))
+        defer { log.close() }
+        log.stageCreation(group: MetadataReplica.group, replica: identity.replica)
+        let written = Latch<Result<UInt64, DatabaseError>>()
+        log.onDurable = { written.open($0) }
+        _ = try log.submit()
+        _ = try written.wait().get()
+        if let image { _ = try write(image) }
+        var marked = identity
+        if let mark = image?.state.levelMark { marked.mark = mark }
+        try write(marked)
+    }
+
+    /// Removes what an interrupted creation left.
+    private func clear() throws(DatabaseError) {
+        for name in try listDirectory(directory) where Self.index(of: name) != nil {
+            unlink(path(name))
+        }
+        guard access(path("log"), F_OK) == 0 else { return }
+        for name in try listDirectory(path("log")) where name != "." && name != ".." {
+            unlink(path("log") + "/" + name)
+        }
+    }
+
+    // MARK: Opening
+
+    /// Reads the replica back. Leases run again from `now`.
+    ///
+    /// Throws `.storageFailed` that names the file when something is damaged or missing.
+    public func open(
+        _ identity: MetadataRaftIdentity, now: Instant, operations: FileOperations = .system
+    ) throws(DatabaseError) -> OpenedMetadataRaft {
+        var image = MetadataImage()
+        var snapshotBytes = 0
+        _ = unlink(path("snapshot.new"))
+        if let newest = try snapshots().last {
+            (image, snapshotBytes) = try readSnapshot(newest, now: now)
+        }
+        var options = Self.logOptions(operations)
+        options.expectExisting = true
+        options.waitsForRoom = true
+        let (log, groups) = try ReplicatedLog.open(directory: path("log"), options: options)
+        guard let group = groups.first(where: { $0.group == MetadataReplica.group }),
+            group.replica == identity.replica
+        else {
+            throw DatabaseError(
+                .storageFailed,
+                "\(path("log")) does not hold replica \(identity.replica) of the metadata group")
+        }
+        // What the snapshot holds was committed in its term, so that term was seen here.
+        var hardState = group.hardState
+        if hardState.term < image.position.term { hardState = HardState(term: image.position.term) }
+        let restored = RestoredState(
+            hardState: hardState, applied: image.position, membership: image.membership,
+            entries: group.entries, compacted: group.compacted)
+        switch Restart(of: restored, snapshot: image.position) {
+        case .whole, .snapshotTaken, .logBehind: break
+        case .engineBehind:
+            throw DatabaseError(
+                .storageFailed,
+                "\(path("log")) starts after entry \(group.compacted.index), and the newest"
+                    + " snapshot ends at \(image.position.index): a snapshot is missing")
+        case .unreadable(let index):
+            throw DatabaseError(
+                .storageFailed, "\(path("log")): entry \(index) has an unknown membership format")
+        }
+        log.release(group: MetadataReplica.group, upTo: image.position)
+        return OpenedMetadataRaft(
+            identity: identity, image: image, restored: restored, log: log,
+            snapshotBytes: snapshotBytes)
+    }
+
+    private static func logOptions(_ operations: FileOperations) -> LogOptions {
+        var options = LogOptions()
+        options.segmentBytes = 8 << 20
+        options.operations = operations
+        return options
+    }
+
+    // MARK: Snapshots
+
+    /// Makes `image` a durable snapshot and removes older ones; returns its length in bytes. On any
+    /// thread, one at a time.
+    public func write(_ image: MetadataImage) throws(DatabaseError) -> Int {
+        try write(encoded: Self.encode(image), index: image.position.index)
+    }
+
+    /// As `write`, of an image that was encoded before, by another controller perhaps.
+    public func write(encoded bytes: Bytes, index: LogIndex) throws(DatabaseError) -> Int {
+        let temporary = path("snapshot.new")
+        let descriptor = try createFile(temporary)
+        defer {
+            close(descriptor)
+            // It has its name by now, or takes the last room of a full disk.
+            unlink(temporary)
+        }
+        try writeAll(descriptor, bytes, name: temporary)
+        guard fsyncRetryingInterrupts(descriptor) == 0 else {
+            throw systemError("fsync \(temporary)")
+        }
+        let name = Self.name(index)
+        guard rename(temporary, path(name)) == 0 else {
+            throw systemError("rename \(path(name))")
+        }
+        try syncDirectory()
+        for old in try snapshots() where old < index { unlink(path(Self.name(old))) }
+        return bytes.count
+    }
+
+    /// The bytes of a snapshot, in a file as on the network: magic 8, image, CRC32C of all before 4.
+    public static func encode(_ image: MetadataImage) -> Bytes {
+        var writer = ByteWriter(
+            reserving: image.state.records.byteCount + image.state.records.count * 16 + 4_096)
+        writer.write(snapshotMagic)
+        image.encode(into: &writer)
+        writer.write(crc32c(writer.bytes))
+        return writer.take()
+    }
+
+    public static func decode(_ bytes: Bytes, now: Instant) throws(DatabaseError)
+        -> MetadataImage
+    {
+        try ChecksummedFile.decode(bytes, at: "a snapshot of the metadata", [snapshotMagic]) {
+            (reader, _) throws(DatabaseError) in try MetadataImage(from: &reader, now: now)
+        }
+    }
+
+    private func readSnapshot(_ index: LogIndex, now: Instant) throws(DatabaseError)
+        -> (MetadataImage, Int)
+    {
+        let name = path(Self.name(index))
+        let bytes = try readFile(name)
+        let image = try ChecksummedFile.read(bytes, from: name, [Self.snapshotMagic]) {
+            (reader, _) throws(DatabaseError) in
+            let image = try MetadataImage(from: &reader, now: now)
+            guard image.position.index == index else {
+                throw DatabaseError(.malformed, "it ends at entry \(image.position.index)")
+            }
+            return image
+        }
+        return (image, bytes.count)
+    }
+
+    private func snapshots() throws(DatabaseError) -> [LogIndex] {
+        try listDirectory(directory).compactMap(Self.index).sorted()
+    }
+
+    // MARK: Helpers
+
+    private func path(_ name: String) -> String { "\(directory)/\(name)" }
+
+    private func syncDirectory() throws(DatabaseError) {
+        let descriptor = Glibc.open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        guard descriptor >= 0 else { throw systemError("open \(directory)") }
+        defer { close(descriptor) }
+        guard fsyncRetryingInterrupts(descriptor) == 0 else {
+            throw systemError("fsync \(directory)")
+        }
+    }
+
+    private static func name(_ index: LogIndex) -> String {
+        "snapshot-" + hex(index.rawValue)
+    }
+
+    private static func index(of name: String) -> LogIndex? {
+        let prefix = "snapshot-"
+        guard name.hasPrefix(prefix) else { return nil }
+        return UInt64(hex: name.dropFirst(prefix.utf8.count)).map { LogIndex($0) }
+    }
+}

@@ -1,0 +1,45 @@
+// Checkpoints for resuming a file read, and detection of wrong keys.
+
+import KVBase
+
+/// Summarizes the records up to a file position.
+public struct ReadCheckpoint: Codable, Hashable, Sendable {
+    public private(set) var records = 0
+    /// On which the last one begins.
+    public private(set) var line = 0
+    /// Of all of them in their order: another reading that comes to the same has read the same.
+    public private(set) var digest: UInt64 = 0
+
+    public init() {}
+
+    public mutating func pass(_ record: FileRecord) {
+        records += 1
+        line = record.line
+        for hash in [Self.hash(record.key), Self.hash(record.value), record.deadline ?? .max] {
+            digest = SeededRandom.mix(digest &+ hash)
+        }
+    }
+
+    private static func hash(_ bytes: Bytes) -> UInt64 { bytes.withUnsafeBytes { stableHash($0) } }
+}
+
+/// Finds records with the key of an earlier one, which they replace.
+public struct RepeatedKeys: Sendable {
+    /// Of the first so many, for memory has an end.
+    public static let keysMax = 1_000_000
+
+    public private(set) var found = Tally()
+    private let keysMax: Int
+    private var hashes: Set<UInt64> = []
+
+    public init(keysMax: Int = Self.keysMax) { self.keysMax = keysMax }
+
+    public mutating func pass(_ record: FileRecord) {
+        let hash = record.key.withUnsafeBytes { stableHash($0) }
+        if hashes.contains(hash) {
+            found.add(record.line)
+        } else if hashes.count < keysMax {
+            hashes.insert(hash)
+        }
+    }
+}

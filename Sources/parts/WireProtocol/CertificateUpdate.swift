@@ -1,0 +1,28 @@
+// Presents a renewed certificate on established connections.
+
+import KVBase
+
+/// Lets a connection outlast its original certificate without reconnecting.
+public struct CertificateUpdate: Hashable, Sendable {
+    /// DER certificates: the leaf, then any intermediates.
+    public var chain: [Bytes]
+    /// By the key of the certificate, of what only the two sides of the connection know.
+    public var signature: Bytes
+
+    public init(chain: [Bytes], signature: Bytes) {
+        self.chain = chain
+        self.signature = signature
+    }
+
+    public func encode(into writer: inout ByteWriter) {
+        writer.write(list: chain) { writer, certificate in writer.write(certificate) }
+        writer.write(signature)
+    }
+
+    public init(from reader: inout ByteReader) throws(DatabaseError) {
+        chain = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
+            try reader.readBytes()
+        }
+        signature = try reader.readBytes()
+    }
+}

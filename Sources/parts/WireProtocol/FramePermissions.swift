@@ -1,0 +1,68 @@
+// Authorization of frames on authenticated connections.
+
+import SecurityCore
+
+/// Which frames each role may send, as listed in docs/internals/permissions.md. A frame without a row does not
+/// compile. What is within a frame is for its handler to judge: a verb of `adminRequest`, or which node a heartbeat is of.
+public enum FramePermissions {
+    public typealias Role = Hello.Role
+
+    public static func allow(_ kind: FrameKind, from sender: Role, to receiver: Role) -> Bool {
+        let way = (sender, receiver)
+        return switch kind {
+        case .hello, .goodbye, .ping, .pong, .secure, .renewed: true
+        case .requests, .writeInquiry: way == (.router, .node)
+        case .responses, .writeFates: way == (.node, .router)
+        // Tools that are connected to a node hear what it tells routers.
+        case .leaderNotice, .finished:
+            sender == .node && (receiver == .router || receiver == .operatorTool)
+        // Each speaks on the connections that it dialled.
+        case .peerMessages, .snapshotChunk, .snapshotAck:
+            way == (.node, .node) || way == (.controller, .controller)
+        case .shardRead, .shardRecords, .backupProgress: way == (.node, .node)
+        case .pullRequest, .pullAnswer, .transferNotice: way == (.node, .node)
+        case .quorumRequests: receiver == .node && (sender == .router || sender == .node)
+        case .quorumAnswers: sender == .node && (receiver == .router || receiver == .node)
+        case .register, .nodeHeartbeat, .commandOutcomes: way == (.node, .controller)
+        case .registered, .nodeCommands: way == (.controller, .node)
+        case .watchMap, .unreachable:
+            receiver == .controller && (sender == .node || sender == .router)
+        case .mapUpdate: sender == .controller && (receiver == .node || receiver == .router)
+        case .tableRequest, .clientHeat, .quotaUsage: way == (.router, .controller)
+        case .tableResponse, .quotaShares: way == (.controller, .router)
+        case .standing, .security: sender == .controller && receiver.isDaemon
+        case .introduction, .introduced: way == (.controller, .controller)
+        case .adminRequest: way == (.operatorTool, .controller)
+        case .adminPiece, .adminResponse: way == (.controller, .operatorTool)
+        case .holdingsRequest, .scrubRequest: way == (.operatorTool, .node)
+        case .holdings, .scrubStatus: way == (.node, .operatorTool)
+        // Also who has a certificate asks for the next one.
+        case .admission: receiver == .controller
+        case .admitted: sender == .controller
+        }
+    }
+}
+
+extension Hello {
+    /// Whether the hello is consistent with a certificate of `identity`. Certificates have no node
+    /// number; callers check that against the map.
+    public func isProven(by identity: Identity) -> Bool {
+        switch role {
+        case .node: identity == Identity(.node, name)
+        case .router: identity == Identity(.router, name)
+        case .controller: identity == Identity(.controller, name)
+        // Controllers use each other's verbs; root on a controller's machine has its certificate.
+        case .operatorTool: identity.kind == .user || identity.kind == .controller
+        case .joiner: true
+        }
+    }
+}
+
+extension Hello.Role {
+    public var isDaemon: Bool {
+        switch self {
+        case .node, .router, .controller: true
+        case .operatorTool, .joiner: false
+        }
+    }
+}

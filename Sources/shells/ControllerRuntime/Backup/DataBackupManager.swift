@@ -1,0 +1,355 @@
+// The active controller's part in data backup. Nodes upload changes and pages; the controller
+// maintains the catalogue, merges changes, deletes obsolete objects and serves operator requests,
+// all on background threads.
+
+import BackupCore
+import ControllerCore
+import DataBackup
+import EventLoop
+import Glibc
+import KVBase
+import ObjectStore
+import ShardCore
+
+/// Data backup state, confined to the event loop thread.
+final class DataBackupManager {
+    /// What the last look at the backup found.
+    struct Summary: Sendable {
+        /// Milliseconds since 1970; `oldest`: how far back some table can go, 0 for not known.
+        var at: UInt64 = 0
+        var oldest: UInt64 = 0
+        var objects = 0
+        var bytes: UInt64 = 0
+        /// Keys that cannot be had as they are now.
+        var holes: [BackupHole] = []
+        /// Why not everything that is too old was deleted; nil when it was, or nothing is.
+        var retentionProblem: String?
+        /// What nodes have stored and this machine does not find; nil when all is there.
+        var placeProblem: String?
+        /// More can be put together than one round does.
+        var hasMore = false
+        var hadCatalogue = true
+    }
+
+    /// Between two catalogues, unless a table came or went.
+    static let interval = Nanoseconds.seconds(300)
+    /// While some table cannot be had as it is now.
+    static let holesInterval = Nanoseconds.seconds(60)
+    /// While an operator waits for the first copies of a table.
+    private static let arrivalInterval = Nanoseconds.seconds(1)
+    /// By then what follows a gap is stored, which makes it a hole.
+    private static let gapPatience = Nanoseconds.seconds(15)
+    private static let retryInterval = Nanoseconds.seconds(15)
+
+    let place: DataBackupDestination
+    let jobs = BackupJobs()
+    let threads: BackgroundJobs
+    let verifications: BackupVerifications<DataVerificationView>
+    private let upkeep: BackgroundJobs
+    let metrics: DataBackupMetrics
+    /// Restores that were planned, by job: what was shown is what is started.
+    private var plans: [UInt64: (at: Instant, requests: [RestoreRequest])] = [:]
+
+    private(set) var summary: Summary?
+    private(set) var problem: String?
+    /// When the last look was before the place was found empty, in milliseconds since 1970; nil: nothing is missing.
+    private(set) var emptiedAfter: UInt64?
+    private var tables: [Table] = []
+    /// When each table was seen first: of a new one nothing may be stored yet.
+    private var tablesSeen: [TableID: Instant] = [:]
+    private var isTorn = false
+    private var gaps: [LogIndex] = []
+    private var nextAt = Instant.origin
+    private var isUnderWay = false
+    /// The round that is under way began before this controller last stood down.
+    private var isOutdated = false
+    /// Operations that wait for a catalogue; `since`: the first round for them, nil before it.
+    private var waiting: [(operation: OperationID, since: Instant?)] = []
+    /// What nodes had stored a while ago.
+    private var storedBefore: (at: Instant, groups: [GroupID: LogIndex])?
+
+    init(_ place: DataBackupDestination, metrics: DataBackupMetrics, _ loop: EventLoop) {
+        self.place = place
+        self.metrics = metrics
+        threads = BackgroundJobs(loop)
+        verifications = BackupVerifications("data-verify", loop, note: metrics.verified)
+        upkeep = BackgroundJobs(loop)
+    }
+
+    func close() {
+        verifications.stop()
+        place.store.abort()
+        threads.close()
+        verifications.close()
+        upkeep.close()
+    }
+
+    /// Of another controller's time nothing counts.
+    func standDown() {
+        verifications.stop()
+        metrics.standDown()
+        plans = [:]
+        summary = nil
+        problem = nil
+        emptiedAfter = nil
+        tables = []
+        tablesSeen = [:]
+        nextAt = .origin
+        waiting = []
+        isOutdated = isUnderWay
+        storedBefore = nil
+    }
+
+    /// For a while: an operator who takes longer asks again. Until then nothing is deleted that it needs.
+    func note(plan: [RestoreRequest], of job: UInt64, now: Instant) { plans[job] = (now, plan) }
+
+    func plan(of job: UInt64) -> [RestoreRequest] { plans[job]?.requests ?? [] }
+
+    private static let planTime = Nanoseconds.seconds(600)
+
+    /// Changes the catalogue: in turn with the looks at it, so that neither undoes what the other did.
+    func change<Value: Sendable>(
+        _ name: String, _ work: @escaping @Sendable () throws(DatabaseError) -> Value,
+        _ completion: @escaping (Result<Value, DatabaseError>) -> Void
+    ) {
+        upkeep.run(name, work, completion)
+    }
+
+    /// Of so many bytes on it is worth while to put changes together before a table is restored: each of its shards looks into
+    /// every object that has some.
+    static let foldBytesMin: UInt64 = 256 << 20
+
+    /// Stores a catalogue as soon as may be, and says then that the operation has ended.
+    func storeCatalogue(for operation: OperationID) {
+        waiting.append((operation, nil))
+        nextAt = .origin
+    }
+
+    /// Called twice a second while the controller acts. `holes`: keys that are to be copied again.
+    /// `ended`: what became of operations that waited.
+    func keep(
+        _ controller: Controller, clocks: RetentionClocks, now: Instant,
+        holes: @escaping ([BackupHole]) -> Void,
+        ended: @escaping (OperationID, Result<String, DatabaseError>) -> Void
+    ) {
+        guard controller.hasDataBackup, !isUnderWay else { return }
+        let present = controller.tables.elements.filter { $0.state == .active }
+        let isTorn = controller.dataBackup.elements.contains(where: \.isTorn)
+        let gaps = controller.dataBackup.elements.map(\.gap).filter { $0 != .none }
+        if gaps != self.gaps { (self.gaps, nextAt) = (gaps, min(nextAt, now + Self.gapPatience)) }
+        guard now >= nextAt || (present != tables || isTorn != self.isTorn) && problem == nil
+        else { return }
+        isUnderWay = true
+        tables = present
+        self.isTorn = isTorn
+        tablesSeen = Dictionary(
+            uniqueKeysWithValues: present.map { ($0.id, tablesSeen[$0.id] ?? now) })
+        let settled = tablesSeen.filter { now - $0.value >= Self.firstStoreTime }
+        nextAt = now + Self.interval
+        let (archive, keep) = (
+            place.archive(of: controller.cluster), controller.dataBackupKeep
+        )
+        // What was planned a moment ago is read a moment later.
+        plans = plans.filter { now - $0.value.at < Self.planTime }
+        let inUse =
+            (plans.values.flatMap(\.requests).map(\.records.moment)
+            + [controller.oldestMomentInUse].compactMap { $0 }).min()
+        let operations = waiting.map { (operation: $0.operation, since: $0.since ?? now) }
+        waiting = []
+        let streams = controller.backedUpStreams
+        let stored = Self.stored(as: controller)
+        let awaited = operations.isEmpty ? [:] : stored
+        let known = knownLongSince(stored, now: now)
+        upkeep.run("data-catalogue") { () throws(DatabaseError) -> Summary in
+            try Self.expect(awaited, in: archive)
+            return try Self.keep(
+                archive, present, clocks, keep: keep.count, inUse: inUse, streams: streams,
+                stored: known)
+        } _: { [unowned self] result in
+            isUnderWay = false
+            guard !exchange(&isOutdated, with: false) else { return }
+            // Since when the oldest table is known of which something may still be on its way.
+            var arriving = Instant.distantFuture
+            switch result {
+            case .success(var found):
+                if known.isEmpty, awaited.isEmpty { found.placeProblem = summary?.placeProblem }
+                if isTorn || !found.holes.isEmpty { nextAt = now + Self.holesInterval }
+                for hole in found.holes where settled[hole.source] == nil && !hole.table.isStream {
+                    arriving = min(arriving, tablesSeen[hole.source] ?? .distantFuture)
+                }
+                found.holes.removeAll { settled[$0.source] == nil }
+                noteEmptying(found)
+                (summary, problem) = (found, nil)
+                // Nodes store an object a second each: what they bring in the meantime may be more than a round.
+                if found.hasMore { nextAt = now }
+                if !found.holes.isEmpty { holes(found.holes) }
+            case .failure(let error):
+                problem = error.message
+                // The next round does not wait for the nodes, and so succeeds.
+                if !awaited.isEmpty, error.code == .refused {
+                    summary?.placeProblem = error.message
+                }
+                metrics.failed(error)
+                nextAt = now + Self.retryInterval
+            }
+            // These came meanwhile.
+            if !waiting.isEmpty { nextAt = .origin }
+            for (operation, since) in operations {
+                if arriving <= since {
+                    waiting.append((operation, since))
+                    nextAt = min(nextAt, now + Self.arrivalInterval)
+                } else {
+                    ended(operation, result.flatMap { _ in outcome })
+                }
+            }
+        }
+    }
+
+    /// For who waits until everything is stored.
+    private var outcome: Result<String, DatabaseError> {
+        let lacking = Set((summary?.holes ?? []).map(\.table))
+        guard let table = tables.first(where: { lacking.contains($0.id) }) else {
+            return .success(
+                "everything is in \(place.store.description): \(summary?.objects ?? 0) objects")
+        }
+        return .failure(
+            DatabaseError(
+                .refused,
+                "table \(table.name) has no current recovery point until its copies "
+                    + "are taken: see kvctl data-backup status"))
+    }
+
+    /// Operators are told for a day, unless the earlier moments are back: a mount may have been missing.
+    private func noteEmptying(_ found: Summary) {
+        if let last = summary, last.oldest != 0, !found.hadCatalogue {
+            emptiedAfter = emptiedAfter ?? last.at
+        } else if let time = emptiedAfter,
+            // New copies of tables that nobody writes to are as old as their last mark.
+            found.oldest != 0 && found.oldest + Self.markTime / 1_000_000 < time
+                || found.at > time + 86_400_000
+        {
+            emptiedAfter = nil
+        }
+    }
+
+    /// The last entries of the groups, by the word of the nodes that store them. What a lost replica stored may be gone by now.
+    private static func stored(as controller: Controller) -> [GroupID: LogIndex] {
+        var stored: [GroupID: LogIndex] = [:]
+        for backup in controller.dataBackup.elements
+        where controller.groups[backup.source]?.record.state == .active && !backup.isSpared {
+            stored[backup.group] = backup.stored
+        }
+        return stored
+    }
+
+    /// What must be in the backup by now, however long a mount shows what it held before. Of groups that go on being stored.
+    private func knownLongSince(
+        _ stored: [GroupID: LogIndex], now: Instant
+    ) -> [GroupID: LogIndex] {
+        guard let before = storedBefore else {
+            storedBefore = (now, stored)
+            return [:]
+        }
+        guard now - before.at >= Self.interval else { return [:] }
+        storedBefore = (now, stored)
+        return before.groups.filter { stored[$0.key] ?? .none > $0.value }
+    }
+
+    /// Nodes may have stored it somewhere else: each machine can have a directory of that name.
+    private static func expect(
+        _ stored: [GroupID: LogIndex], in archive: DataArchive
+    ) throws(DatabaseError) {
+        let end = EventLoop.monotonicNow() + mountPatience
+        while !stored.isEmpty, let group = try archive.load().groupBehind(stored) {
+            guard EventLoop.monotonicNow() < end else {
+                throw DatabaseError(.refused, isElsewhere(group, archive))
+            }
+            usleep(500_000)
+        }
+    }
+
+    private static func isElsewhere(_ group: GroupID, _ archive: DataArchive) -> String {
+        "the active controller cannot find the backup of group \(group) in \(archive.store.description): "
+            + "data-backup.to must be the same shared destination on all machines"
+    }
+
+    /// For so long a directory on the network may show what it held before.
+    private static let mountPatience = Nanoseconds.seconds(40)
+
+    /// One round: fold, delete what is too old, and say what there is. `streams`: what has to be
+    /// there of quorum tables. `stored`: what nodes have said to be here.
+    static func keep(
+        _ archive: DataArchive, _ present: [Table], _ clocks: RetentionClocks, keep: UInt64,
+        inUse: Sequencer?, streams: [(stream: TableID, range: KeyRange)] = [],
+        stored: [GroupID: LogIndex] = [:], folds: Int = DataBackupManager.foldsMax
+    ) throws(DatabaseError) -> Summary {
+        var known = try archive.load()
+        _ = known.recordTables(present, at: Sequencer(endOf: clocks.controller))
+        var summary = Summary(at: clocks.controller / 1_000_000)
+        summary.hadCatalogue = !known.catalogue.isEmpty
+        // What is likely to be wanted next stays as it is.
+        let recent = Sequencer(endOf: clocks.controller - min(clocks.controller, Self.foldAfter))
+        summary.placeProblem = known.groupBehind(stored).map { isElsewhere($0, archive) }
+        // A place that is full gets room by what is deleted, so that comes all the same.
+        var obstacle: DatabaseError?
+        do throws(DatabaseError) {
+            var count = 0
+            while count < folds, try archive.foldStep(&known, before: recent) { count += 1 }
+            summary.hasMore = count == folds && !known.foldable(before: recent).isEmpty
+        } catch {
+            obstacle = error
+        }
+        var clocks = clocks
+        clocks.newestObject = known.newest.time
+        clocks.store = archive.store.clock.map { $0 * 1_000_000_000 }
+        if let time = clocks.now {
+            let horizon = Sequencer(endOf: time - min(time, keep))
+            let refused = try archive.deleteSurplus(&known, before: min(horizon, inUse ?? .highest))
+            if refused > 0 {
+                summary.retentionProblem =
+                    "the destination refused to delete \(refused) expired objects"
+            } else if let inUse, inUse < horizon {
+                summary.retentionProblem =
+                    "objects stored since \(inUse.utc) are retained for a planned or running restore: see kvctl ops list"
+            }
+        } else {
+            summary.retentionProblem =
+                "nothing is deleted: the clocks of controller, nodes and object store differ by more than a "
+                + "minute"
+        }
+        try archive.store(catalogue: known)
+        if let obstacle { throw obstacle }
+        (summary.objects, summary.bytes) = known.size
+        let coverage = Coverage(known)
+        let spans = present.map { coverage.span(of: $0) }
+        let oldest = spans.compactMap { $0?.lowerBound.time }.min()
+        summary.oldest = (oldest ?? 0) / 1_000_000
+        let current = Sequencer(endOf: clocks.controller - min(clocks.controller, Self.markTime))
+        func holes(_ table: TableID, in range: KeyRange = .all) -> [BackupHole] {
+            coverage.ends(of: table, in: range, before: current).map {
+                BackupHole(table: table, range: $0.range, known: $0.known, isCut: $0.isCut)
+            }
+        }
+        let ofStreams = streams.flatMap { holes($0.stream, in: $0.range) }
+        // By table, the latest moment at which one of its streams is cut.
+        let cuts = Dictionary(
+            ofStreams.filter(\.isCut).map { ($0.source, $0.known) }, uniquingKeysWith: max)
+        summary.holes = zip(present, spans).flatMap { table, span in
+            guard table.quorum != nil else { return holes(table.id) }
+            // One replica may lack something that others have.
+            let known = span?.upperBound ?? .zero
+            return known < current || known <= cuts[table.id] ?? .zero
+                ? [BackupHole(table: table.id, range: .all, known: known, isCut: true)] : []
+        }
+        summary.holes += ofStreams
+        return summary
+    }
+
+    /// In one round, so that names of new tables do not wait for long.
+    static let foldsMax = 8
+    private static let foldAfter: UInt64 = 600_000_000_000
+    /// By then the log of a table's creation is stored.
+    private static let firstStoreTime = Nanoseconds.seconds(30)
+    /// Groups that nobody writes to log a mark each minute, in nanoseconds; it has to arrive.
+    private static let markTime: UInt64 = 120_000_000_000
+}

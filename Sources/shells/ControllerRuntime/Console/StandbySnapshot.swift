@@ -1,0 +1,51 @@
+// The page a standby controller shows when it cannot redirect to the active console.
+
+import AdminHTTP
+import Daemon
+import KVBase
+
+/// Published by the loop; read by the admin server's thread.
+struct StandbySnapshot: Sendable {
+    var name = "This controller"
+    /// When it acted last, or knew one that does; nil: not since its start.
+    var actingKnownAt: Instant?
+    /// Why it does not act; nil before the loop has said.
+    var reason: String?
+    var acting: ControllerView?
+    var controllers: [ControllerView] = []
+    var nodes: [ScrapeTarget] = []
+
+    func page(for request: AdminHTTP.AdminRequest) -> PlainPage {
+        func link(_ name: String, _ admin: String) -> PlainPage.Piece {
+            .link(name, to: request.link(to: ConsolePages.path, at: admin))
+        }
+        var page: PlainPage
+        if let acting {
+            page = PlainPage("\(name) does not know the console's address")
+            page.paragraph(
+                .text(acting.name), " is active, but has reported no admin address. It needs ",
+                .code("listen.admin"), " in its settings.")
+        } else {
+            page = PlainPage("\(name) knows no active controller")
+            page.paragraph("It has known none \(PlainPage.since(actingKnownAt)).")
+            if let reason { page.paragraph(.text(reason + ".")) }
+            page.addAdvice(node: nil, controllers: controllers.map(\.rpc), runbooks: "../runbooks/")
+        }
+        if !controllers.isEmpty { page.heading("Controllers") }
+        page.table(
+            ["controller", "seen from here"],
+            controllers.map { one in
+                let problem = one.problem.map { ": " + $0 } ?? ""
+                return [
+                    link(one.name, one.admin),
+                    one.reachable ? .text(one.role + problem) : .bad("does not answer" + problem),
+                ]
+            })
+        guard !nodes.isEmpty else { return page }
+        page.heading("Nodes")
+        page.paragraph("Each of them shows its groups, and whether these serve clients.")
+        page.table(
+            ["node", "zone"], nodes.map { [link($0.name, $0.address), .text($0.zone)] })
+        return page
+    }
+}

@@ -1,0 +1,263 @@
+// This controller's load history: ingestion, queries and persistence.
+//
+// Jobs run serially off the event loop, because a month's heat map covers thousands of columns.
+
+import AdminAPI
+import ControllerCore
+import EventLoop
+import KVBase
+import Synchronization
+import SystemdSupport
+
+final class HeatStore {
+    /// About the bytes of one answer to another controller.
+    private static let copyBytesMax = 256 << 10
+    /// Before the file is tried again.
+    private static let readInterval = Nanoseconds.seconds(60)
+    private static let saveInterval = Nanoseconds.seconds(300)
+    private static let askInterval = Nanoseconds.seconds(15)
+    /// Questions that wait; beyond it they are refused.
+    private static let waitingMax = 16
+
+    /// Said by a controller that can read what nodes served, and what clients asked for.
+    private static let byNode = "node"
+    private static let clientKind = "client"
+
+    /// Another controller, as far as its copy goes.
+    private struct Peer {
+        var mark: String?
+        var askedAt: Instant
+        var isAsked = false
+    }
+
+    /// Used by jobs only, so that the loop never waits for it.
+    private let history = HistoryBox()
+    private let path: String
+    private let loop: EventLoop
+    private let log: ComponentLog
+    private let jobs: BackgroundJobs
+    /// Of their own, for a disk may stall.
+    private let files: BackgroundJobs
+    /// When the file is read; never again once that has succeeded, or what is there cannot be read.
+    private var readsAt = Instant.origin
+    private var savedAt: Instant
+    private var waiting = 0
+    private var peers: [String: Peer] = [:]
+
+    private final class HistoryBox: Sendable {
+        private struct State {
+            var history = HeatHistory()
+            /// Nil until it was read, and for good when a later version wrote it, which will find there what it left.
+            var file: HeatFile?
+            /// That the file has.
+            var savedChange: UInt64 = 0
+        }
+
+        private let state = Mutex(State())
+        /// What this process calls its copy.
+        private let name = UInt64.random(in: 1 ... .max)
+
+        var value: HeatHistory { state.withLock { $0.history } }
+
+        func add(_ count: HeatCount) { state.withLock { $0.history.add(count) } }
+
+        func add(_ records: [HeatRecord]) {
+            let now = UInt32(clamping: EventLoop.wallClockNanoseconds() / 60_000_000_000)
+            state.withLock { state in
+                for record in records { state.history.add(record, now: now) }
+            }
+        }
+
+        func read(_ file: HeatFile) throws(DatabaseError) {
+            // One that is damaged does not cost the others, and is rewritten.
+            var damage: DatabaseError?
+            for kind in HeatFile.kinds {
+                do throws(DatabaseError) { add(try file.of(kind).read()) } catch {
+                    guard error.fault == .damaged else { throw error }
+                    damage = error
+                }
+            }
+            state.withLock { $0.file = file }
+            if let damage { throw damage }
+        }
+
+        /// Writes everything, unless the file has it.
+        func save() throws(DatabaseError) {
+            let due = state.withLock { state -> (file: HeatFile, records: [HeatRecord])? in
+                guard let file = state.file, state.history.newestChange > state.savedChange else {
+                    return nil
+                }
+                state.savedChange = state.history.newestChange
+                return (file, state.history.records().records)
+            }
+            guard let due else { return }
+            for kind in HeatFile.kinds {
+                try due.file.of(kind).write(due.records.filter { $0.partsKind == kind })
+            }
+        }
+
+        func copy(after mark: String?, kinds: [HeatPart.Kind], bytesMax: Int) -> HeatCopy {
+            let parts = (mark ?? "").split(separator: ".")
+            let isOwn = parts.count == 2 && UInt64(hex: parts[0]) == name
+            let after = isOwn ? UInt64(parts[1]) ?? 0 : 0
+            let (records, through, newest) = state.withLock { state in
+                let (records, through) = state.history.records(after: after, bytesMax: bytesMax)
+                return (records, through, state.history.newestChange)
+            }
+            var writer = ByteWriter()
+            records.filter { $0.partsKind.map(kinds.contains) ?? true }.encode(into: &writer)
+            var text: Bytes = []
+            Base64.append(writer.bytes, to: &text)
+            return HeatCopy(
+                mark: "\(hex(name)).\(through)", more: through < newest,
+                records: String(decoding: text, as: UTF8.self))
+        }
+    }
+
+    init(directory: String, loop: EventLoop, log: ComponentLog) {
+        path = directory + "/heat"
+        self.loop = loop
+        self.log = log
+        jobs = BackgroundJobs(loop)
+        files = BackgroundJobs(loop)
+        savedAt = loop.now
+    }
+
+    /// Keeps what is not in the file yet.
+    func close() {
+        jobs.close()
+        files.close()
+        do throws(DatabaseError) { try history.save() } catch { cannotWrite(error) }
+    }
+
+    // MARK: The file
+
+    /// Twice a second. `cluster`: 0 as long as it is not known.
+    func advance(cluster: UInt64) {
+        if cluster != 0, loop.now >= readsAt {
+            readsAt = .distantFuture
+            let file = HeatFile(path: path, cluster: cluster)
+            files.run("heat-file") { [history] () throws(DatabaseError) in
+                try history.read(file)
+            } _: { [weak self] result in
+                guard let self, case .failure(let error) = result else { return }
+                log.warning(
+                    "cannot read the load history; continuing without it",
+                    [LogField("reason", error.message)])
+                // No thread or no descriptor was left for it, perhaps: that passes.
+                if error.fault != .damaged, error.fault != .newer {
+                    readsAt = loop.now + Self.readInterval
+                }
+            }
+        }
+        guard loop.now - savedAt >= Self.saveInterval else { return }
+        savedAt = loop.now
+        files.run("heat-file") { [history] () throws(DatabaseError) in
+            try history.save()
+        } _: { [weak self] result in
+            if case .failure(let error) = result { self?.cannotWrite(error) }
+        }
+    }
+
+    private func cannotWrite(_ error: DatabaseError) {
+        log.warning("cannot save the load history", [LogField("reason", error.message)])
+    }
+
+    // MARK: Use
+
+    /// Of this controller, which acts.
+    func take(_ count: HeatCount) {
+        jobs.run("heat") { [history] in
+            history.add(count)
+        } _: {
+            (_: Result<Void, DatabaseError>) in
+        }
+    }
+
+    func map(
+        _ frame: HeatMap.Frame, _ completion: @escaping (Result<HeatMap, DatabaseError>) -> Void
+    ) {
+        ask({ history in HeatMap(history.value, frame) }, completion)
+    }
+
+    func knows(client: String, _ completion: @escaping (Result<Bool, DatabaseError>) -> Void) {
+        ask({ $0.value.knows(client: client) }, completion)
+    }
+
+    /// For another controller, which has everything up to the mark of its question.
+    func copy(
+        for question: API.CopyHeat,
+        _ completion: @escaping (Result<HeatCopy, DatabaseError>) -> Void
+    ) {
+        let mark = question.mark
+        let kinds: [HeatPart.Kind] =
+            (question.by == Self.byNode ? [.nodes] : [])
+            + (question.kind == Self.clientKind ? [.clients] : [])
+        ask({ $0.copy(after: mark, kinds: kinds, bytesMax: Self.copyBytesMax) }, completion)
+    }
+
+    private func ask<Value: Sendable>(
+        _ work: @escaping @Sendable (HistoryBox) -> Value,
+        _ completion: @escaping (Result<Value, DatabaseError>) -> Void
+    ) {
+        guard waiting < Self.waitingMax else {
+            return completion(
+                .failure(
+                    DatabaseError(
+                        .overloaded, "too many concurrent load history requests; try again")))
+        }
+        waiting += 1
+        jobs.run("heat") { [history] in
+            work(history)
+        } _: { [weak self] result in
+            self?.waiting -= 1
+            completion(result)
+        }
+    }
+
+    // MARK: Other controllers
+
+    /// What this one is to be asked now, for `hear`; nil while it need not be.
+    func question(to name: String) -> API.CopyHeat? {
+        let peer = peers[name]
+        if let peer, peer.isAsked || loop.now - peer.askedAt < Self.askInterval { return nil }
+        peers[name] = Peer(mark: peer?.mark, askedAt: loop.now, isAsked: true)
+        return API.CopyHeat(mark: peer?.mark, by: Self.byNode, kind: Self.clientKind)
+    }
+
+    func hear(_ answer: Result<HeatCopy, DatabaseError>, of name: String) {
+        // One of an earlier version does not know the question.
+        guard case .success(let copy) = answer, let bytes = Base64.decode(Bytes(copy.records.utf8))
+        else {
+            peers[name]?.isAsked = false
+            return
+        }
+        jobs.run("heat") { [history] () throws(DatabaseError) in
+            history.add(
+                try ByteReader.decode(bytes) { (reader) throws(DatabaseError) in
+                    try [HeatRecord](from: &reader)
+                })
+        } _: { [weak self] result in
+            self?.peers[name]?.isAsked = false
+            guard case .success = result else { return }
+            self?.peers[name]?.mark = copy.mark
+            if copy.more { self?.peers[name]?.askedAt = .origin }
+        }
+    }
+}
+
+extension ControllerServer {
+    private static let copyTimeout = Nanoseconds.seconds(5)
+
+    /// Twice a second. Every controller asks every other one, so a copy is whole as long as one of them has it.
+    func keepHeat() {
+        heat.advance(cluster: home.cluster)
+        for view in controllerViews() where view.name != settings.core.name && view.reachable {
+            guard let request = heat.question(to: view.name) else { continue }
+            ask(view.rpc, request, timeout: Self.copyTimeout) {
+                [weak self] (answer: Result<HeatCopy, DatabaseError>) in
+                self?.heat.hear(answer, of: view.name)
+            }
+        }
+    }
+}

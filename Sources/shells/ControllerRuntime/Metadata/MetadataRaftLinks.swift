@@ -1,0 +1,139 @@
+// Connections between controllers. Like nodes, each sends on outgoing connections and receives on
+// incoming ones.
+
+import EventLoop
+import KVBase
+import MetadataCore
+import RPC
+import ReplicationCore
+import SystemdSupport
+import WireProtocol
+
+/// One outgoing connection to another controller.
+final class MetadataRaftLink: RPCConnectionDelegate {
+    /// Beyond this many unsent bytes messages are dropped: replication repeats what matters.
+    static let backlogBytesMax = 64 << 20
+
+    let place: ControllerIntroduction.Place
+    private var client: RPCClient?
+    private unowned let links: MetadataRaftLinks
+    /// The other side has said that it is the replica this link is for.
+    private(set) var isIntroduced = false
+    /// Why there is no connection, or none that is of use.
+    private(set) var lastError: DatabaseError?
+
+    init(
+        _ place: ControllerIntroduction.Place, links: MetadataRaftLinks, addresses: [SocketAddress]
+    ) {
+        self.place = place
+        self.links = links
+        client = RPCClient(
+            transport: links.transport, addresses: addresses,
+            hello: { [unowned links] in links.hello() }, delegate: self)
+    }
+
+    /// What the other side said of itself; nil while there is no connection.
+    var peer: Hello? { client?.connection?.peer }
+
+    /// Where the other side reaches this machine; nil while there is no connection.
+    var ownHost: String? { client?.connection?.localAddress?.host }
+
+    func close() { client?.close() }
+
+    func send(_ kind: FrameKind, _ body: (inout ByteWriter) -> Void) {
+        guard let connection = client?.connection, isIntroduced || kind == .introduction,
+            connection.pendingBytes < Self.backlogBytesMax
+        else { return }
+        connection.send(kind, body)
+    }
+
+    func connectionDidOpen(_ connection: RPCConnection) { links.opened(self) }
+
+    func connection(
+        _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
+    ) throws(DatabaseError) {
+        var reader = ByteReader(body)
+        switch kind {
+        case .introduced:
+            let replica: ReplicaID = try reader.read()
+            guard replica == place.replica else { return }
+            isIntroduced = true
+            lastError = nil
+            links.introduced(self)
+        // What a standby tells whoever connects.
+        case .standing: break
+        default: throw DatabaseError(.malformed, "\(kind) on a connection between controllers")
+        }
+    }
+
+    func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
+        let wasIntroduced = isIntroduced
+        isIntroduced = false
+        if let reason, wasIntroduced || reason != lastError {
+            links.log.notice(
+                "connection to a controller closed",
+                [
+                    LogField("controller", place.name), LogField("address", place.address),
+                    LogField("reason", reason.message),
+                ])
+        }
+        lastError = reason
+        links.closed(self)
+    }
+}
+
+/// The outgoing connections to all known controllers.
+final class MetadataRaftLinks {
+    let transport: RPCTransport
+    let hello: () -> Hello
+    let log: ComponentLog
+    /// The controllers as the settings name them.
+    private let peers: [MetadataRaftNode.Peer]
+    private(set) var links: [MetadataRaftLink] = []
+    var opened: (MetadataRaftLink) -> Void = { _ in }
+    var introduced: (MetadataRaftLink) -> Void = { _ in }
+    var closed: (MetadataRaftLink) -> Void = { _ in }
+
+    init(
+        transport: RPCTransport, log: ComponentLog, peers: [MetadataRaftNode.Peer],
+        hello: @escaping () -> Hello
+    ) {
+        self.transport = transport
+        self.peers = peers
+        self.log = log
+        self.hello = hello
+    }
+
+    subscript(replica: ReplicaID) -> MetadataRaftLink? {
+        links.first { $0.place.replica == replica }
+    }
+
+    /// Makes `places` the controllers that are dialled; connections to others are closed.
+    func update(_ places: [ControllerIntroduction.Place]) {
+        let gone = links.filter { !places.contains($0.place) }
+        links.removeAll { link in gone.contains { $0 === link } }
+        for link in gone { link.close() }
+        for place in places where !links.contains(where: { $0.place == place }) {
+            do throws(DatabaseError) {
+                var addresses = [try SocketAddress.parse(place.address)]
+                // When all machines have new addresses, the roster learns them only once the controllers have
+                // found each other.
+                if let peer = peers.first(where: { $0.name == place.name }),
+                    let address = try? SocketAddress.parse(peer.address), address != addresses[0]
+                {
+                    addresses.append(address)
+                }
+                links.append(MetadataRaftLink(place, links: self, addresses: addresses))
+            } catch {
+                log.error(
+                    "a controller cannot be reached",
+                    [LogField("controller", place.name), LogField("reason", error.message)])
+            }
+        }
+    }
+
+    func close() {
+        for link in links { link.close() }
+        links.removeAll()
+    }
+}

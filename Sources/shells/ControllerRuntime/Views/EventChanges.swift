@@ -1,0 +1,179 @@
+// The difference between a point in time and now, replayed from the event log: no earlier state is stored.
+
+import AdminAPI
+import ControllerCore
+import KVBase
+import ShardCore
+
+struct EventChanges {
+    enum Thing: Hashable {
+        case setting(String)
+        case node(NodeID)
+        case weight(NodeID)
+        case maintenance(NodeID)
+        /// The bound at which a shard begins.
+        case cut(ShardID)
+        /// The group of a shard.
+        case owner(ShardID)
+        case replica(GroupID, NodeID)
+        case revival(GroupID)
+    }
+
+    /// Empty values: it is not there.
+    struct Change {
+        var then: String
+        var now: String
+        /// When it changed last; nil when that was before the moment.
+        var at: UInt64?
+    }
+
+    struct Cut: Hashable {
+        /// Empty below level 3.
+        var table: String
+        var key: String
+    }
+
+    private let since: UInt64
+    /// For look-up only, as the others.
+    private var changes: [Thing: Change] = [:]
+    private(set) var cuts: [ShardID: Cut] = [:]
+    /// Shards that were merged away since `since`.
+    private var merged: [Cut: ShardID] = [:]
+    /// Of nodes that were removed.
+    private(set) var names: [NodeID: String] = [:]
+
+    /// `since`: the moment, in milliseconds since 1970.
+    init(_ decisions: some Sequence<Decision>, since: UInt64) {
+        self.since = since
+        for decision in decisions where decision.kind == .decision || decision.kind == .daemon {
+            apply(decision)
+        }
+    }
+
+    /// What is not as it was, in no order.
+    var net: [Thing: Change] { changes.filter { $0.value.then != $0.value.now } }
+
+    /// `before` counts only without an earlier event: each new controller reports a down node again.
+    private mutating func note(_ thing: Thing, from before: String, to after: String, at: UInt64) {
+        var change = changes[thing] ?? Change(then: before, now: before)
+        if at < since, change.at == nil {
+            change.then = after
+        } else if change.now != after {
+            change.at = at
+        }
+        change.now = after
+        changes[thing] = change
+    }
+
+    private mutating func apply(_ decision: Decision) {
+        let (at, group) = (decision.at, "\(decision.group)")
+        let node = decision.nodes.first ?? .none
+        switch decision.event {
+        case .settingChanged(let name, let from, let to, _):
+            note(.setting(name), from: from, to: to, at: at)
+        case .nodeAdmitted(_, _, _, let isNew):
+            note(.node(node), from: isNew ? "" : "up", to: "up", at: at)
+        case .nodeDown: note(.node(node), from: "up", to: "down", at: at)
+        case .nodeUp: note(.node(node), from: "up", to: "up", at: at)
+        case .nodeRemoved(let name, _):
+            names[node] = name
+            // Only a node that is down can be removed.
+            note(.node(node), from: "down", to: "", at: at)
+        case .maintenanceStarted: note(.maintenance(node), from: "no", to: "yes", at: at)
+        case .maintenanceEnded: note(.maintenance(node), from: "yes", to: "no", at: at)
+        case .weightChanged(_, let from, let to):
+            note(.weight(node), from: "\(from)", to: "\(to)", at: at)
+        case .replicaReplaced(let id, _, _) where decision.nodes.count == 2:
+            note(.replica(id, node), from: "there", to: "", at: at)
+            note(.replica(id, decision.nodes[1]), from: "", to: "there", at: at)
+        case .replicaAdded(let id, _): note(.replica(id, node), from: "", to: "there", at: at)
+        case .quorumRecovered(let id, let left, let wanted, let isQuorumTable) where at >= since:
+            let members = isQuorumTable ? "owners" : "replicas"
+            note(.revival(id), from: "", to: "\(left) of \(wanted) \(members)", at: at)
+        case .shardHandedOver(let shard, let from, let to, _, let isRollback):
+            // The rollback may be all that the log has of a move.
+            note(.owner(shard), from: "\(isRollback ? to : from)", to: "\(to)", at: at)
+        case .shardsMerged(_, let shard, let key):
+            let cut = Cut(table: decision.table, key: key)
+            cuts[shard] = cut
+            if at >= since { merged[cut] = shard }
+            note(.cut(shard), from: "there", to: "", at: at)
+            if changes[.owner(shard)] == nil { note(.owner(shard), from: group, to: group, at: at) }
+        case .shardSplit(_, let shard, let key):
+            let cut = Cut(table: decision.table, key: key)
+            cuts[shard] = cut
+            // The same keys under another id.
+            if let former = merged.removeValue(forKey: cut) {
+                changes[.cut(shard)] = changes.removeValue(forKey: .cut(former))
+                changes[.owner(shard)] = changes.removeValue(forKey: .owner(former))
+            }
+            note(.cut(shard), from: "", to: "there", at: at)
+            note(.owner(shard), from: group, to: group, at: at)
+        default: break
+        }
+    }
+}
+
+/// Tables that were created and dropped since a moment. Only the audit log has that.
+struct TableChanges {
+    struct Change {
+        /// Nil: it was asked for in case that it was missing, and nothing is told of the time before.
+        var wasThere: Bool?
+        var isDropped = false
+        var at: UInt64
+    }
+
+    /// By the names of the tables.
+    private(set) var changes: [String: Change] = [:]
+
+    /// `isWhole`: the commands are all that there ever were.
+    init(
+        _ commands: [AuditedCommandView], _ decisions: some Sequence<Decision>, since: UInt64,
+        isWhole: Bool
+    ) {
+        var events: [(at: UInt64, name: String, isDrop: Bool, isSure: Bool)] = []
+        for command in commands
+        where ["table.create", "table.grow", "table.drop"].contains(command.verb) {
+            let arguments = Bytes(command.arguments.utf8)[...]
+            let isDone = command.outcome == "done" || LegacyText.isStillRunning(command.text)
+            guard isDone || command.outcome == "unknown", let name = Self.name(in: arguments)
+            else { continue }
+            let isLax =
+                command.verb == "table.grow"
+                || arguments.firstIndex(ofBytes: Bytes("\"ifMissing\":true".utf8)) != nil
+            events.append((command.at, name, command.verb == "table.drop", isDone && !isLax))
+        }
+        for decision in decisions where decision.operation != .none && decision.shard == .none {
+            guard case .tableRestored(let name) = decision.event else { continue }
+            events.append((decision.at, name, false, true))
+        }
+        // For look-up only.
+        var wereThere: [String: Bool] = [:]
+        for event in events.sorted(by: { $0.at < $1.at }) {
+            guard event.at >= since else {
+                wereThere[event.name] = !event.isDrop
+                continue
+            }
+            let told: Bool? = event.isSure ? event.isDrop : wereThere[event.name]
+            let unlessTold: Bool? = isWhole ? false : nil
+            var change =
+                changes[event.name] ?? Change(wasThere: told ?? unlessTold, at: event.at)
+            if event.isDrop || event.isSure { change.at = event.at }
+            if event.isDrop, event.isSure { change.isDropped = true }
+            changes[event.name] = change
+        }
+    }
+
+    /// Not by a decoder of JSON: of long arguments only the beginning is kept. Names are printable ASCII, so a backslash
+    /// only ever stands before what is meant.
+    private static func name(in arguments: ArraySlice<UInt8>) -> String? {
+        let field = Bytes("\"name\":\"".utf8)
+        guard let place = arguments.firstIndex(ofBytes: field) else { return nil }
+        var (rest, name) = (arguments[(place + field.count)...], Bytes())
+        while let byte = rest.popFirst() {
+            if byte == UInt8(ascii: "\"") { return String(decoding: name, as: UTF8.self) }
+            name.append(byte == UInt8(ascii: "\\") ? rest.popFirst() ?? byte : byte)
+        }
+        return nil
+    }
+}

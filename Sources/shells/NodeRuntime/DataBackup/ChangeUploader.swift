@@ -1,0 +1,336 @@
+// Buffers applied changes until they are backed up, and uploads those assigned to this node.
+//
+// One thread holds the changes, consults `ChangeTap` and writes to disk; another does the blocking
+// I/O to the backup destination.
+
+import BackupCore
+import DataBackup
+import KVBase
+import Metrics
+import NodeCore
+import ObjectStore
+import ReplicationCore
+import ShardCore
+import StorageAPI
+import Synchronization
+import SystemdSupport
+import Threads
+import WireProtocol
+
+final class ChangeUploader: Sendable {
+    /// What the event loop wants to know, without waiting.
+    struct Outlook: Sendable {
+        var report = BackupReport()
+        /// `ChangeTap.neededLog`, of the groups that it knew when it was last durable what is stored.
+        var neededLog: [GroupID: LogPosition] = [:]
+        /// `ChangeTap.progress`.
+        var progress: [BackupProgress] = []
+        /// When the keeper saw to it last.
+        var time = Instant.origin
+    }
+
+    /// A replica as a start found it, with a view of its engine.
+    struct Recovered: Sendable {
+        var source: SpanSource
+        var view: any EngineSnapshot
+    }
+
+    private struct State {
+        var tap: ChangeTap
+        /// Of the last tick.
+        var now: Instant
+        var relievedAt = Instant.origin
+        /// Of `ChangeTap.neededLog`.
+        var neededLog: [GroupID: LogPosition] = [:]
+        var settledAt = Instant.origin
+        /// Taken since then.
+        var unsettledBytes = 0
+        /// Why the newest object could not be stored; empty when it was.
+        var problem = ""
+        /// Ranges of each group that lack a page.
+        var pagesDue: [GroupID: UInt32] = [:]
+    }
+
+    /// With so much on its way from the loop no burst of writes is lost, and a small machine has room for it.
+    private static let deliveriesMin = 64 << 20
+    /// For so long the logs wait for a keeper whose disk does not answer.
+    private static let silenceMax = Nanoseconds.seconds(120)
+    private static let upkeepInterval = Nanoseconds.seconds(1)
+    private static let settleInterval = Nanoseconds.seconds(10)
+    /// With so much it does not wait: a start reads all of the log that was not let go.
+    private static let settleBytes = 64 << 20
+
+    let archive: DataArchive
+    let ledger = PageLedger()
+    private let spool: ChangeSpool
+    private let metrics: NodeMetrics
+    private let log: ComponentLog
+    /// Belongs to `thread`: nobody waits for the lock.
+    private let state: Mutex<State>
+    private let outlook: Mutex<Outlook>
+    private let thread: WorkerThread
+    private let sender: WorkerThread
+    /// Bytes on their way.
+    private let deliveries = Atomic<Int>(0)
+    /// Most of them. When the disk that takes what is too much stands still, the rest is lost to the backup, rather than the node
+    /// to its memory.
+    private let deliveriesMax: Int
+    private let isTicking = Atomic<Bool>(false)
+
+    /// `memoryBytes`: that the process may have.
+    init(
+        _ archive: DataArchive, spool: ChangeSpool, memoryBytes: UInt64, metrics: NodeMetrics,
+        log: ComponentLog, now: Instant
+    ) throws(DatabaseError) {
+        self.archive = archive
+        self.spool = spool
+        self.metrics = metrics
+        self.log = log
+        let bounds = ChangeTap.Bounds(spoolBytes: spool.bytesMax, memoryBytes: memoryBytes)
+        deliveriesMax = max(Self.deliveriesMin, bounds.nodeBytes / 4)
+        state = Mutex(State(tap: ChangeTap(bounds: bounds), now: now))
+        outlook = Mutex(Outlook(time: now))
+        thread = try WorkerThread(name: "backup")
+        sender = try WorkerThread(name: "backup-send")
+    }
+
+    // MARK: From the loop
+
+    var current: Outlook { outlook.withLock { $0 } }
+
+    /// Up to where logs may be let go at most; nil: as if there were no backup.
+    func neededLog(at now: Instant) -> [GroupID: LogPosition]? {
+        let known = current
+        return now - known.time < Self.silenceMax ? known.neededLog : nil
+    }
+
+    func take(_ applied: AppliedChanges) {
+        let bytes = applied.byteCount
+        // The next ones do not join then, and their groups start over.
+        guard deliveries.load(ordering: .relaxed) < deliveriesMax else {
+            return log.warning("the backup will have a gap: cannot buffer changes on disk")
+        }
+        deliveries.add(bytes, ordering: .relaxed)
+        edit { [self] state in
+            for part in applied.parts {
+                state.tap.hold(part.run, at: applied.time) { applied.add(part, to: &$0) }
+            }
+            state.unsettledBytes += bytes
+            deliveries.subtract(bytes, ordering: .relaxed)
+        }
+    }
+
+    /// Stores what is due. Ticks that come while the thread is at work count as one.
+    func tick(at now: Instant) {
+        guard !isTicking.exchange(true, ordering: .relaxed) else { return }
+        edit { [self] state in
+            isTicking.store(false, ordering: .relaxed)
+            state.now = now
+            send(&state)
+            guard now - state.relievedAt >= Self.upkeepInterval else { return }
+            state.relievedAt = now
+            relieve(&state)
+            if now - state.settledAt >= Self.settleInterval
+                || state.unsettledBytes >= Self.settleBytes
+            {
+                settle(&state)
+            }
+            look(state)
+        }
+    }
+
+    func follow(_ duties: [BackupDuty]) { edit { $0.tap.follow(duties) } }
+
+    func didStore(_ progress: [BackupProgress]) {
+        edit { state in
+            for one in progress { state.tap.didStore(one.group, through: one.stored) }
+        }
+    }
+
+    func begin(_ group: GroupID, at position: LogPosition) {
+        edit { $0.tap.begin(group, at: position) }
+    }
+
+    func forget(_ group: GroupID) { edit { $0.tap.forget(group) } }
+
+    /// Of groups that are not named nobody has looked: that counts as one.
+    func setPagesDue(_ due: [GroupID: UInt32]) { edit { $0.pagesDue = due } }
+
+    private func edit(_ body: @escaping @Sendable (inout State) -> Void) {
+        thread.submit { [self] in state.withLock { body(&$0) } }
+    }
+
+    // MARK: Storing
+
+    private func send(_ state: inout State) {
+        guard let shipment = state.tap.nextToSend(at: state.now) else { return }
+        sender.submit { [self] in
+            let problem = store(shipment)
+            edit { [self] state in
+                if let problem, state.problem.isEmpty {
+                    log.warning(
+                        "cannot upload changes to the backup", [LogField("reason", problem)])
+                }
+                state.problem = problem ?? ""
+                state.tap.didSend(shipment, isStored: problem == nil, at: state.now)
+                send(&state)
+                look(state)
+            }
+        }
+    }
+
+    /// On the sender's thread. Why it could not be stored, or nil.
+    private func store(_ shipment: ChangeTap.Shipment) -> String? {
+        do throws(DatabaseError) {
+            let (name, bytes) = try object(shipment)
+            try archive.store.put(name, bytes)
+            metrics.backupObjects.increment()
+            metrics.backupBytes.increment(by: UInt64(bytes.count))
+        } catch {
+            metrics.backupFailures.increment()
+            return error.message
+        }
+        for part in shipment.parts { ledger.note(part.run, part.changes) }
+        return nil
+    }
+
+    private func object(
+        _ shipment: ChangeTap.Shipment
+    ) throws(DatabaseError) -> (name: String, bytes: Bytes) {
+        guard let number = shipment.spooled else { return try encode(shipment) }
+        do throws(DatabaseError) {
+            return try spool.read(number)
+        } catch {
+            edit { $0.tap.didLose(number) }
+            throw error
+        }
+    }
+
+    private func encode(
+        _ shipment: ChangeTap.Shipment
+    ) throws(DatabaseError) -> (name: String, bytes: Bytes) {
+        let object = try archive.encodeChanges(shipment.parts.map { ($0.run, $0.changes) })
+        return (object.name, object.bytes)
+    }
+
+    // MARK: Disk
+
+    /// Puts on disk what is too much for memory or too old for it.
+    private func relieve(_ state: inout State, isEnding: Bool = false) {
+        while let shipment = state.tap.nextToSpool(at: state.now, isEnding: isEnding) {
+            do throws(DatabaseError) {
+                let (name, bytes) = try encode(shipment)
+                try noteStored(state.tap)
+                let number = try spool.write(name, bytes)
+                state.tap.didSpool(shipment, as: number, bytes: UInt64(bytes.count))
+            } catch {
+                log.warning(
+                    "cannot buffer backup changes on disk",
+                    [LogField("reason", error.message)])
+                state.tap.couldNotSpool(at: state.now)
+            }
+        }
+    }
+
+    /// Lets go of what is stored, on disk and in the logs. Notes first that it is: the next process knows no other way from
+    /// there to what it finds.
+    private func settle(_ state: inout State) {
+        (state.settledAt, state.unsettledBytes) = (state.now, 0)
+        do throws(DatabaseError) {
+            try noteStored(state.tap)
+        } catch {
+            // A full disk must get its log back. Should the process end now, the backup starts
+            // over.
+            log.warning(
+                "cannot save the backup's progress", [LogField("reason", error.message)])
+        }
+        state.neededLog = state.tap.neededLog(at: state.now)
+        for number in state.tap.takeNeedless() { spool.delete(number) }
+    }
+
+    private func noteStored(_ tap: ChangeTap) throws(DatabaseError) {
+        try spool.note(tap.stored.map { BackupProgress(group: $0.group, stored: $0.position) })
+    }
+
+    private func look(_ state: State) {
+        var report = state.tap.report(state.problem, at: state.now)
+        for place in report.duties.indices {
+            report.duties[place].pagesDue = state.pagesDue[report.duties[place].group] ?? 1
+        }
+        let outlook = Outlook(
+            report: report,
+            neededLog: state.neededLog,
+            progress: state.tap.progress.map { BackupProgress(group: $0, stored: $1) },
+            time: state.now)
+        self.outlook.withLock { $0 = outlook }
+    }
+
+    // MARK: Start and end
+
+    private let holdsViews = Atomic(false)
+
+    /// `recover` still reads its views. A discard would make them fail, and leave a gap in the backup.
+    var isRecovering: Bool { holdsViews.load(ordering: .acquiring) }
+
+    /// Takes over what the last process left on disk and in the logs, before anything new is applied.
+    func recover(_ replicas: [Recovered]) {
+        holdsViews.store(true, ordering: .releasing)
+        edit { [self] state in
+            recoverSpool(&state)
+            let noted = spool.noted()
+            for replica in replicas {
+                let source = replica.source
+                // What is stored or on disk need not be read.
+                let known = [
+                    state.tap.end(of: source.group),
+                    noted.first { $0.group == source.group }?.stored,
+                ].compactMap(\.self).max { $0.index < $1.index }
+                if let span = try? source.read(behind: known, from: replica.view) {
+                    state.tap.hold(span.run, at: state.now) { $0.append(contentsOf: span.changes) }
+                }
+                state.tap.begin(source.group, at: source.applied)
+            }
+            for replica in replicas { replica.view.release() }
+            holdsViews.store(false, ordering: .releasing)
+            state.tap.forget(allBut: Set(replicas.map(\.source.group)))
+            for one in noted { state.tap.didStore(one.group, through: one.stored) }
+            settle(&state)
+        }
+    }
+
+    private func recoverSpool(_ state: inout State) {
+        func warn(_ error: DatabaseError) {
+            log.warning(
+                "cannot read buffered backup changes",
+                [LogField("reason", error.message)])
+        }
+        var found: [ChangeTap.SpooledObject] = []
+        do throws(DatabaseError) {
+            for (number, name) in try spool.recover() {
+                do throws(DatabaseError) {
+                    let (set, bytes) = try archive.changeSet(name, in: spool.objects)
+                    found.append(
+                        ChangeTap.SpooledObject(number: number, bytes: bytes, runs: set.runs))
+                } catch {
+                    warn(error)
+                    // Of another key it may be read at the next start.
+                    if error.fault == .damaged { spool.delete(number) }
+                }
+            }
+        } catch {
+            warn(error)
+        }
+        state.tap.recover(found, at: state.now)
+    }
+
+    /// Puts everything on disk that is not stored, and ends the threads.
+    func close() {
+        archive.store.abort()
+        sender.close()
+        edit { [self] state in
+            relieve(&state, isEnding: true)
+            settle(&state)
+        }
+        thread.finish()
+    }
+}

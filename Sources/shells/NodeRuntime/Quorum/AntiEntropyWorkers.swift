@@ -1,0 +1,290 @@
+// Runs anti-entropy for the quorum shards whose first live owner is on this node.
+
+import EventLoop
+import KVBase
+import Metrics
+import NodeCore
+import QuorumCore
+import ReplicationCore
+import ShardCore
+import WireProtocol
+
+/// One worker per shard. It is safe for two nodes to run one for the same shard.
+final class AntiEntropyWorkers {
+    private struct Kept {
+        var replica: ReplicaID
+        var keeper: AntiEntropyWorker
+        /// Of the replica's disk.
+        let scheduler: DiskScheduler
+        var request: IORequest?
+        /// Kept until the keeper sends something that is charged.
+        var hasGrant = false
+        /// The replacement of an owner is paused. The keeper has no other job meanwhile.
+        var isPaused = false
+        /// Where the newest delete is looked up, which not every tick does.
+        var newestDelete = Sequencer.zero
+    }
+
+    private struct Sent {
+        var shard: ShardID
+        /// The keeper's.
+        var number: UInt64
+        var at: Instant
+    }
+
+    private static let tickInterval = Nanoseconds.milliseconds(100)
+    private static let lookInterval = Nanoseconds.seconds(1)
+    /// Nobody waits for an answer any more.
+    private static let answerTime = Nanoseconds.seconds(60)
+    /// After this long without a request, a shard's worker is presumed inactive: its replica may
+    /// have failed on a live node.
+    private static let neglectTime = Nanoseconds.seconds(300)
+
+    private let tuning: AntiEntropyWorker.Tuning
+    private var kept = SortedRecords<ShardID, Kept>()
+    /// By the number that a request had on its way, which no other ever has. For look-up only.
+    private var sent: [UInt64: Sent] = [:]
+    private var lastNumber: UInt64 = 0
+    /// Of all shards that this node has a replica of, as the controllers hear of them.
+    private var reports = SortedRecords<ShardID, (replica: ReplicaID, report: RangeReport)>()
+    /// Whose reports are newer than the last heartbeats.
+    private var changed: [ShardID] = []
+    /// Of records that are kept for others, as counted last.
+    private(set) var hintBytes: UInt64 = 0
+    /// When another node's keeper asked for a shard last, or this node was first there. For look-up only.
+    private var heardAt: [ShardID: Instant] = [:]
+    /// Connections that broke since the last look: a node may be back by now. For look-up only.
+    private var lost: Set<NodeID> = []
+    private var tickAt = Instant.origin
+    private var lookAt = Instant.origin
+
+    init(tuning: AntiEntropyWorker.Tuning = AntiEntropyWorker.Tuning()) { self.tuning = tuning }
+
+    func tick(_ node: NodeServer) {
+        let now = node.now
+        guard now >= tickAt else { return }
+        tickAt = now + Self.tickInterval
+        if now >= lookAt {
+            lookAt = now + Self.lookInterval
+            look(at: node)
+        }
+        for one in kept.elements { tick(one, at: node) }
+    }
+
+    private func tick(_ one: Kept, at node: NodeServer) {
+        step(one.keeper.shard, at: node) { keeper, effects in
+            keeper.tick(newestDelete: one.newestDelete, now: node.now, into: &effects)
+        }
+    }
+
+    func receive(_ answer: QuorumAnswer, at node: NodeServer) {
+        guard let asked = sent.removeValue(forKey: answer.number) else { return }
+        kept[asked.shard]?.scheduler.observe(peerStrain: UInt32(answer.strain))
+        var answer = answer
+        answer.number = asked.number
+        step(asked.shard, at: node) { keeper, effects in
+            keeper.receive(answer, now: node.now, into: &effects)
+        }
+    }
+
+    // MARK: Who keeps what
+
+    func keeps(_ shard: ShardID) -> Bool { kept[shard] != nil }
+
+    /// Another node looks after the shard.
+    func didHear(of shard: ShardID, at now: Instant) { heardAt[shard] = now }
+
+    func didLose(_ peer: NodeID) { lost.insert(peer) }
+
+    /// Keepers must know that it was away before it answers them again.
+    func didReach(_ peer: NodeID, at node: NodeServer) {
+        if lost.contains(peer) { look(at: node) }
+    }
+
+    private func isNeglected(_ shard: ShardID, now: Instant) -> Bool {
+        guard let heard = heardAt[shard] else {
+            heardAt[shard] = now
+            return false
+        }
+        return now - heard > Self.neglectTime
+    }
+
+    private func look(at node: NodeServer) {
+        var looked: Set<ShardID> = []
+        hintBytes = 0
+        for replica in node.ranges.all where !replica.isFailed && replica.core.canPropose {
+            guard let ranges = replica.store.ranges else { continue }
+            for held in ranges.ranges.elements where held.isMember {
+                if held.isSubstitute {
+                    hintBytes += node.survey.reports[held.shard.id]?.bytes ?? 0
+                }
+                let isKept =
+                    node.isFirst(held)
+                    || !held.isSubstitute && isNeglected(held.shard.id, now: node.now)
+                if isKept {
+                    looked.insert(held.shard.id)
+                    keep(held, replica, ranges, node)
+                }
+                note(held, ranges, isKept ? kept[held.shard.id]?.keeper : nil)
+            }
+        }
+        for one in kept.elements where !looked.contains(one.keeper.shard) {
+            forget(one.keeper.shard)
+        }
+        for known in reports.elements
+        where node.ranges[known.replica]?.store.ranges?[known.report.shard]?.isMember != true {
+            reports.remove(known.report.shard)
+            heardAt[known.report.shard] = nil
+        }
+        lost = []
+        let old = node.now
+        sent = sent.filter { old - $0.value.at < Self.answerTime }
+    }
+
+    private func forget(_ shard: ShardID) {
+        kept[shard]?.request?.cancel()
+        kept.remove(shard)
+        sent = sent.filter { $0.value.shard != shard }
+    }
+
+    private func keep(
+        _ held: HeldRange, _ replica: GroupReplica, _ ranges: RangeStore, _ node: NodeServer
+    ) {
+        let shard = held.shard.id
+        if let known = kept[shard], known.replica != replica.id { forget(shard) }
+        if kept[shard] == nil {
+            let keeper = AntiEntropyWorker(
+                of: held.shard.range, shard, terms: held.terms, placement: held.placement,
+                tuning: tuning, now: node.now)
+            kept.set(
+                Kept(replica: replica.id, keeper: keeper, scheduler: replica.disk.scheduler),
+                for: shard)
+        }
+        let away = held.placement.members.filter { member in
+            guard member != replica.id else { return false }
+            return node.home(of: member, held).map { lost.contains($0) || !node.peers.isOpen($0) }
+                ?? true
+        }
+        kept.update(shard) { one in
+            one.keeper.place(held.placement)
+            one.keeper.resumesCopies = node.level >= .sixth
+            one.isPaused = held.placement.newcomer.map(replica.fills.isHeld) ?? false
+            one.keeper.miss(away, now: node.now)
+            one.keeper.pageBytes = IOGrant(rate: one.scheduler.rate(of: .move)).chunkBytes
+            one.newestDelete = ranges.newestDelete(in: shard)
+        }
+    }
+
+    private func step(
+        _ shard: ShardID, at node: NodeServer,
+        _ body: (inout AntiEntropyWorker, inout [AntiEntropyWorker.Effect]) -> Void
+    ) {
+        var effects: [AntiEntropyWorker.Effect] = []
+        kept.update(shard) { one in
+            let mayCopy = !one.isPaused && (one.hasGrant || one.scheduler.isReady(.move))
+            one.keeper.restsUntil = mayCopy ? .origin : .distantFuture
+            body(&one.keeper, &effects)
+        }
+        if kept[shard]?.keeper.isResting == true { requestGrant(for: shard, at: node) }
+        for effect in effects {
+            switch effect {
+            case .send(var request):
+                charge(request.content, to: shard)
+                lastNumber += 1
+                sent[lastNumber] = Sent(shard: shard, number: request.number, at: node.now)
+                request.number = lastNumber
+                let held = kept[shard].flatMap { node.ranges[$0.replica]?.store.ranges?[shard] }
+                node.send(request, to: held.flatMap { node.home(of: request.replica, $0) })
+            case .delivered: node.metrics.hintsDelivered.increment()
+            case .mended: node.metrics.rangesMended.increment()
+            case .filled, .compared: node.metrics.rangeRounds.increment()
+            }
+        }
+    }
+
+    // MARK: Pace
+
+    private func charge(_ content: QuorumRequest.Content, to shard: ShardID) {
+        guard let bytes = content.copiedBytes else { return }
+        kept.update(shard) { one in
+            one.hasGrant = false
+            one.scheduler.charge(.move, bytes: bytes)
+        }
+    }
+
+    private func requestGrant(for shard: ShardID, at node: NodeServer) {
+        guard let waiting = kept[shard], !waiting.isPaused, waiting.request?.isWaiting != true
+        else { return }
+        let request = waiting.scheduler.request(.move) { [unowned self, unowned node] _ in
+            kept.update(shard) { $0.hasGrant = true }
+            guard let one = kept[shard] else { return }
+            tick(one, at: node)
+            // It may be waiting for an answer, which must not hold up the next in line.
+            one.scheduler.charge(.move, bytes: 0)
+        }
+        kept.update(shard) { $0.request = request }
+    }
+
+    // MARK: Reports
+
+    private func note(_ held: HeldRange, _ ranges: RangeStore, _ keeper: AntiEntropyWorker?) {
+        let shard = held.shard.id
+        let report = RangeReport(
+            shard: shard, epoch: held.core.epoch, isFilled: keeper?.isFilled ?? false,
+            kept: held.isSubstitute ? UInt32(clamping: ranges.recordCount(of: shard)) : 0,
+            oldestDelete: ranges.oldestDelete(in: shard)?.time ?? 0, silent: keeper?.silent ?? [])
+        guard reports[shard]?.report != report || reports[shard]?.replica != held.core.id else {
+            return
+        }
+        reports.set((held.core.id, report), for: shard)
+        changed.append(shard)
+    }
+
+    /// `all`: of a controller that has heard nothing yet.
+    func reports(of replica: ReplicaID, all: Bool) -> [RangeReport] {
+        guard all else {
+            return changed.compactMap { reports[$0] }.filter { $0.replica == replica }
+                .map(\.report)
+        }
+        return reports.elements.filter { $0.replica == replica }.map(\.report)
+    }
+
+    /// The controllers were told.
+    func forgetChanges() { changed.removeAll(keepingCapacity: true) }
+}
+
+extension NodeServer {
+    /// No owner that stands before this node's is up, as far as it knows.
+    fileprivate func isFirst(_ held: HeldRange) -> Bool {
+        held.placement.isKeeper(held.core.id, at: level) {
+            home(of: $0, held).map(peers.isOpen) ?? false
+        }
+    }
+
+    /// Where a replica of the shard is. Those of another group may have it too while it moves.
+    fileprivate func home(of replica: ReplicaID, _ held: HeldRange) -> NodeID? {
+        func place(in group: Group) -> NodeID? {
+            group.placements.first { $0.replica == replica }?.node
+        }
+        return cluster.map.groups[held.shard.group].flatMap(place)
+            ?? cluster.map.groups.elements.lazy.filter { !$0.isLed }.compactMap(place).first
+    }
+}
+
+extension QuorumRequest.Content {
+    /// What it counts for in the pace of copies; nil: nothing. Many small ones cost more than their bytes.
+    fileprivate var copiedBytes: Int? {
+        switch self {
+        case .key(_, .store(let record, _)):
+            record.values.reduce(256) { $0 + $1.bytes.count }
+        case .key: 256
+        case .fill(let entries, _, _) where entries.isEmpty: nil
+        case .copies(let entries), .fill(let entries, _, _):
+            entries.reduce(0) { bytes, entry in
+                entry.record.values.reduce(bytes + entry.key.count + 64) { $0 + $1.bytes.count }
+            }
+        case .compare: 4 << 10
+        case .page, .kept, .step: nil
+        }
+    }
+}

@@ -1,0 +1,98 @@
+// The handshake and frame reading of command-line clients.
+
+import Cryptography
+import Glibc
+import KVBase
+import WireProtocol
+
+public enum ClientHandshake {
+    /// Exchanges hellos; answers the daemon's, who is the one that its certificate names. `received` holds what came
+    /// behind it.
+    static func exchange(
+        _ socket: BlockingSocket, _ received: inout Bytes, as role: Hello.Role = .operatorTool,
+        deadline: Deadline
+    ) throws(ClientError) -> Hello {
+        var writer = ByteWriter()
+        Hello(role: role, cluster: 0, name: caller).append(to: &writer)
+        try socket.send(writer.take(), deadline: deadline)
+        let (kind, levels, body) = try readWhole(socket, &received, deadline)
+        guard kind == .hello else {
+            throw ClientError(.malformed, "\(socket.address) answered hello with \(kind)")
+        }
+        let hello: Hello
+        do throws(DatabaseError) {
+            hello = try ByteReader.decode(body) { (reader) throws(DatabaseError) in
+                try Hello(from: &reader, levels: levels)
+            }
+        } catch {
+            throw ClientError(
+                .malformed, "invalid handshake from \(socket.address): \(error.message)")
+        }
+        if let certificate = socket.peerCertificate,
+            certificate.identity.map({ hello.isProven(by: $0) }) != true
+        {
+            throw ClientError(
+                .answered(.unauthenticated),
+                "\(socket.address) calls itself \(hello.role) \(hello.name), and its certificate is that of "
+                    + (certificate.identity.map { "\($0)" } ?? "an unknown identity"))
+        }
+        return hello
+    }
+
+    /// For the audit log: the person at the terminal, also behind sudo, and the machine.
+    public static let caller: String = {
+        let user =
+            getenv("SUDO_USER").map { String(cString: $0) }
+            ?? getpwuid(getuid()).map { String(cString: $0.pointee.pw_name) } ?? "uid \(getuid())"
+        var host = [CChar](repeating: 0, count: 256)
+        gethostname(&host, host.count - 1)
+        return user + "@" + String(decoding: host.prefix { $0 != 0 }.map(UInt8.init), as: UTF8.self)
+    }()
+
+    static func readFrame(
+        _ socket: BlockingSocket, _ received: inout Bytes, _ deadline: Deadline
+    ) throws(ClientError) -> (FrameKind, Bytes) {
+        let (kind, _, body) = try readWhole(socket, &received, deadline)
+        return (kind, body)
+    }
+
+    /// With what the header says of levels.
+    private static func readWhole(
+        _ socket: BlockingSocket, _ received: inout Bytes, _ deadline: Deadline
+    ) throws(ClientError) -> (FrameKind, FormatVersionRange?, Bytes) {
+        while true {
+            if let (kind, levels, body, count) = try parse(received, from: socket.address) {
+                received.removeFirst(count)
+                guard kind == .goodbye else { return (kind, levels, body) }
+                throw goodbye(body, from: socket.address)
+            }
+            guard try socket.receive(into: &received, deadline: deadline) else {
+                throw ClientError(.unreachable, "\(socket.address) closed the connection")
+            }
+        }
+    }
+
+    private static func parse(
+        _ received: Bytes, from address: String
+    ) throws(ClientError) -> (FrameKind, FormatVersionRange?, Bytes, Int)? {
+        do throws(DatabaseError) {
+            return try received.withRawBytes { (buffer) throws(DatabaseError) in
+                try Frame.parse(buffer).map { ($0.kind, $0.levels, Bytes($0.body), $0.byteCount) }
+            }
+        } catch {
+            throw ClientError(
+                .malformed, "\(address) does not speak the protocol: \(error.message)")
+        }
+    }
+
+    private static func goodbye(_ body: Bytes, from address: String) -> ClientError {
+        let decoded = try? ByteReader.decode(body) { (reader) throws(DatabaseError) in
+            (try reader.readUInt8(), try reader.readString())
+        }
+        guard let (code, message) = decoded else {
+            return ClientError(.unreachable, "\(address) closed the connection")
+        }
+        return ClientError(
+            .answered(ErrorCode(rawValue: code) ?? .unavailable), "\(address): \(message)")
+    }
+}

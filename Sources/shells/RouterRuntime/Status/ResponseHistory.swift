@@ -1,0 +1,78 @@
+// A router's response history: recent statistics, and the last day's delays and errors.
+//
+// Sampled periodically from the metric counters, so it adds no cost per request.
+
+import KVBase
+import Metrics
+
+struct ResponseHistory: Sendable {
+    /// Of `troubles`, in milliseconds.
+    static let step: UInt64 = 300_000
+    static let stepsMax: UInt64 = 288
+
+    struct Counts: Equatable, Sendable {
+        var commands: UInt64 = 0
+        /// That failed, but not by what their client asked for.
+        var errors: UInt64 = 0
+        var slow: UInt64 = 0
+        /// By the buckets of a `DurationHistogram`.
+        var durations = [UInt64](repeating: 0, count: DurationHistogram.boundCount + 1)
+
+        static func - (left: Counts, earlier: Counts) -> Counts {
+            Counts(
+                commands: left.commands &- earlier.commands, errors: left.errors &- earlier.errors,
+                slow: left.slow &- earlier.slow,
+                durations: zip(left.durations, earlier.durations).map { $0 &- $1 })
+        }
+    }
+
+    struct Trouble: Equatable, Sendable {
+        /// When its step begins, in milliseconds since 1970.
+        var at: UInt64
+        var slow: UInt64
+        var errors: UInt64
+    }
+
+    /// Since the start; and what that was when the last span began, and the one before it.
+    private var sum = Counts()
+    private var newer = Counts()
+    private var older = Counts()
+    /// The steps of the last day that had any, in order.
+    private(set) var troubles: [Trouble] = []
+    /// That these are of.
+    private(set) var troublesSpan = Nanoseconds.zero
+
+    /// In this span and the last.
+    var recent: Counts { sum - older }
+
+    /// `counts`: since the start, which is `uptime` ago. `clock`: in milliseconds since 1970.
+    mutating func take(_ counts: Counts, uptime: Nanoseconds, clock: UInt64) {
+        let (added, at) = (counts - sum, clock / Self.step * Self.step)
+        sum = counts
+        troublesSpan = min(uptime, .milliseconds(Self.step * Self.stepsMax))
+        // Also what a wrong clock has dated ahead.
+        troubles.removeAll { $0.at > at || at - $0.at >= Self.step * Self.stepsMax }
+        guard added.slow > 0 || added.errors > 0 else { return }
+        if troubles.last?.at != at { troubles.append(Trouble(at: at, slow: 0, errors: 0)) }
+        troubles[troubles.count - 1].slow += added.slow
+        troubles[troubles.count - 1].errors += added.errors
+    }
+
+    /// A new span begins.
+    mutating func turn() { (older, newer) = (newer, sum) }
+}
+
+extension ResponseHistory.Counts {
+    init(_ statistics: RouterStatistics, _ histograms: [DurationHistogram]) {
+        self.init(commands: statistics.commandCount)
+        for operation in OperationClass.allCases {
+            slow += statistics.slowCount(operation)
+            for result in [CommandResult.unknown, .unavailable, .overloaded, .failed] {
+                errors += statistics[operation, result]
+            }
+        }
+        for histogram in histograms {
+            durations = zip(durations, histogram.snapshot().buckets).map { $0 &+ $1 }
+        }
+    }
+}

@@ -1,0 +1,114 @@
+// A router's usage by table and client over the last minute or two.
+
+import KVBase
+import ShardCore
+
+/// Whom operators know connections by.
+struct ClientKey: Hashable, Comparable, Sendable {
+    /// As CLIENT SETNAME has said; empty for none.
+    var name: String
+    var user: String
+    var host: String
+
+    static func < (left: ClientKey, right: ClientKey) -> Bool {
+        (left.user, left.name, left.host) < (right.user, right.name, right.host)
+    }
+}
+
+struct UsageTracker {
+    private static let linesMax = 50
+    /// Series of metrics.
+    private static let seriesMax = 32
+
+    /// That are told of a client.
+    private static let tablesOfClientMax = 16
+    private static let usesMax = 4_000
+
+    private struct Use: Hashable, Comparable {
+        var client: ClientKey
+        var table: TableID
+
+        static func < (left: Use, right: Use) -> Bool {
+            (left.table, left.client) < (right.table, right.client)
+        }
+    }
+
+    private var tables = UsageTotals<TableID>()
+    private var clients = UsageTotals<ClientKey>(countMax: 1_000)
+    private var users = UsageTotals<String>(countMax: 1_000)
+    private var uses = UsageTotals<Use>(countMax: UsageTracker.usesMax)
+    /// Not in the books yet: a client that changes its table with each request pays one look-up for all of them.
+    private var gathered: [Use: Usage] = [:]
+    private var span: UsageSpan
+    /// Of the lines of the last report: a table that is dropped keeps its name for as long as it has a line.
+    private var toldNames: [TableID: String] = [:]
+    var answers = ResponseHistory()
+
+    init(now: Instant) { span = UsageSpan(now: now) }
+
+    mutating func add(_ usage: Usage, of table: TableID, by client: ClientKey) {
+        gathered[Use(client: client, table: table), default: Usage()] += usage
+        if gathered.count >= Self.usesMax { enter() }
+    }
+
+    private mutating func enter() {
+        for (use, usage) in gathered {
+            tables.add(usage, to: use.table)
+            clients.add(usage, to: use.client)
+            users.add(usage, to: use.client.user)
+            uses.add(usage, to: use)
+        }
+        gathered.removeAll(keepingCapacity: true)
+    }
+
+    /// Before each report.
+    mutating func turn(now: Instant, busy: UInt64) {
+        enter()
+        guard span.turn(now: now, busy: busy) else { return }
+        tables.turn()
+        clients.turn()
+        users.turn()
+        uses.turn()
+        answers.turn()
+    }
+
+    mutating func report(now: Instant, busy: UInt64, _ name: (TableID) -> String?) -> UsageReport {
+        func named(_ lines: [UsageTotals<TableID>.Line], former: [TableID: String] = [:])
+            -> [UsageReport.TableLine]
+        {
+            lines.map { ($0.key, name($0.key) ?? former[$0.key] ?? "table \($0.key)", $0.usage) }
+        }
+        let tables = tables.busiest(Self.linesMax)
+        let lines = named(tables.lines, former: toldNames)
+        toldNames = Dictionary(uniqueKeysWithValues: lines.map { ($0.id, $0.name) })
+        var used: [ClientKey: [String]] = [:]
+        for use in uses.busiest(Self.usesMax).lines.map(\.key)
+        where used[use.client]?.count ?? 0 < Self.tablesOfClientMax {
+            if let table = name(use.table) { used[use.client, default: []].append(table) }
+        }
+        return UsageReport(
+            span: span.length(at: now), busy: span.busy(busy),
+            tables: (lines, tables.rest), clients: clients.busiest(Self.linesMax),
+            tablesOfClients: used, answers: answers,
+            // A former name may be that of another table by now, and two series must not have one.
+            tableSums: named(self.tables.largest(Self.seriesMax)),
+            userSums: users.largest(Self.seriesMax))
+    }
+}
+
+/// As it is told.
+struct UsageReport: Sendable {
+    typealias TableLine = (id: TableID, name: String, usage: Usage)
+
+    var span = Nanoseconds.zero
+    /// For how long of it the loop was at work.
+    var busy = Nanoseconds.zero
+    var tables: (lines: [TableLine], rest: Usage) = ([], Usage())
+    var clients: (lines: [UsageTotals<ClientKey>.Line], rest: Usage) = ([], Usage())
+    /// Those that take up most first.
+    var tablesOfClients: [ClientKey: [String]] = [:]
+    var answers = ResponseHistory()
+    /// Since the start, for metrics.
+    var tableSums: [TableLine] = []
+    var userSums: [UsageTotals<String>.Line] = []
+}

@@ -1,0 +1,164 @@
+// Asks controllers for a certificate.
+
+import Cryptography
+import EventLoop
+import KVBase
+import RPC
+import SecurityCore
+import WireProtocol
+
+/// Tries each controller until one responds for the cluster. Uses separate connections, which
+/// present no certificate and accept only controller certificates.
+final class CertificateEnroller {
+    enum Outcome {
+        case admitted(Admission)
+        /// A controller answered so, or this machine's clock is wrong: trying again soon changes nothing.
+        case refused(DatabaseError)
+        /// Nobody could be asked, or none of them can answer now.
+        case unanswered(DatabaseError)
+    }
+
+    struct Application {
+        var request: AdmissionRequest
+        /// By which controllers are known; see `TLSContext`.
+        var context: TLSContext
+        var controllers: [SocketAddress]
+        /// See `KeyringSettings`.
+        var namesOwnAddress: Bool
+    }
+
+    /// For all controllers together.
+    private static let patience = Nanoseconds.seconds(15)
+    /// Certificates begin an hour before they are made: a clock that is further behind would not take them, and one that
+    /// is ahead ends them early. With half of it nobody comes near that.
+    private static let clockOffsetMax: Int64 = 1_800
+
+    private let loop: EventLoop
+    private let transport: RPCTransport
+    private let clock: () -> UInt64
+    private var application: Application?
+    private var completion: (Outcome) -> Void = { _ in }
+    private var client: RPCClient?
+    private var timer: LoopTimer?
+    private var lastError: DatabaseError?
+    /// Controllers with which this daemon does not speak, or they not with it, one after the other.
+    private var refusals = 0
+
+    /// `clock`: milliseconds since 1970.
+    init(loop: EventLoop, clock: @escaping () -> UInt64) {
+        self.loop = loop
+        self.clock = clock
+        transport = RPCTransport(loop: loop)
+        transport.security = self
+    }
+
+    /// `completion` is called on the loop, not from within this call. Precondition: the application before it is over, and
+    /// this one names controllers.
+    func apply(_ application: Application, _ completion: @escaping (Outcome) -> Void) {
+        precondition(self.application == nil)
+        self.application = application
+        self.completion = completion
+        (lastError, refusals) = (nil, 0)
+        let name = application.request.identity.name
+        client = RPCClient(
+            transport: transport, addresses: application.controllers,
+            hello: { Hello(role: .joiner, cluster: 0, name: name) }, delegate: self)
+        timer = loop.schedule(after: Self.patience) { [weak self] in
+            guard let self else { return }
+            end(.unanswered(lastError ?? DatabaseError(.unavailable, "no controller answers")))
+        }
+    }
+
+    private func end(_ outcome: Outcome) {
+        guard application != nil else { return }
+        timer?.cancel()
+        application = nil
+        client?.close()
+        client = nil
+        completion(outcome)
+    }
+
+    private func ask(_ connection: RPCConnection, after trip: RoundTrip) {
+        guard let application else { return }
+        let there = (trip.peerWallClock &+ trip.duration.count / 2) / 1_000_000_000
+        let ahead = Int64(clock() / 1_000) - Int64(clamping: there)
+        guard abs(ahead) <= Self.clockOffsetMax else {
+            let name = connection.peer?.name ?? "a controller"
+            return end(
+                .refused(
+                    DatabaseError(
+                        .unavailable,
+                        "this machine's clock is \(abs(ahead) / 3_600) h \(abs(ahead) / 60 % 60) min "
+                            + "\(ahead > 0 ? "ahead of" : "behind") that of \(name): set the one that is wrong"
+                    )))
+        }
+        var request = application.request
+        if application.namesOwnAddress, let host = connection.localAddress?.host,
+            !request.hosts.contains(host)
+        {
+            request.hosts.append(host)
+        }
+        connection.send(.admission) { request.encode(into: &$0) }
+    }
+}
+
+extension CertificateEnroller: RPCConnectionDelegate {
+    func connectionDidOpen(_ connection: RPCConnection) {
+        connection.didMeasure = { [weak self, weak connection] trip in
+            if let connection { self?.ask(connection, after: trip) }
+        }
+        connection.ping()
+    }
+
+    func connection(
+        _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
+    ) throws(DatabaseError) {
+        // Controllers tell whoever comes this and that.
+        guard kind == .admitted, application != nil else { return }
+        var reader = ByteReader(body)
+        guard let error = try reader.readError() else {
+            return end(.admitted(try Admission(from: &reader)))
+        }
+        guard [.notLeader, .unavailable].contains(error.code) else { return end(.refused(error)) }
+        // The next one.
+        lastError = error
+        connection.close()
+    }
+
+    func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
+        guard let reason, let application else { return }
+        let error = DatabaseError(reason.code, "\(connection.remoteAddress): \(reason.message)")
+        lastError = error
+        // An unavailable controller may return soon, and the next attempt may reach another.
+        guard reason.code != .unavailable else { return }
+        refusals += 1
+        if refusals >= application.controllers.count { end(.unanswered(error)) }
+    }
+}
+
+extension CertificateEnroller: ConnectionSecurity {
+    var dialling: TLSContext? { application?.context }
+    var accepting: TLSContext? { nil }
+    var takesPlainText: Bool { false }
+
+    /// Before anything secret is said.
+    func refusal(of hello: Hello, _ certificate: Certificate?) -> DatabaseError? {
+        guard hello.role == .controller, let certificate,
+            certificate.identity == Identity(.controller, hello.name)
+        else {
+            return DatabaseError(
+                .refused, "\(hello.name) could not be authenticated as a controller")
+        }
+        // Who is known by a fingerprint was not asked for its time.
+        let now = Int64(clock() / 1_000)
+        guard !certificate.validity.contains(now) else { return nil }
+        let isEarly = now < certificate.validity.lowerBound
+        return DatabaseError(
+            .refused,
+            "the certificate of \(hello.name) "
+                + (isEarly ? "is not valid yet" : "has expired")
+                + " by this machine's clock: compare the clocks of both machines and set the wrong one; "
+                + "if this one is right, restart that controller then"
+        )
+    }
+}

@@ -1,0 +1,39 @@
+// Logs repeated connection refusals once a minute. A refused peer, such as one with a wrong clock,
+// retries every second until the cause is fixed.
+
+import KVBase
+
+/// The connection refusals already logged.
+struct RefusalLog {
+    private struct Subject: Hashable {
+        var host: String
+        var reason: String
+    }
+
+    private struct Note {
+        var toldAt: Instant
+        /// Of the same, since then.
+        var leftOut = 0
+    }
+
+    static let interval = Nanoseconds.seconds(60)
+    /// Whoever thinks of something new each time is held back by the log itself.
+    static let notesMax = 500
+
+    private var notes: [Subject: Note] = [:]
+
+    /// How often it was since the log was told of it last, this time included; nil when that was a moment ago.
+    mutating func take(_ reason: String, from host: String, at now: Instant) -> Int? {
+        let subject = Subject(host: host, reason: reason)
+        let known = notes[subject]
+        if let known, now - known.toldAt < Self.interval {
+            notes[subject] = Note(toldAt: known.toldAt, leftOut: known.leftOut + 1)
+            return nil
+        }
+        if notes.count >= Self.notesMax {
+            notes = notes.filter { now - $0.value.toldAt < Self.interval }
+        }
+        if notes.count < Self.notesMax { notes[subject] = Note(toldAt: now) }
+        return 1 + (known?.leftOut ?? 0)
+    }
+}

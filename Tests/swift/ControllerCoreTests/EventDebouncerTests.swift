@@ -1,0 +1,334 @@
+// What the log of decisions tells beside decisions, when, and how seldom.
+
+import KVBase
+import ShardCore
+import Testing
+
+@testable import ControllerCore
+@testable import ControllerKit
+
+@Suite struct EventDebouncerTests {
+    typealias Bench = ControllerBench
+
+    private static func bench(_ level: FormatVersion = .third) throws -> Bench {
+        let bench = try Bench.threeNodes()
+        bench.controller.rise = FormatUpgrade(level: level)
+        bench.step(.clock(1_000_000))
+        return bench
+    }
+
+    /// Heartbeats of nodes 2 and 3, of which the first leads in term 2.
+    private static func beat(_ bench: Bench, for duration: Nanoseconds) {
+        let end = bench.now + duration
+        while bench.now < end {
+            bench.pass(.milliseconds(100))
+            bench.beat(2, node: 2, [Bench.report(replica: 2, leads: true, term: 2, last: (2, 11))])
+            bench.beat(3, node: 3, [Bench.report(replica: 3, term: 2, last: (2, 11))])
+        }
+    }
+
+    private static func told(_ bench: Bench, _ kind: Decision.Kind) -> [Decision] {
+        bench.store.durable.decisions.filter { $0.kind == kind }
+    }
+
+    // MARK: Leaders
+
+    @Test func aChangeOfLeadersSaysWhyAndForHowLongNobodyServed() throws {
+        let bench = try Self.bench()
+        bench.now = bench.now + .milliseconds(40)
+        bench.step(.connectionClosed(ConnectionID(1)))
+        Self.beat(bench, for: .milliseconds(900))
+        #expect(Self.told(bench, .leaders) == [], "more may follow")
+        Self.beat(bench, for: .milliseconds(400))
+        let told = try #require(Self.told(bench, .leaders).first)
+        #expect(
+            told.event == .leadersChanged(from: "node-1", reason: "its connection broke"))
+        #expect(told.text.hasPrefix("node-2 leads group 1 ") && told.text.hasSuffix("up to 140 ms"))
+        #expect(told.group == GroupID(1) && told.groups == [GroupID(1)])
+        #expect(told.nodes == [NodeID(1), NodeID(2)])
+        // When it happened, not when it was told.
+        #expect(told.at < bench.controller.wallClock(bench.now) - 900)
+        Self.beat(bench, for: .seconds(3))
+        #expect(Self.told(bench, .leaders).count == 1)
+        // What befell the node is told of its groups too.
+        let suspect = bench.store.durable.decisions.first {
+            $0.event == .nodeSuspect(node: "node-1", reason: "its connection broke")
+        }
+        #expect(suspect?.groups == [GroupID(1)] && suspect?.kind == .daemon)
+    }
+
+    @Test(arguments: [FormatVersion.second, .third])
+    func theNextControllerTellsOfTheReturnOfALostNodeOnly(level: FormatVersion) throws {
+        var bench = try Self.bench(level)
+        Self.beat(bench, for: .seconds(6))
+        for wanted in [[[NodeID(1)]], []] {
+            let known = bench.store.durable.decisions.count
+            bench = try Bench(store: bench.store)
+            for node: UInt32 in 1...3 {
+                bench.register(
+                    UInt64(node),
+                    Bench.registration("node-\(node)", node: NodeID(node), cluster: 0xC1))
+            }
+            let told = bench.store.durable.decisions.dropFirst(known)
+            #expect(told.filter { $0.text.hasPrefix("admitted") }.map(\.nodes) == wanted)
+        }
+    }
+
+    @Test func olderControllersCanReadWhatIsToldBelowLevelThree() throws {
+        let bench = try Self.bench(.second)
+        bench.step(.connectionClosed(ConnectionID(1)))
+        Self.beat(bench, for: .milliseconds(1_300))
+        let told = bench.store.durable.decisions.filter { $0.text.contains("instead of node-1") }
+        #expect(told.map(\.kind) == [.decision] && told.map(\.group) == [GroupID(1)])
+        #expect(
+            bench.store.durable.decisions.allSatisfy {
+                $0.groups.isEmpty && $0.table.isEmpty && $0.cause == 0
+            })
+    }
+
+    @Test func aLeaderThatComesBackIsToldOfAsTheSame() throws {
+        let bench = try Self.bench()
+        bench.pass(.milliseconds(700))
+        #expect(bench.controller.nodes[NodeID(1)]?.health == .suspect)
+        for _ in 0..<13 {
+            bench.beat(1, node: 1, [Bench.report(replica: 1, leads: true, term: 5, last: (1, 10))])
+            for node: UInt32 in 2...3 {
+                bench.beat(
+                    UInt64(node), node: node, [Bench.report(replica: node, term: 5, last: (1, 10))])
+            }
+            bench.pass(.milliseconds(100))
+        }
+        let told = Self.told(bench, .leaders).map(\.text)
+        #expect(
+            told.count == 1 && told[0].hasPrefix("node-1 leads group 1 again (no heartbeat for 6"))
+        let heard = bench.store.durable.decisions.map(\.text).filter {
+            $0.contains("heartbeats again")
+        }
+        #expect(
+            heard.contains { $0.hasPrefix("node-1 sends heartbeats again, after 7") }, "\(heard)")
+    }
+
+    @Test func whatBelongsTogetherIsToldOnce() {
+        func change(_ group: UInt32, _ from: UInt32, _ to: UInt32, _ reason: String = "")
+            -> LeaderChange
+        {
+            LeaderChange(
+                group: GroupID(group), from: NodeID(from), to: NodeID(to), reason: reason,
+                gap: .milliseconds(UInt64(group)))
+        }
+        var changes = LeaderChanges()
+        let start = Instant(nanoseconds: 1_000_000_000)
+        changes.note(change(1, 1, 2, "gone"), now: start)
+        changes.note(change(2, 1, 3, "gone"), now: start + .milliseconds(400))
+        changes.note(change(3, 1, 3), now: start + .milliseconds(500))
+        // It changed hands once more before anybody was told.
+        changes.note(change(1, 2, 3, "later"), now: start + .milliseconds(600))
+        #expect(changes.takeSettled(now: start + .milliseconds(1_500)).lists.isEmpty)
+        let (ago, lists) = changes.takeSettled(now: start + .milliseconds(1_600))
+        #expect(ago == .milliseconds(1_600))
+        #expect(lists.map { $0.map(\.group) } == [[GroupID(1), GroupID(2)], [GroupID(3)]])
+        #expect(lists[0][0].from == NodeID(1) && lists[0][0].to == NodeID(3))
+    }
+
+    // MARK: How often
+
+    @Test func whatKeepsChangingIsToldEverMoreSeldom() {
+        var pace = Pace(longest: .seconds(60))
+        var told: [UInt64] = []
+        for second: UInt64 in 0..<600
+        where pace.allows(Instant(nanoseconds: second * 1_000_000_000)) {
+            pace.told(Instant(nanoseconds: second * 1_000_000_000))
+            told.append(second)
+        }
+        #expect(told.prefix(8) == [0, 1, 3, 7, 15, 31, 63, 123])
+        #expect(zip(told.dropFirst(7), told.dropFirst(8)).allSatisfy { $1 - $0 == 60 })
+        // After a rest it is news again.
+        let later = Instant(nanoseconds: 800_000_000_000)
+        pace.told(later)
+        #expect(pace.allows(later + .seconds(1)))
+    }
+
+    // MARK: Daemons
+
+    @Test func daemonsComeAndGo() {
+        func router(_ name: String, _ version: String, isUp: Bool = true) -> FormatUpgrade.Daemon {
+            FormatUpgrade.Daemon(
+                kind: .router, name: name, version: version, levels: .own(), isUp: isUp, marked: nil
+            )
+        }
+        var changes = DaemonChanges()
+        func news(_ seconds: UInt64, _ daemons: [FormatUpgrade.Daemon], isSettling: Bool = false)
+            -> [String]
+        {
+            changes.news(
+                of: daemons, isSettling: isSettling,
+                now: Instant(nanoseconds: seconds * 1_000_000_000))
+        }
+        #expect(news(0, [router("router-1", "1")], isSettling: true) == [])
+        #expect(
+            news(10, [router("router-1", "1"), router("shop", "1")]) == [
+                "router shop connected and runs 1"
+            ])
+        // Two of one name: as long as one is there, it is.
+        let two = [
+            router("router-1", "1", isUp: false), router("router-1", "1"), router("shop", "1"),
+        ]
+        #expect(news(20, two) == [])
+        #expect(
+            news(30, [router("router-1", "1", isUp: false), router("shop", "1")]) == [
+                "router-1 disconnected"
+            ])
+        #expect(
+            news(40, [router("router-1", "2"), router("shop", "2")]) == [
+                "router-1 connected and runs 2 now, was 1", "router shop runs 2 now, was 1",
+            ])
+    }
+
+    // MARK: Findings and alerts
+
+    @Test func findingsAreToldOnceTheyHaveLasted() throws {
+        let bench = try Self.bench()
+        func find(_ seconds: UInt64, _ silence: Int?) {
+            bench.now = Instant(nanoseconds: (100 + seconds) * 1_000_000_000)
+            bench.step(
+                .findings(
+                    silence.map {
+                        [Finding(code: "RK020", text: "x is down, no heartbeat for \($0) s")]
+                    }
+                        ?? []))
+        }
+        find(0, 5)
+        find(5, 10)
+        find(9, nil)
+        #expect(Self.told(bench, .finding) == [], "over in a moment")
+        find(20, 5)
+        find(25, 10)
+        find(30, 15)
+        find(35, 20)
+        let found = try #require(Self.told(bench, .finding).first)
+        #expect(found.event == .finding(code: "RK020", message: "x is down, no heartbeat for 5 s"))
+        #expect(Self.told(bench, .finding).count == 1, "figures are no news")
+        // The next controller knows what was told.
+        var next = FindingChanges(bench.store.durable.decisions)
+        let later = Instant(nanoseconds: 1)
+        #expect(next.news(of: [], next: 9, now: later) == [])
+        #expect(
+            next.news(of: [], next: 9, now: later + .seconds(10)) == [
+                .over(found.event, told: found.number)
+            ])
+        find(40, nil)
+        find(51, nil)
+        let over = try #require(Self.told(bench, .relief).first)
+        #expect(over.cause == found.number && over.event == .plain(.resolved))
+        #expect(over.text.hasSuffix(found.text))
+        var third = FindingChanges(bench.store.durable.decisions)
+        #expect(third.news(of: [], next: 9, now: later + .seconds(60)) == [])
+    }
+
+    @Test func thousandsOfFindingsAreNotToldOneByOne() {
+        var changes = FindingChanges([])
+        let all = (0..<1_000).map { Finding(code: "RK011", text: "group \($0) lacks a replica") }
+        #expect(changes.news(of: all, next: 1, now: .origin) == [])
+        #expect(changes.news(of: all, next: 1, now: .origin + .seconds(10)).count == 8)
+    }
+
+    /// Nodes are restarted one after the other, some in a moment; then one fails.
+    @Test(arguments: [5, 15] as [UInt64])
+    func whatIsOverKeepsNothingFromBeingTold(seconds: UInt64) {
+        var changes = FindingChanges([])
+        var now = Instant.origin
+        func find(_ text: String?, for seconds: UInt64) -> [FindingChanges.News] {
+            (0..<seconds / 5).flatMap { _ in
+                now = now + .seconds(5)
+                let findings = text.map { [Finding(code: "RK020", text: $0)] } ?? []
+                return changes.news(of: findings, next: 1, now: now)
+            }
+        }
+        for node in 1...12 {
+            _ = find("node-\(node) is down for 5 s", for: seconds) + find(nil, for: 15)
+        }
+        for text in ["node-13 is down for 5 s", "node-1 is down for 9 s"] {
+            #expect(find(text, for: 15) == [.found(.finding(code: "RK020", message: text))])
+            _ = find(nil, for: 15)
+        }
+    }
+
+    @Test func theNextControllerKnowsAlertsWhateverTheirLabelsAre() throws {
+        let bench = try Self.bench()
+        var alert = Alert(name: "Odd (reason disk: full)", summary: "a: b", isFiring: true)
+        bench.step(.alerts([alert]))
+        var next = AlertChanges(bench.store.durable.decisions)
+        #expect(next.news(of: [alert], next: 9) == [])
+        alert.isFiring = false
+        #expect(next.news(of: [alert], next: 9).count == 1)
+    }
+
+    @Test func anAlertIsToldWhenItBeginsAndWhenItIsOver() throws {
+        let bench = try Self.bench()
+        func send(_ isFiring: Bool) {
+            bench.step(
+                .alerts([
+                    Alert(
+                        name: "KVNodeDown (instance a:1)", summary: "a is down", isFiring: isFiring)
+                ]))
+        }
+        send(false)
+        send(true)
+        send(true)
+        let told = try #require(Self.told(bench, .alert).first)
+        #expect(Self.told(bench, .alert).count == 1)
+        #expect(told.event == .alert(name: "KVNodeDown (instance a:1)", summary: "a is down"))
+        // Another controller goes on.
+        let again = Alert(name: "KVNodeDown (instance a:1)", summary: "a is down", isFiring: true)
+        var next = AlertChanges(bench.store.durable.decisions)
+        #expect(next.news(of: [again], next: 9) == [])
+        send(false)
+        #expect(Self.told(bench, .relief).map(\.cause) == [told.number])
+        next = AlertChanges(bench.store.durable.decisions)
+        #expect(next.news(of: [again], next: 9) == [.found(told.event)])
+    }
+
+    // MARK: Records
+
+    @Test func decisionsNameTheCommandThatAskedForThem() throws {
+        let bench = try Self.bench()
+        bench.step(.commanded(7))
+        bench.step(.operationRequest(RequestID(1), .configure(name: "split.rate", value: "700")))
+        bench.step(.commanded(0))
+        bench.step(.operationRequest(RequestID(2), .configure(name: "split.rate", value: "800")))
+        let causes = bench.store.durable.decisions.filter { $0.text.contains("split.rate") }.map(
+            \.cause)
+        #expect(causes == [7, 0])
+    }
+
+    /// What says no more than before is as it always was, byte for byte.
+    @Test func decisionsAreReadAsTheyWereWritten() throws {
+        var decision = Decision(
+            number: 3, at: 5, nodes: [NodeID(1)], group: GroupID(2), operation: .none,
+            shard: ShardID(4), text: "why")
+        func written() -> Bytes {
+            var writer = ByteWriter()
+            decision.encode(into: &writer)
+            return writer.take()
+        }
+        var former = ByteWriter()
+        former.write(UInt64(3))
+        former.write(UInt64(5))
+        former.write(UInt32(1))
+        for id: UInt32 in [1, 2, 0, 4] { former.write(id) }
+        former.write("why")
+        #expect(written() == former.take())
+        for isLong in [false, true] {
+            if isLong {
+                decision.kind = .relief
+                decision.groups = [GroupID(7), GroupID(8)]
+                decision.table = "orders"
+                decision.cause = 12
+            }
+            let read = try ByteReader.decode(written()) { (reader) throws(DatabaseError) in
+                try Decision(from: &reader)
+            }
+            #expect(read == decision)
+        }
+    }
+}

@@ -1,0 +1,27 @@
+// What a new cluster is told that it lacks.
+
+import Testing
+
+@testable import ControllerRuntime
+
+@Suite struct DeploymentFindingsTests {
+    private func codes(
+        machines: Int = 3, routers: Int = 2, zones: Set<String> = ["a", "b"],
+        isBackedUp: Bool = true
+    ) -> [String] {
+        DeploymentFindings(
+            machines: machines, routers: routers, zones: zones, isBackedUp: isBackedUp
+        )
+        .findings.map(\.code)
+    }
+
+    @Test func whatIsMissingIsNamed() {
+        #expect(codes() == [])
+        #expect(codes(routers: 1) == ["RK005"])
+        #expect(codes(routers: 0) == [], "that is critical, and said elsewhere")
+        #expect(codes(zones: [""]) == ["RK033"])
+        #expect(codes(zones: ["all"]) == [], "somebody has thought of it")
+        #expect(codes(isBackedUp: false) == ["RK067"])
+        #expect(codes(machines: 1, routers: 1, zones: [""], isBackedUp: false) == [])
+    }
+}

@@ -1,0 +1,27 @@
+import KVBase
+import Testing
+
+struct EncodingVersionTests {
+    private func magic(_ text: String) -> UInt64 {
+        Array(text.utf8).withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(as: UInt64.self)) }
+    }
+
+    private func refusal(_ found: String, known: String) -> DatabaseError? {
+        EncodingVersion.newer("/data/file", magic: magic(found), known: magic(known))
+    }
+
+    @Test func aLaterVersionIsNamedWithTheOwn() {
+        let error = refusal("RKFORM12", known: "RKFORM02")
+        #expect(error?.fault == .newer && error?.code == .invalidRequest)
+        #expect(
+            error?.message
+                == "/data/file was written by a later version, in format 12; this is "
+                + "\(Product.version), which supports formats up to 2. Install the later version. "
+                + "Nothing was changed.")
+    }
+
+    @Test(arguments: ["RKFORM02", "RKFORM01", "RKOTHR03", "RKFORM0:", "RKFORM\0\0"])
+    func nothingElseIsOne(found: String) {
+        #expect(refusal(found, known: "RKFORM02") == nil)
+    }
+}
