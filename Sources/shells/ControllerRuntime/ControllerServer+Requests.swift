@@ -101,8 +101,8 @@ extension ControllerServer {
         guard isResigning, let error, error.code == .unavailable else { return error }
         return DatabaseError(
             .unknownOutcome,
-            "the acting controller changed before the answer: the request may have been taken; look "
-                + "before you repeat it")
+            "the active controller changed before responding: the request may have taken effect; "
+                + "check kvctl audit before you retry")
     }
 }
 
