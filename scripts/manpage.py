@@ -56,11 +56,11 @@ def daemon(program, name):
     for flag, meaning in re.findall(r"^  (--.*)\n      (.*)$", settings, re.M):
         page += entry(flag, meaning)
     page += [".SH SIGNALS",
-             *entry("SIGTERM, SIGINT", "Stop in order; a second one ends the process at once."),
-             *entry("SIGHUP", "Read the settings again. Of what runs, those marked [reload] follow; wrong "
+             *entry("SIGTERM, SIGINT", "Shut down gracefully. A second signal ends the process immediately."),
+             *entry("SIGHUP", "Reload the settings. Those marked [reload] take effect; invalid "
                     "settings change nothing.")]
     page += [".SH EXIT STATUS",
-             *entry("0", "Stopped in order."), *entry("1", "Failed."),
+             *entry("0", "Clean shutdown."), *entry("1", "Failed."),
              *entry("2", "The command line was not understood."),
              *entry("65", "A disk failed, or what is on it is damaged."),
              *entry("78", "A setting is wrong or missing.")]
