@@ -272,7 +272,7 @@ def test_a_runbook_names_the_next_step_and_ticks_it(cluster, cause, page, step):
     assert f"[ ] kvctl {step}  # next\n" in before and before.endswith(f": kvctl {step}\n"), before
     change(cluster, step)
     after = cluster.kvctl("runbook", *page.split()).stdout
-    assert f"[x] kvctl {step}  # done\n" in after and "\nnext, " not in after, after
+    assert f"[x] kvctl {step}  # done\n" in after and "\nnext step " not in after, after
     change(cluster, "node weight node-4 10")
 
 

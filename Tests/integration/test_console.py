@@ -403,7 +403,8 @@ def test_a_refusal_of_the_address_is_shown(page):
 def test_a_change_is_found_behind_much_else(cluster):
     assert cluster.kvctl("config", "set", "moves.max", "5").returncode == 0
     cluster.redis().execute_command("KV.CREATE", "job")
-    assert "moves.max is 5 now" in cluster.json("story", "--kind", "change", "--limit", "1")["entries"][0]["text"]
+    events = cluster.json("story", "--kind", "change", "--limit", "1")["entries"][0]["events"]
+    assert ("moves.max", "5") in [(one["fields"]["name"], one["fields"]["to"]) for one in events if one["type"] == "settingChanged"]
     told = cluster.json("story", "--kind", "operation", "--limit", "1")
     assert [one["kind"] for one in told["entries"]] == ["operation"]
     assert told["omitted"] == sum(one["kind"] == "operation" for one in cluster.json("story", "--since", "1h")["entries"]) - 1

@@ -127,7 +127,7 @@ def test_a_controller_that_is_alone_says_whom_it_waits_for(tmp_path):
         [BINARIES / "kvcontrollerd", "--name=a", f"--data={tmp_path}", f"--listen-rpc={own}",
          f"--peers=a={own},b={other},c={third}"], stderr=subprocess.DEVNULL)
     try:
-        wait_for(lambda: f"waits for b at {other}" in run(
+        wait_for(lambda: f"waiting for b at {other}" in run(
             "kvctl", "status", "--controllers", own, "--request-timeout", "500ms").stderr, what="the reason")
     finally:
         daemon.kill()
@@ -373,7 +373,7 @@ def test_an_addition_that_does_not_get_on_says_why(controllers):
         adding.send_signal(signal.SIGINT)
         _, said = adding.communicate(timeout=30)
     assert adding.returncode == 130, said
-    assert "not done yet: " in said and "refused" in said, said
+    assert "not complete yet: " in said and "refused" in said, said
     assert "kvctl controller remove another" in said, said
     assert controllers.kvctl("controller", "remove", "another").returncode == 0
     controllers.wait_for_members(*NAMES)

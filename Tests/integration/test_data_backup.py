@@ -2,6 +2,7 @@
 that is lost with all its disks; objects that are damaged or gone."""
 
 import datetime
+import json
 import random
 import time
 
@@ -195,8 +196,8 @@ def test_a_lost_site(tmp_path):
             assert [(quota["name"], quota["bytesLimit"]) for quota in found.json("quota", "list")["quotas"]] == [("anna", 1 << 20)]
             assert "anna" in {user["name"] for user in found.json("user", "list")["users"]}
             # Whoever was interrupted runs it again.
-            again = found.kvctl("restore", "--data", "--from", cluster.metadata, timeout=120)
-            assert again.returncode == 7 and "table range is there already" in again.stdout, again.stderr
+            again = found.kvctl("restore", "--data", "--from", cluster.metadata, "-o", "json", timeout=120)
+            assert again.returncode == 7 and "range" in json.loads(again.stdout)["present"], again.stderr
             found.work("data-backup", "now")
             listed = {table["name"]: table for table in found.json("data-backup", "list")["tables"]}
             assert listed["range"]["newest"] > 0

@@ -223,7 +223,7 @@ def test_replicas_end_equal_if_one_had_copied_what_the_source_lost(cluster, faul
     assert entry["step"] == "done", entry
     if absent:
         # The move may have been verified without it.
-        wait_for(lambda: logged(cluster, ahead, "snapshot installed"), 60, "the resync of the absent replica")
+        wait_for(lambda: logged(cluster, ahead, "snapshot_installed"), 60, "the resync of the absent replica")
     stored = read(cluster)
     assert all(stored[key] in (old[key], new[key]) for key in new)
     assert int(stored.get(b"count", 0)) == max(counts, default=0)

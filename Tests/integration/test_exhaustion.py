@@ -18,6 +18,7 @@ from test_storage import fill, follower_of
 pytestmark = pytest.mark.fault
 
 NO_ROOM = "No space left on device"
+DISK_FAILED = '"event":"disk_failed"'
 
 
 @pytest.fixture
@@ -64,7 +65,7 @@ def test_a_node_that_starts_on_a_full_disk_goes_on_by_itself(patient_cluster, sm
     cluster.wait_until_equal()
     cluster.wait_until_healthy()
     assert cluster.pid(victim) == pid and is_alive(pid)
-    assert "disk failed" not in log_of(cluster, victim)
+    assert DISK_FAILED not in log_of(cluster, victim)
 
 
 def test_a_controller_on_a_full_disk_names_it_and_goes_on_by_itself(patient_cluster, small_disk):
@@ -168,7 +169,7 @@ def test_memory_that_runs_out_costs_a_process_at_most(patient_cluster):
             cluster.start(name)
         cluster.wait_until_healthy(60)
         log = log_of(cluster, name)
-        assert "disk failed" not in log and "damaged" not in log, name
+        assert DISK_FAILED not in log and "damaged" not in log, name
     cluster.wait_until_equal(60)
     assert dict(cluster.redis(timeout=30).hgetall("t")) == records
 

@@ -273,7 +273,8 @@ def test_the_controllers_of_the_page_come_back_by_the_runbook(image, tmp_path):
         first.do("kvctl table create kept")
         wait_for(lambda: first.do("kvctl put kept k v"), what="a router that takes a write")
         first.do("kvctl certs rotate")
-        wait_for(lambda: "authority 1" not in first.do("kvctl security status"), 180, "the end of the first authority")
+        wait_for(lambda: 1 not in [one["number"] for one in json.loads(first.do("kvctl security status -o json"))["authorities"]],
+                 180, "the removal of the first CA")
         peers = ",".join(f"controller-{reader.number}={reader.machine.ipv4}:7300" for reader in readers)
         for block in (directory_is_left, seal_is_left):
             for reader in readers:

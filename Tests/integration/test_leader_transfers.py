@@ -17,8 +17,12 @@ def test_leaders_leave_and_return_with_their_reasons(many_groups):
     def led():
         return sum(group["leader"] == "node-1" for group in cluster.groups())
 
+    def reasons():
+        events = [one["event"] for one in cluster.json("why", "node", "node-1")["decisions"]]
+        return [event["fields"]["reason"] for event in events if event["type"] == "leadersChanged"]
+
     def explained(reason):
-        wait_for(lambda: f"({reason})" in do(cluster, "why", "node", "node-1"), 45, what=reason)
+        wait_for(lambda: reason in reasons(), 45, what=reason)
 
     wait_for(led, what="a leader on node-1")
     wait_for(lambda: cluster.kvctl("node", "maintenance", "node-1", "--for", "10m").returncode == 0, what="maintenance")

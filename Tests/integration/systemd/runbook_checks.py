@@ -277,7 +277,7 @@ def stolen_keys_are_of_no_use():
     wait_for(healthy, "a healthy cluster")
     page.run("kvctl certs rotate --new-seal")
     page.run("kvctl certs")
-    wait_for(lambda: "authorities:" not in kvctl("certs").stdout, "the end of the exchange", 120)
+    wait_for(lambda: "CAs:" not in kvctl("certs").stdout, "the end of the exchange", 120)
     page.run("kvctl certs")
     page.run("kvctl user list", says="anna")
     page.run("install -m 600 /var/lib/rangekeeper/controller/security/seal")
