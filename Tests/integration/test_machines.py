@@ -370,7 +370,7 @@ def test_a_node_that_others_do_not_reach_is_a_finding(site):
 def test_a_router_without_controllers_says_so(site):
     site = site("m1")
     site.start("m1", "kvrouter", ROUTER.format(controllers="m1:7300"))
-    wait_for(lambda: "controller connection closed" in site.log("m1", "kvrouter"),
+    wait_for(lambda: "controller_lost" in site.log("m1", "kvrouter"),
              what="the reason in the router's log")
     assert "m1:7300" in site.log("m1", "kvrouter")
     answer = site["m1"].run("curl", "-s", "-w", "%{http_code}", "127.0.0.1:7501/readyz").stdout

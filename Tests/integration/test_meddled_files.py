@@ -84,13 +84,13 @@ def test_a_misplaced_write_in_a_table_file_is_not_served(lone_cluster, what):
         for key, content in records.items():
             assert client.hget("t", key) == content
     log = cluster.directory / "logs" / f"{NODE}.log"
-    wait_for(lambda: re.search(f"disk failed.*{path.name}", log.read_text()), what="the name of the file")
+    wait_for(lambda: re.search(f"disk_failed.*{path.name}", log.read_text()), what="the name of the file")
 
 
 def test_a_tree_whose_file_was_deleted_is_damaged(lone_cluster):
     (lone_cluster.directory / NODE / "data/btree/data.mdb").unlink()
     assert "data.mdb" in lone_cluster.kvctl("node", "scrub", NODE).stdout
-    wait_for(lambda: "disk failed" in (lone_cluster.directory / "logs" / f"{NODE}.log").read_text(), what="a failed disk")
+    wait_for(lambda: "disk_failed" in (lone_cluster.directory / "logs" / f"{NODE}.log").read_text(), what="a failed disk")
 
 
 def test_logs_that_are_deleted_on_all_machines_are_put_back(fresh_cluster):

@@ -224,10 +224,12 @@ def check_that_everything_ended_once(cluster, operator):
     ends = Counter(int(number) for number in re.findall(
         rf"^operation (\d+) (?:is|has) (?:{'|'.join(ENDS)}): ", texts, re.MULTILINE))
     assert ends == Counter(ids), "an operation without an end, or with two"
-    for what in (r"group \d+ owns (shard \d+ with epoch \d+)", r"has deleted its (.*)",
-                 r"has taken (shard \d+) over from group \d+( with epoch \d+)"):
+    for what in (r"group \d+ owns (shard \d+ with epoch \d+)", r"has deleted its (.*)"):
         found = Counter(re.findall(what, texts))
         assert max(found.values(), default=1) == 1, found.most_common(3)
+    handovers = Counter((one["event"]["fields"]["shard"], one["event"]["fields"]["epoch"])
+                        for one in decisions if one["event"]["type"] == "shardHandedOver")
+    assert max(handovers.values(), default=1) == 1, handovers.most_common(3)
 
     # One command in the audit log for each operation.
     commands = cluster.json("audit", "--limit", 5000)["commands"]

@@ -110,6 +110,8 @@ def test_planned_changes_of_leaders_cost_no_answer(fresh_cluster):
 @pytest.mark.timing
 def test_node_killed_for_good_is_repaired(fresh_cluster, record_property):
     cluster = fresh_cluster
+    # The wording of the reason that the node logs depends on the format version.
+    cluster.wait_until_risen()
     create(cluster, "inserts")
     create(cluster, "register")
     with Inserts(cluster, "inserts", pause=0.01) as inserts, Workload(cluster, "register", pause=0.01) as workload:

@@ -46,7 +46,7 @@ def test_a_paused_replace_copies_nothing(cluster):
     do(cluster, "ops", "pause", whole)
     time.sleep(12)
     log = cluster.directory / "logs/node-4.log"
-    assert "snapshot installed" not in log.read_text()
+    assert "snapshot_installed" not in log.read_text()
     assert shown(cluster, whole)["secondsLeft"] is None
     do(cluster, "ops", "resume", whole, "--wait")
-    assert log.read_text().count("snapshot installed") == 2
+    assert log.read_text().count("snapshot_installed") == 2

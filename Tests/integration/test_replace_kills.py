@@ -32,7 +32,7 @@ def test_killed_during_the_copy_of_a_replace(cluster, victim):
         name = {"leader": leader, "spare": "node-4", "controller": "controller-1"}[victim]
         wait_for(lambda: "receiving a snapshot" in spare_log.read_text(), what="the start of the copy")
         cluster.kill(name)
-        assert "snapshot installed" not in spare_log.read_text(), "the kill came after the copy"
+        assert "snapshot_installed" not in spare_log.read_text(), "the kill came after the copy"
         cluster.start(name)
         assert wait_for_end(cluster, operation)["step"] == "done", shown(cluster, operation)
         traffic.go_on()

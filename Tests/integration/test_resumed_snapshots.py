@@ -98,7 +98,7 @@ def test_a_replace_resumes_after_a_pause_and_kills_of_every_party(slow_cluster, 
         time.sleep(1)
         return copied(cluster, "node-4") == before
     wait_for(stands_still, what="the pause")
-    assert not logged(cluster, "node-4", "snapshot installed"), "the pause did not stop the copy"
+    assert not logged(cluster, "node-4", "snapshot_installed"), "the pause did not stop the copy"
 
     first = copied(cluster, "node-4")
     wait_for(lambda: copied(cluster, source, "sent"), what="the other follower as a source")
@@ -110,7 +110,7 @@ def test_a_replace_resumes_after_a_pause_and_kills_of_every_party(slow_cluster, 
         table.change_both_ends()
         cluster.start(victim)
         goal = copied(cluster, "node-4") + MIB
-        wait_for(lambda goal=goal: copied(cluster, "node-4") > goal or logged(cluster, "node-4", "snapshot installed"),
+        wait_for(lambda goal=goal: copied(cluster, "node-4") > goal or logged(cluster, "node-4", "snapshot_installed"),
                  what=f"progress after the kill of {victim}")
     assert wait_for_end(cluster, operation)["step"] == "done", shown(cluster, operation)
     # Two slices are at most 6 MiB here.
@@ -156,7 +156,7 @@ def leave_behind(cluster, small_disk, engine, held, written):
 def test_a_follower_without_room_for_two_copies_catches_up(small_disk, cluster, engine):
     table, node, _ = leave_behind(cluster, small_disk, engine, held=128, written=16)
     cluster.start(node)
-    wait_for(lambda: logged(cluster, node, "snapshot installed"), 60, "the snapshot")
+    wait_for(lambda: logged(cluster, node, "snapshot_installed"), 60, "the snapshot")
     assert logged(cluster, node, "outdated records")
     assert copied(cluster, node) < 140 * MIB
     table.check(node)
@@ -175,7 +175,7 @@ def test_records_are_dropped_only_beside_a_majority_and_a_kill_loses_nothing(sma
     wait_for(lambda: logged(cluster, node, "outdated records"), what="the drop")
     cluster.kill(node)
     cluster.start(node)
-    wait_for(lambda: logged(cluster, node, "snapshot installed"), 60, "the snapshot")
+    wait_for(lambda: logged(cluster, node, "snapshot_installed"), 60, "the snapshot")
     table.check(node)
 
 

@@ -201,8 +201,8 @@ def test_a_follower_whose_source_is_gone_gets_a_snapshot(cluster, engine):
     cluster.work("ops", "cancel", operation)
     table.check(operation, "cancelled")
     log = cluster.directory / "logs" / f"{away}.log"
-    snapshots = log.read_text().count("snapshot installed")
+    snapshots = log.read_text().count("snapshot_installed")
     cluster.start(away)
     cluster.wait_until_equal(120)
-    assert log.read_text().count("snapshot installed") > snapshots
+    assert log.read_text().count("snapshot_installed") > snapshots
     table.check(table.start_move())

@@ -47,7 +47,7 @@ class Table:
         self.cluster.start(self.lagging)
         wait_for(lambda: self.logged("receiving a snapshot"), what="the start of a snapshot")
         self.written = 0
-        while not self.logged("snapshot installed"):
+        while not self.logged("snapshot_installed"):
             assert self.written < 8 << 30, "the snapshot does not end"
             # The first keys, so that all that is written has to be sent again.
             self.put(self.random.sample(range(512), 32))
@@ -68,7 +68,7 @@ class Table:
 def test_a_snapshot_takes_in_what_is_written_meanwhile(cluster, engine):
     table = Table(cluster, engine, 2048)
     table.catch_up()
-    assert table.logged("snapshot installed")[0] > table.logged("receiving a snapshot")[0]
+    assert table.logged("snapshot_installed")[0] > table.logged("receiving a snapshot")[0]
     table.check_follower()
 
 
@@ -108,7 +108,7 @@ def test_snapshots_between_versions(tmp_path, released, older):
                 cluster.start(node)
             cluster.binaries = released / "programs"
         table.catch_up()
-        begun, installed = table.logged("receiving a snapshot")[0], table.logged("snapshot installed")[0]
+        begun, installed = table.logged("receiving a snapshot")[0], table.logged("snapshot_installed")[0]
         # Snapshots of the first release do not advance.
         assert (installed == begun) if released.name == FIRST else (installed > begun)
         table.check_follower()
