@@ -137,7 +137,7 @@ def test_clients_are_told_of_with_spans(page, cluster):
 
     wait_for(told, what="the slow request among the figures of the routers")
     shown = cluster.kvctl("who").stdout.splitlines()
-    assert re.fullmatch(r"\d+ requests/s, p99 about [\d.]+ m?s, (no errors|\d+ errors? in \d+ commands)", shown[1])
+    assert re.fullmatch(r"\d+(\.\d+)? requests/s, p99 about [\d.]+ m?s, (no errors|\d+ errors? in \d+ commands)", shown[1])
     assert re.match(r"in the last .*: \d+ slow requests?, \d+ errors?; ", shown[-1])
     page.reload()
     expect(page.locator(".facts")).to_contain_text(re.compile(r"In the last \d.*requests/s, p99 about .*error"))
