@@ -34,7 +34,7 @@ import Testing
         for epoch in [2, 4] as [UInt32] {
             let answer = replica.answer(ask, epoch: Epoch(epoch), held: nil, wallClock: 0)
             #expect(answer.reply == .notTaken)
-            #expect(replica.take(.tell, epoch: Epoch(epoch), isEmpty: true) == nil)
+            #expect(replica.apply(.tell, epoch: Epoch(epoch), isEmpty: true) == nil)
         }
         replica.adopt(Epoch(2))
         #expect(replica.epoch == Epoch(3))
@@ -44,12 +44,12 @@ import Testing
     @Test func floorsKeepLateWritesOut() {
         var replica = owner(1)
         let late = QuorumRecord(sequencer(7), value: [7])
-        _ = replica.take(.seal(sequencer(10)), epoch: Epoch(1), isEmpty: false)
+        _ = replica.apply(.seal(sequencer(10)), epoch: Epoch(1), isEmpty: false)
         #expect(store(late, isNew: true, at: replica, over: nil) == Answer(.notTaken, nil))
         #expect(store(late, isNew: false, at: replica, over: nil) == Answer(.stored, late))
         // Sent again: it is there already.
         #expect(store(late, isNew: true, at: replica, over: late) == Answer(.stored, late))
-        let taken = replica.take(.agree(sequencer(10)), epoch: Epoch(1), isEmpty: false)
+        let taken = replica.apply(.agree(sequencer(10)), epoch: Epoch(1), isEmpty: false)
         #expect(taken == Floors(sealed: sequencer(10), agreed: sequencer(10)))
         #expect(store(late, isNew: false, at: replica, over: nil) == Answer(.stored, nil))
         let next = QuorumRecord(sequencer(11), value: nil)
@@ -58,7 +58,7 @@ import Testing
 
     @Test func agreesToNothingThatItDidNotSeal() {
         var replica = owner(1)
-        #expect(replica.take(.agree(sequencer(5)), epoch: Epoch(1), isEmpty: true) == nil)
+        #expect(replica.apply(.agree(sequencer(5)), epoch: Epoch(1), isEmpty: true) == nil)
         #expect(replica.agreed == .zero)
     }
 
@@ -67,9 +67,9 @@ import Testing
         let record = QuorumRecord(sequencer(7), value: [7])
         #expect(store(record, isNew: true, at: replica, over: nil) == Answer(.notTaken, nil))
         #expect(store(record, isNew: false, at: replica, over: nil) == Answer(.stored, record))
-        #expect(replica.take(.tell, epoch: Epoch(1), isEmpty: true) == nil)
-        #expect(replica.take(.seal(sequencer(3)), epoch: Epoch(1), isEmpty: true) == nil)
-        _ = replica.take(.open(above: sequencer(6)), epoch: Epoch(1), isEmpty: true)
+        #expect(replica.apply(.tell, epoch: Epoch(1), isEmpty: true) == nil)
+        #expect(replica.apply(.seal(sequencer(3)), epoch: Epoch(1), isEmpty: true) == nil)
+        _ = replica.apply(.open(above: sequencer(6)), epoch: Epoch(1), isEmpty: true)
         #expect(replica.sealed == sequencer(6))
         #expect(store(record, isNew: true, at: replica, over: nil) == Answer(.stored, record))
     }
@@ -140,8 +140,8 @@ import Testing
 
     @Test func stateComesBackFromBytes() throws {
         var replica = owner(7, epoch: 3)
-        _ = replica.take(.seal(sequencer(9)), epoch: Epoch(3), isEmpty: true)
-        _ = replica.take(.agree(sequencer(8)), epoch: Epoch(3), isEmpty: true)
+        _ = replica.apply(.seal(sequencer(9)), epoch: Epoch(3), isEmpty: true)
+        _ = replica.apply(.agree(sequencer(8)), epoch: Epoch(3), isEmpty: true)
         let closed = QuorumReplica(id: ReplicaID(8), epoch: Epoch(1), isFirst: false)
         for replica in [replica, closed] {
             var writer = ByteWriter()

@@ -77,7 +77,7 @@ import Testing
         let (first, second) = (ring.open(kind: 1, now: .origin), ring.open(kind: 1, now: .origin))
         ring.recordDestination(TableID(3), ShardID(7), in: first)
         ring.recordDestination(TableID(4), ShardID(8), in: second)
-        let tables = [10, 5].map { ring.take($0, in: second) }
+        let tables = [10, 5].map { ring.recordResponse($0, in: second) }
         #expect(tables == [TableID(4), TableID(4)])
         #expect(ring[second].answeredBytes == 15 && ring[first].answeredBytes == 0)
         #expect(ring[first].table == TableID(3) && ring[first].shard == ShardID(7))

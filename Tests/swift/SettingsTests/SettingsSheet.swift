@@ -82,18 +82,22 @@ struct SettingsSheet {
             take(entry.drawn, entry.setting, from: "\(path):\(lines.count)")
         }
         // Above all sections a name stands in full.
-        let isAbove = entries.map { $0.setting.section.isEmpty || random.chance(1, in: 4) }
+        let isAbove = entries.map {
+            $0.setting.spellings[0].section.isEmpty || random.chance(1, in: 4)
+        }
         for (entry, isAbove) in zip(entries, isAbove) where isAbove {
             add(entry, as: entry.setting.name)
         }
         let others = zip(entries, isAbove).filter { !$0.1 }.map(\.0)
-        for (section, entries) in Dictionary(grouping: others, by: \.setting.section).sorted(by: {
-            $0.key < $1.key
-        }) {
+        for (section, entries) in Dictionary(grouping: others, by: \.setting.spellings[0].section)
+            .sorted(by: {
+                $0.key < $1.key
+            })
+        {
             lines.append(random.pick(["[\(section)]", "", "; \(section)"]))
             if lines.last != "[\(section)]" { lines.append("[ \(section) ]  # here") }
             for entry in entries {
-                add(entry, as: random.pick([entry.setting.key, entry.setting.name]))
+                add(entry, as: random.pick([entry.setting.spellings[0].key, entry.setting.name]))
             }
         }
         let text = lines.joined(separator: random.pick(["\n", "\r\n", "\r"]))
