@@ -79,7 +79,8 @@ check: deps-build ## build and run one module's tests, incrementally and unoptim
 
 .PHONY: golden
 golden: ## regenerate Tests/golden and docs/settings.md; review the diff
-	RANGEKEEPER_UPDATE_GOLDEN=1 $(MAKE) test-swift ARGS="--filter GoldenTests"
+	rm -rf Tests/golden/messages
+	RANGEKEEPER_UPDATE_GOLDEN=1 $(MAKE) test-swift ARGS=
 
 .PHONY: check-docs
 check-docs: .build/venv ## check links, tables, metrics and limits in the docs, without a build

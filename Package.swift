@@ -261,7 +261,7 @@ package.targets += tests(
     resources: [.copy("Scripts")])
 package.targets += tests([
     "ArchitectureTests": [],
-    "KVBaseTests": ["KVBase"],
+    "KVBaseTests": ["KVBase", "TestKit"],
     "ThreadsTests": ["KVBase", "Threads"],
     "QuorumCoreTests": ["KVBase", "QuorumCore"],
     "ShardCoreTests": ["KVBase", "QuorumCore", "ShardCore"],
@@ -282,7 +282,7 @@ package.targets += tests([
     ],
     "BalanceCoreTests": ["KVBase", "BalanceCore"],
     "ScoreboardTests": ["KVBase", "Scoreboard"],
-    "FleetCoreTests": ["KVBase", "ShardCore", "ControllerCore", "FleetCore"],
+    "FleetCoreTests": ["KVBase", "ShardCore", "ControllerCore", "FleetCore", "TestKit"],
     "ReplicatedLogTests": ["KVBase", "Checksum", "ReplicationCore", "ReplicatedLog", "TestKit"],
     "StorageTests": [
         "KVBase", "Threads", "Checksum", "StorageAPI", "StorageOverlay", "LSMEngine", "BTreeEngine",
@@ -291,7 +291,7 @@ package.targets += tests([
     "WireProtocolTests": ["KVBase", "ReplicationCore", "ShardCore", "WireProtocol"],
     "RESPTests": ["KVBase", "RESP"],
     "CompressionTests": ["KVBase", "Compression", "Deflate"],
-    "RecordFilesTests": ["KVBase", "RecordFiles"],
+    "RecordFilesTests": ["KVBase", "RecordFiles", "TestKit"],
     "MetadataStoreTests": [
         "KVBase", "Checksum", "ReplicationCore", "MetadataCore", "ReplicatedLog", "MetadataStore",
         "HTTPClient", "EtcdMetadata", "TestKit",

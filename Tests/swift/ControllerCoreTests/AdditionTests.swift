@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -77,8 +78,8 @@ import Testing
                     && $0.old == .nowhere
             })
         let first = try #require(operations.first { $0.group == GroupID(1) })
-        #expect(first.reason == "group 1 has 2 of 3 replicas")
-        #expect(first.outcome == "group 1 has a replica on node-3 now, 3 of 3")
+        #expect(Golden.mismatch(first.reason, "reason") == nil)
+        #expect(Golden.mismatch(first.outcome, "outcome") == nil)
         // The spare stays one as long as others have room.
         let spare = simulation.store.durable.nodes.first { $0.name == "node-6" }
         #expect(spare?.isSpare == true)
@@ -168,7 +169,7 @@ import Testing
         #expect(sizes(simulation) == [3, 3])
         let ends = simulation.store.durable.operations
         #expect(ends.map(\.step) == [.done, .cancelled, .done])
-        #expect(ends[1].outcome.hasPrefix("withdrawn: operation 3 works on group 2"))
+        #expect(Golden.mismatch(ends[1].outcome, "withdrawn") == nil)
         ControllerSimulationTests.expectConverged(simulation, "proposed")
     }
 
@@ -195,11 +196,11 @@ import Testing
     @Test func refusalsSayWhatWouldWork() {
         let simulation = short(seed: 9, nodes: 4, repair: "off")
         simulation.operate(1, .addReplica(GroupID(9), on: nil))
-        #expect(simulation.refusal(1) == "there is no group 9; there are 1, 2")
+        #expect(Golden.mismatch(simulation.refusal(1), "unknown group") == nil)
         simulation.operate(2, .addReplica(GroupID(1), on: nil))
-        #expect(simulation.refusal(2).hasSuffix("add a node"))
+        #expect(Golden.mismatch(simulation.refusal(2), "no target") == nil)
         simulation.operate(3, .addReplica(GroupID(1), on: "node-1"))
-        #expect(simulation.refusal(3).contains("holds another replica of group 1"))
+        #expect(Golden.mismatch(simulation.refusal(3), "target is a member") == nil)
         simulation.start(node: 2)
         simulation.run(for: .seconds(1))
         simulation.operate(4, .addReplica(GroupID(1), on: nil))
@@ -207,9 +208,7 @@ import Testing
         #expect(simulation.refusal(5).contains("kvctl ops cancel 1"))
         simulation.run(for: .seconds(4))
         simulation.operate(6, .addReplica(GroupID(1), on: nil))
-        #expect(
-            simulation.refusal(6)
-                == "group 1 has the 3 replicas that its tables ask for; under-replicated: 2")
+        #expect(Golden.mismatch(simulation.refusal(6), "fully replicated") == nil)
         simulation.operate(7, .reverse(OperationID(1)))
         #expect(simulation.refusal(7).contains("kvctl replace --group 1 --replica node-3"))
     }

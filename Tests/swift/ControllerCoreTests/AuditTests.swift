@@ -2,6 +2,7 @@
 
 import Cryptography
 import KVBase
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -123,7 +124,7 @@ import Testing
         var controller = try begin(&forged)
         for number in 0..<6 { note("other \(number)", &controller, &forged) }
         #expect(try fault(forged) == nil)
-        #expect(try fault(forged, since: noted)?.contains("recorded head hash") == true)
+        #expect(try Golden.mismatch(fault(forged, since: noted), "forged log") == nil)
         let short = try self.store(2)
         #expect(try fault(short, since: noted)?.contains("missing") == true)
     }

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -20,10 +21,10 @@ import Testing
     @Test func isToldWhereControllersAloneKnowThePlace() {
         #expect(Self.obstacle(raisesLevels: true, backsUpData: true) == nil)
         #expect(
-            Self.obstacle(raisesLevels: true, backsUpData: false)?.contains("on every node") == true
-        )
+            Golden.mismatch(Self.obstacle(raisesLevels: true, backsUpData: false), "no destination")
+                == nil)
         #expect(
-            Self.obstacle(raisesLevels: false, backsUpData: true)?.contains("need format version 4")
-                == true)
+            Golden.mismatch(
+                Self.obstacle(raisesLevels: false, backsUpData: true), "old format version") == nil)
     }
 }

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -27,14 +28,14 @@ import Testing
         simulation.operate(2, .backup)
         simulation.operate(3, .pause(open.id))
         simulation.run(for: .seconds(2))
-        #expect(ShardOperationTests.failure(simulation, 2).contains("works on the backup"))
-        #expect(ShardOperationTests.failure(simulation, 3).contains("cannot be paused"))
+        #expect(Golden.mismatch(ShardOperationTests.failure(simulation, 2), "second backup") == nil)
+        #expect(Golden.mismatch(ShardOperationTests.failure(simulation, 3), "pause") == nil)
         let record = try #require(Self.backup(simulation))
         #expect(record.step == .done && record.outcome == "a snapshot is there")
         #expect(simulation.backups == 1)
         simulation.operate(4, .reverse(record.id))
         simulation.run(for: .seconds(1))
-        #expect(ShardOperationTests.failure(simulation, 4).contains("nothing to undo"))
+        #expect(Golden.mismatch(ShardOperationTests.failure(simulation, 4), "reverse") == nil)
     }
 
     @Test func failsWithTheReason() throws {
@@ -81,7 +82,9 @@ import Testing
         #expect(Self.backup(simulation)?.step == .writing)
         simulation.operate(3, .verifyBackup)
         simulation.run(for: .milliseconds(50))
-        #expect(ShardOperationTests.failure(simulation, 3).contains("works on the backup"))
+        #expect(
+            Golden.mismatch(ShardOperationTests.failure(simulation, 3), "backup in progress") == nil
+        )
         simulation.crashController()
         simulation.run(for: .seconds(10))
         #expect(Self.verification(simulation)?.step == .done, "\(simulation.log.suffix(30))")

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -129,9 +130,12 @@ import Testing
             #expect(
                 (try? simulation.operationAnswers[RequestID(number)]?.get()) == OperationID.none)
         }
-        let why = simulation.store.durable.decisions.map(\.text)
-        #expect(why.contains("split.rate is 3000 now, was 2000: set by the operator"))
-        #expect(why.contains("repair is auto, the default now, was propose: set by the operator"))
+        #expect(
+            simulation.store.events.contains(
+                .settingChanged(name: "split.rate", from: "2000", to: "3000", isDefault: false)))
+        #expect(
+            simulation.store.events.contains(
+                .settingChanged(name: "repair", from: "propose", to: "auto", isDefault: true)))
         #expect(simulation.violations == [])
         #expect(simulation.store.violations == [])
     }
@@ -153,11 +157,11 @@ import Testing
         let simulation = ClusterSimulation(seed: 22, options())
         simulation.run(for: .seconds(4))
         simulation.operate(1, .configure(name: "split.rat", value: "1"))
-        #expect(simulation.refusal(1).contains("there are repair, split.hot, split.large"))
+        #expect(Golden.mismatch(simulation.refusal(1), "unknown setting") == nil)
         simulation.operate(2, .configure(name: "split.hot", value: "on"))
-        #expect(simulation.refusal(2) == "split.hot is off, propose or auto, not 'on'")
+        #expect(Golden.mismatch(simulation.refusal(2), "invalid mode") == nil)
         simulation.operate(3, .configure(name: "split.bytes", value: "1GiB"))
-        #expect(simulation.refusal(3).contains("merge.bytes (1GiB) must be at most half"))
+        #expect(Golden.mismatch(simulation.refusal(3), "conflicting sizes") == nil)
         simulation.operate(4, .configure(name: "merge.bytes", value: "512MiB"))
         simulation.operate(5, .configure(name: "split.bytes", value: "1GiB"))
         simulation.run(for: .seconds(1))
@@ -165,7 +169,7 @@ import Testing
         let refused = simulation.store.durable.decisions.filter { $0.text.hasPrefix("refused") }
         #expect(refused.count == 3)
         simulation.operate(6, .configure(name: "release.after", value: "5"))
-        #expect(simulation.refusal(6).hasSuffix("'5' has no unit: use 5s for seconds"))
+        #expect(Golden.mismatch(simulation.refusal(6), "missing unit") == nil)
         // What changes nothing is no decision.
         let count = simulation.store.durable.decisions.count
         simulation.operate(7, .configure(name: "split.bytes", value: "1024MiB"))
@@ -232,8 +236,7 @@ import Testing
         #expect(again.map(\.step) == [.cancelled])
         let other = simulation.store.durable.operations.filter { $0.group != repair.group }
         #expect(other.map(\.step) == [.done])
-        let why = simulation.store.durable.decisions.map(\.text)
-        #expect(why.contains { $0.contains("repair will not retry this for 10m") })
+        #expect(Golden.mismatch(simulation.store.notices(), "cancelled repair") == nil)
         simulation.run(for: .seconds(60))
         #expect(
             simulation.store.durable.operations.contains {

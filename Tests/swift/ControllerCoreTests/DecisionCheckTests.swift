@@ -3,6 +3,7 @@
 import BalanceCore
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -33,7 +34,7 @@ import Testing
         bench.step(.tick)
         let stored = try #require(bench.controller.storedDecisions.last)
         #expect(stored.check == nil)
-        #expect(stored.text == "balanced; expected imbalance 3.0 -> 1.1, measured 1.08")
+        #expect(Golden.mismatch(stored.text, "check in text") == nil)
         #expect([.met, .missed].map(bench.controller.checkCount) == [1, 0])
     }
 }

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -30,32 +31,32 @@ import Testing
     ) {
         let error = #expect(throws: DatabaseError.self) { try plan(names, simulation) }
         #expect(error?.code == code, "\(names)")
-        #expect(error?.message.contains(cause) == true, "\(names): \(error?.message ?? "accepted")")
+        #expect(Golden.mismatch(error?.message, cause) == nil)
     }
 
     @Test func refusesMissingAndUnknownNames() {
         let simulation = cluster(spares: 1)
-        expectRefusal([], simulation, "at least one node", code: .invalidRequest)
-        expectRefusal(["node-1", "node-9"], simulation, "node-9")
+        expectRefusal([], simulation, "no names", code: .invalidRequest)
+        expectRefusal(["node-1", "node-9"], simulation, "unknown node")
     }
 
     @Test func refusesWhenAReplicaHasNoTarget() throws {
         let simulation = cluster(spares: 1)
         #expect(try plan(["node-1"], simulation).moves.count == 2)
         // One spare cannot hold two replicas of a group.
-        expectRefusal(["node-1", "node-2"], simulation, "no remaining node")
-        expectRefusal(["node-1", "node-4"], simulation, "node-4: is being decommissioned")
+        expectRefusal(["node-1", "node-2"], simulation, "one spare for two")
+        expectRefusal(["node-1", "node-4"], simulation, "spare is leaving")
         simulation.crash(node: 3)
         simulation.run(for: .seconds(1))
-        expectRefusal(["node-1"], simulation, "no remaining node")
+        expectRefusal(["node-1"], simulation, "spare is down")
     }
 
     @Test func refusesAGroupWithoutQuorum() {
         let simulation = cluster(spares: 2)
         for index in 0..<2 { simulation.crash(node: index) }
         simulation.run(for: .seconds(1))
-        expectRefusal(["node-1", "node-2"], simulation, "no quorum")
-        expectRefusal(["node-3"], simulation, "no quorum")
+        expectRefusal(["node-1", "node-2"], simulation, "dead majority")
+        expectRefusal(["node-3"], simulation, "last survivor")
     }
 
     @Test func listsEachNodeOnceAndDeadNodesFirst() throws {

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -51,12 +52,7 @@ import Testing
         #expect(transfers(effects) == [ReplicaID(2)])
         #expect(effects.nominations.isEmpty)
         #expect(bench.controller.nodes[NodeID(1)]?.isLive == true)
-        let texts = bench.store.durable.decisions.map(\.text)
-        #expect(
-            texts.contains {
-                $0.contains("is degraded: its disk /disk takes 1612 ms for a log write")
-            })
-        #expect(texts.contains { $0.contains("moves the leaders of groups 1 off node-1") })
+        #expect(Golden.mismatch(bench.store.notices(), "slow disk") == nil)
     }
 
     /// Five of seven disks are ill; the group's own disks on nodes 2 and 3 are well.
@@ -197,10 +193,7 @@ import Testing
             beatAll(bench, leader: 2, term: 2, slow: [])
         }
         #expect(state(bench, 1) == "up")
-        let texts = bench.store.durable.decisions.map(\.text)
-        #expect(texts.count { $0.contains("node-1 is degraded") } == 1)
-        #expect(
-            texts.contains { $0.contains("node-1 is healthy again: good reports for 10000 ms") })
+        #expect(Golden.mismatch(bench.store.notices(), "recovery") == nil)
     }
 
     /// Node 1 has a slow disk for 4 s, then a good one for as long as it takes.
@@ -236,7 +229,7 @@ import Testing
         #expect(state(bench, 1) == "ill")
         #expect(transfers(effects).count == 1)
         let illness = bench.controller.nodes[NodeID(1)]?.illness
-        #expect(illness?.reason == "its event loop stalled for 1700 ms")
+        #expect(Golden.mismatch(illness?.reason, "stalled loop") == nil)
         #expect(bench.controller.nodes[NodeID(1)]?.isEligible == false)
     }
 
@@ -283,7 +276,7 @@ import Testing
         let operation = try #require(replacement())
         #expect(operation.origin == "repair" && operation.old.node == NodeID(1))
         #expect(operation.new.node == NodeID(4))
-        #expect(operation.reason.contains("node-1 is degraded for 30 s: its disk /disk"))
+        #expect(Golden.mismatch(operation.reason, "replacement reason") == nil)
         #expect(!operation.isFinished)
         // Before the swap it gets well: it keeps its place.
         for _ in 0..<100 {

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -42,12 +43,8 @@ import Testing
         #expect(groups(simulation) == [1, 2, 3], "not before its time")
         simulation.run(for: .seconds(10))
         #expect(groups(simulation) == [1, 2])
-        let why = simulation.store.durable.decisions.filter { $0.group == GroupID(3) }.map(\.text)
-        #expect(
-            why.contains(
-                "group 3 is dissolved: it had no shards for 10s; 2 LSM groups of 3 replicas are left"
-            ), "\(why)")
-        #expect(why.count { $0.contains("has deleted its retired replica") } == 3)
+        let notices = simulation.store.notices(group: GroupID(3))
+        #expect(Golden.mismatch(notices, "dissolved") == nil)
         #expect(simulation.follower.groups.elements.map(\.id) == [GroupID(1), GroupID(2)])
         ControllerSimulationTests.expectConverged(simulation, "dissolved")
     }
@@ -112,8 +109,7 @@ import Testing
             ControllerSimulationTests.expectConverged(simulation, comment)
         }
         #expect(stayed > 0)
-        #expect(
-            refusals == ["there is no group 3; groups that fit: 2, or --to new"], "\(refusals)")
+        #expect(Golden.mismatch(refusals.sorted(), "dissolved target") == nil)
     }
 
     @Test func whileTheDecisionIsOnItsWayNobodyChoosesTheGroup() throws {

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -43,7 +44,7 @@ import Testing
         let told = try #require(Self.told(bench, .leaders).first)
         #expect(
             told.event == .leadersChanged(from: "node-1", reason: "its connection broke"))
-        #expect(told.text.hasPrefix("node-2 leads group 1 ") && told.text.hasSuffix("up to 140 ms"))
+        #expect(Golden.mismatch(told.text, "failover") == nil)
         #expect(told.group == GroupID(1) && told.groups == [GroupID(1)])
         #expect(told.nodes == [NodeID(1), NodeID(2)])
         // When it happened, not when it was told.
@@ -78,7 +79,7 @@ import Testing
         let bench = try Self.bench(.second)
         bench.step(.connectionClosed(ConnectionID(1)))
         Self.beat(bench, for: .milliseconds(1_300))
-        let told = bench.store.durable.decisions.filter { $0.text.contains("instead of node-1") }
+        let told = bench.store.durable.decisions.filter { $0.leaderChange?.from == "node-1" }
         #expect(told.map(\.kind) == [.decision] && told.map(\.group) == [GroupID(1)])
         #expect(
             bench.store.durable.decisions.allSatisfy {
@@ -99,13 +100,10 @@ import Testing
             bench.pass(.milliseconds(100))
         }
         let told = Self.told(bench, .leaders).map(\.text)
-        #expect(
-            told.count == 1 && told[0].hasPrefix("node-1 leads group 1 again (no heartbeat for 6"))
-        let heard = bench.store.durable.decisions.map(\.text).filter {
-            $0.contains("heartbeats again")
-        }
-        #expect(
-            heard.contains { $0.hasPrefix("node-1 sends heartbeats again, after 7") }, "\(heard)")
+        #expect(told.count == 1)
+        #expect(Golden.mismatch(told, "same leader") == nil)
+        let heard = bench.store.texts { $0.event == .nodeUp(node: "node-1") }
+        #expect(Golden.mismatch(heard, "node up") == nil)
     }
 
     @Test func whatBelongsTogetherIsToldOnce() {
@@ -166,9 +164,8 @@ import Testing
         }
         #expect(news(0, [router("router-1", "1")], isSettling: true) == [])
         #expect(
-            news(10, [router("router-1", "1"), router("shop", "1")]) == [
-                "router shop connected and runs 1"
-            ])
+            Golden.mismatch(news(10, [router("router-1", "1"), router("shop", "1")]), "new router")
+                == nil)
         // Two of one name: as long as one is there, it is.
         let two = [
             router("router-1", "1", isUp: false), router("router-1", "1"), router("shop", "1"),
@@ -179,9 +176,9 @@ import Testing
                 "router-1 disconnected"
             ])
         #expect(
-            news(40, [router("router-1", "2"), router("shop", "2")]) == [
-                "router-1 connected and runs 2 now, was 1", "router shop runs 2 now, was 1",
-            ])
+            Golden.mismatch(
+                news(40, [router("router-1", "2"), router("shop", "2")]), "upgraded routers") == nil
+        )
     }
 
     // MARK: Findings and alerts

@@ -3,6 +3,7 @@
 import KVBase
 import NodeCore
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -37,8 +38,7 @@ import Testing
         let former = try #require(simulation.store.durable.former.first)
         #expect(former.group == GroupID(1) && former.epoch == Epoch(3))
         #expect(
-            simulation.store.durable.operations.last?.outcome.hasSuffix(
-                "; group 1 keeps its copy for 20s") == true)
+            Golden.mismatch(simulation.store.durable.operations.last?.outcome, "outcome") == nil)
         simulation.run(for: .seconds(8))
         simulation.crashController()
         simulation.run(for: .seconds(8))
@@ -49,10 +49,10 @@ import Testing
         // The time counts from the end of the move, whoever acts.
         simulation.run(for: .seconds(6))
         #expect(Self.held(simulation) == nil)
-        #expect(
-            Self.decisions(simulation).contains(
-                "the former copy of shard 1 in group 1 is deleted: 3 replicas of group 2 agree on "
-                    + "100 records of shard 1"), "\(Self.decisions(simulation))")
+        let log = simulation.store.texts {
+            $0.operation == OperationID(1) && $0.group == GroupID(1)
+        }
+        #expect(Golden.mismatch(log.last, "deleted") == nil)
         ControllerSimulationTests.expectConverged(simulation, "kept")
     }
 
@@ -120,8 +120,8 @@ import Testing
         simulation.run(for: .seconds(30))
         #expect(Base.steps(simulation) == [.done, .copying])
         #expect(
-            simulation.controller?.leftovers.former[OperationID(1)]?.note
-                == "operation 2 works on shard 1")
+            Golden.mismatch(
+                simulation.controller?.leftovers.former[OperationID(1)]?.note, "busy shard") == nil)
         #expect(Self.held(simulation) != nil)
         simulation.holdsCopies = false
         simulation.run(for: .seconds(15))
@@ -138,7 +138,7 @@ import Testing
         simulation.run(for: .seconds(30))
         let status = try #require(simulation.controller?.leftovers.former[OperationID(1)])
         #expect(status.isDisputed, "\(status)")
-        #expect(status.note.contains("different records of shard 1"))
+        #expect(Golden.mismatch(status.note, "digest mismatch") == nil)
         #expect(Self.held(simulation) != nil)
         #expect(
             Self.decisions(simulation).count {

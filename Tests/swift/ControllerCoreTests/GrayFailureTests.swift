@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -155,9 +156,7 @@ private final class GrayCluster {
         cluster.stalled = [1: 880, 2: 20]
         cluster.run(seconds: 3)
         #expect(cluster.leaders == [1, 2], cluster.log)
-        #expect(
-            cluster.hasDecided(
-                "node-1 is degraded: its process is stalled 88 % of the time, its peers 2 %"))
+        #expect(Golden.mismatch(cluster.bench.store.notices(), "stalled process") == nil)
         cluster.stalled = [:]
         cluster.run(seconds: 14)
         #expect(try cluster.node(1).mayLead, cluster.log)
@@ -168,7 +167,7 @@ private final class GrayCluster {
         cluster.logDelay = [1: 200]
         cluster.run(seconds: 3)
         #expect(cluster.leaders == [1, 2], cluster.log)
-        #expect(cluster.hasDecided("takes 200 ms for a log write, those of its peers 2 ms"))
+        #expect(Golden.mismatch(cluster.bench.store.notices(), "slow disk") == nil)
     }
 
     @Test func isolatedStallsOfABusyNodeAreNoIllness() throws {
@@ -481,7 +480,7 @@ private final class GrayCluster {
         cluster.run(seconds: 5)
         let replacement = try #require(cluster.replacement, cluster.log)
         #expect(replacement.new.node == NodeID(4) && !replacement.isCancelled, cluster.log)
-        #expect(replacement.reason.contains("node-1 keeps failing: 5 crashes"))
+        #expect(Golden.mismatch(replacement.reason, "replacement reason") == nil)
     }
 
     @Test func freezesAndIllnessesCountToo() throws {

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -51,9 +52,8 @@ import Testing
         #expect(operation.kind == .split && operation.step == .done)
         #expect(operation.origin == "split.hot")
         #expect(simulation.rates() == [GroupID(1): 2_000, GroupID(2): 2_000])
-        let told = Self.why(simulation).first { $0.contains("operation 1 splits") } ?? ""
-        #expect(told.contains("group 1 serves 4,000 requests/s for 3"), "\(told)")
-        #expect(told.contains("rated 2,000; shard 1 of table t has 4,000 of them"), "\(told)")
+        let told = simulation.store.texts { $0.operation == operation.id }.first
+        #expect(Golden.mismatch(told, "split") == nil)
         simulation.run(for: .seconds(900))
         #expect(Self.operations(simulation).count == 1, "and that is all")
         ControllerSimulationTests.expectConverged(simulation, "hot")
@@ -83,9 +83,8 @@ import Testing
         let found = simulation.controller?.patterns ?? []
         #expect(found.map(\.pattern) == [.oneKey(Bytes("k00007".utf8), percent: 88)])
         #expect(found.first?.load.operations == 3_390 && found.first?.hasCompany == false)
-        let told = Self.why(simulation).filter { $0.contains("split.hot takes no action") }
-        #expect(told.count == 1, "as long as it is the same: \(told)")
-        #expect(told.first?.contains("the key k00007 alone takes 88 %") == true, "\(told)")
+        // Logged once while the obstacle stays the same.
+        #expect(Golden.mismatch(simulation.store.notices(), "hot key") == nil)
         simulation.traffic?.setRate(10)
         simulation.run(for: .seconds(10))
         #expect(simulation.controller?.patterns == [])
@@ -132,7 +131,8 @@ import Testing
         simulation.run(for: .seconds(65))
         #expect(simulation.rates().values.max() == 5_000, "\(Self.why(simulation))")
         let hot = try #require(simulation.controller?.hotGroups)
-        #expect(hot.count == 1 && hot.first?.obstacle?.contains("the key k00015 alone") == true)
+        #expect(hot.count == 1)
+        #expect(Golden.mismatch(hot.first?.obstacle, "hot key obstacle") == nil)
     }
 
     @Test(arguments: [UInt32(0), 3_000])
@@ -213,7 +213,7 @@ import Testing
         simulation.run(for: .seconds(5))
         let record = try #require(Self.operations(simulation).first)
         #expect(record.step == .cancelled)
-        #expect(record.outcome == "withdrawn: group 1 serves 1,200 requests/s now")
+        #expect(Golden.mismatch(record.outcome, "withdrawn") == nil)
         simulation.traffic?.setRate(100)
         simulation.run(for: .seconds(40))
         #expect(simulation.controller?.operations.open.count == 1)
@@ -232,8 +232,7 @@ import Testing
         simulation.run(for: .seconds(300))
         let after = Self.operations(simulation)
         #expect(after.map(\.step) == [.cancelled])
-        #expect(
-            Self.why(simulation).contains { $0.contains("split.hot will not retry this for 10m") })
+        #expect(Golden.mismatch(simulation.store.notices(), "cancelled split") == nil)
         simulation.run(for: .seconds(400))
         #expect(Self.operations(simulation).count > 1, "ten minutes later it looks again")
     }
@@ -244,7 +243,7 @@ import Testing
         let operations = Self.operations(simulation)
         #expect(operations.map(\.kind) == [.split], "\(operations.map(\.reason))")
         #expect(operations.first?.origin == "split.large")
-        #expect(operations.first?.reason == "shard 1 of table t has 100.0 GiB, more than 64GiB")
+        #expect(Golden.mismatch(operations.first?.reason, "large shard") == nil)
         let shards = simulation.store.durable.shards
         #expect(shards.map(\.range.start) == [[], Bytes("k00050".utf8)])
         #expect(Set(shards.map(\.group)) == [GroupID(1), GroupID(2)])

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -58,10 +59,6 @@ import Testing
         }
     }
 
-    private func why(_ bench: Bench) -> [String] {
-        bench.store.durable.decisions.map(\.text)
-    }
-
     private func lagging(_ bench: Bench) -> [NodeID] { bench.controller.lagging.map(\.node) }
 
     @Test func aFollowerThatGetsNothingIsDeclaredAndReplaced() throws {
@@ -70,16 +67,13 @@ import Testing
         #expect(lagging(bench).isEmpty && bench.store.durable.operations.isEmpty)
         pass(bench, seconds: 5, from: 580) { count in (1_000 + UInt64(count), [3: 1_000], nil) }
         #expect(lagging(bench) == [NodeID(3)])
-        let told = why(bench).filter { $0.contains("lags") }
+        let told = bench.store.notices(group: GroupID(1))
         #expect(told.count == 1)
-        #expect(
-            told.first?.contains(
-                "the replica of group 1 on node-3 lags: it is 60") == true, "\(told)")
-        #expect(told.first?.contains("received nothing for 60 s; node-1 leads") == true, "\(told)")
+        #expect(Golden.mismatch(told, "no progress") == nil)
         let operation = try #require(bench.store.durable.operations.first)
         #expect(operation.origin == "repair" && operation.kind == .replaceReplica)
         #expect(operation.old.node == NodeID(3) && operation.new.node == NodeID(4))
-        #expect(operation.reason.hasPrefix("its replica on node-3 is "))
+        #expect(Golden.mismatch(operation.reason, "replacement reason") == nil)
         // It stays lagging while it catches up from afar, and keeps its place once it has.
         pass(bench, seconds: 3, from: 630) { count in (1_000 + UInt64(count), [3: 1_000], nil) }
         #expect(bench.store.durable.operations.first?.isCancelled == false)
@@ -88,7 +82,7 @@ import Testing
         }
         #expect(lagging(bench).isEmpty)
         #expect(bench.store.durable.operations.first?.isCancelled == true)
-        #expect(why(bench).contains("the replica of group 1 on node-3 has caught up"))
+        #expect(Golden.mismatch(bench.store.notices(group: GroupID(1)), "caught up") == nil)
     }
 
     /// Starts to replace node 3. The result lets seconds pass in which the spare has so much of a snapshot.
@@ -121,9 +115,7 @@ import Testing
     @Test func aCopyThatStartsAgainIsNoted() throws {
         let after = try replacement()
         #expect(after(1_000, 2)?.note == "")
-        #expect(
-            after(250, 1)?.note == "the copy restarted and has reached 25 % of its earlier progress"
-        )
+        #expect(Golden.mismatch(after(250, 1)?.note, "restarted copy") == nil)
         #expect(after(1_001, 1)?.note == "")
     }
 
@@ -134,10 +126,7 @@ import Testing
             (100_000 + UInt64(count) * 100, [3: 80_000 + UInt64(count) * 100], nil)
         }
         #expect(lagging(bench) == [NodeID(3)])
-        #expect(
-            why(bench).contains {
-                $0.contains("20,000 entries behind its leader and has not reduced its lag")
-            })
+        #expect(Golden.mismatch(bench.store.notices(group: GroupID(1)), "constant lag") == nil)
     }
 
     @Test func aFollowerThatComesCloserOrIsCloseEnoughDoesNot() throws {
@@ -169,7 +158,9 @@ import Testing
             return (last, [3: last - 50_000 - UInt64(count % 50) * 1_000], UInt64(count % 50) * 10)
         }
         #expect(lagging(repeating) == [NodeID(3)])
-        #expect(why(repeating).contains { $0.contains("snapshots, none of which helped") })
+        #expect(
+            Golden.mismatch(repeating.store.notices(group: GroupID(1)), "repeated snapshots") == nil
+        )
     }
 
     @Test func aLongSnapshotMayRestLonger() throws {
@@ -188,11 +179,8 @@ import Testing
         #expect(lagging(bench).isEmpty)
         #expect(bench.controller.burdenedGroups == [GroupID(1)])
         #expect(bench.store.durable.operations.isEmpty)
-        let told = why(bench).filter { $0.contains("an overloaded leader") }
-        #expect(told.count == 1, "once a minute: \(told)")
-        #expect(
-            told.first?.contains("most followers of group 1 are behind its leader on node-1")
-                == true)
+        // Logged once a minute.
+        #expect(Golden.mismatch(bench.store.notices(), "overloaded leader") == nil)
     }
 
     // MARK: Who could keep the group going
@@ -260,7 +248,7 @@ import Testing
     @Test func aControllerThatHasJustBegunWaitsForWhatIsBehind() throws {
         let next = try justBegun()
         beat(next, last: 1_000, match: [3: 10])
-        #expect(maintain(next, 1, "node-2")?.contains("node-3 has caught up") == true)
+        #expect(Golden.mismatch(maintain(next, 1, "node-2"), "maintenance while behind") == nil)
         beat(next, last: 1_001, match: [3: 1_000])
         #expect(maintain(next, 2, "node-2") == nil)
     }
@@ -271,9 +259,7 @@ import Testing
         pass(bench, seconds: 1) { _ in (1_000, [:], nil) }
         bench.beat(3, node: 3)
         #expect(
-            maintain(bench, 1, "node-2")
-                == "group 1 would have 1 of 3 replicas left; first repair its lost replica on "
-                + "node-3, see kvctl doctor")
+            Golden.mismatch(maintain(bench, 1, "node-2"), "maintenance with a lost replica") == nil)
     }
 
     @Test func theNextNodeWaitsForOneThatOthersDoNotReach() throws {
@@ -285,7 +271,7 @@ import Testing
             bench.pass(.milliseconds(100))
         }
         #expect(
-            maintain(bench, 1, "node-2")?.hasSuffix("first restore connectivity to node-3") == true)
+            Golden.mismatch(maintain(bench, 1, "node-2"), "maintenance while unreachable") == nil)
         #expect(maintain(bench, 2, "node-1") == nil, "who says so may be at fault itself")
     }
 

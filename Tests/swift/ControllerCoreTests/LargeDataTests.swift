@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -94,7 +95,7 @@ import Testing
         #expect(simulation.bytes(of: GroupID(1)) == 300 << 30)
         #expect(simulation.controller?.largeGroups.isEmpty == true)
         simulation.operate(3, .merge(ShardID(1)))
-        #expect(simulation.refusal(3).contains("above 682.5 GiB a new replica does not fit"))
+        #expect(Golden.mismatch(simulation.refusal(3), "group size limit") == nil)
     }
 
     @Test func aLargeGroupGetsNoNewTableAndAProposalWhileItIsLarge() {

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -45,11 +46,10 @@ import Testing
         bench.controller.leaderTransfers.isSettled(group, for: .seconds(2), now: bench.now)
     }
 
-    private func explanation(_ bench: ControllerBench) throws -> String {
+    private func change(_ bench: ControllerBench) throws -> Decision {
         bench.pass(.seconds(2))
         return try #require(
-            bench.store.durable.decisions.last { $0.text.contains("instead of node-1") }
-        ).text
+            bench.store.durable.decisions.last { $0.leaderChange?.from == "node-1" })
     }
 
     @Test(arguments: [
@@ -66,8 +66,9 @@ import Testing
             }
         }
         #expect(isSettled(bench) && bench.controller.leaderTransfers.pending.isEmpty)
-        #expect(
-            try explanation(bench).hasPrefix("node-2 leads group 1 instead of node-1 (as planned)"))
+        let change = try change(bench)
+        #expect(change.event == .leadersChanged(from: "node-1", reason: "as planned"))
+        #expect(change.group == GroupID(1) && change.text.hasPrefix("node-2 "))
     }
 
     @Test(arguments: [false, true])
@@ -76,7 +77,7 @@ import Testing
         if crashes { bench.step(.connectionClosed(ConnectionID(1))) }
         report(bench, node: crashes ? 2 : 3, leads: true)
         #expect(!isSettled(bench))
-        #expect(try !explanation(bench).contains("as planned"))
+        #expect(try change(bench).leaderChange?.reason.contains("as planned") == false)
     }
 
     @Test func aFailureRightAfterATransferIsLoggedToo() throws {
@@ -84,10 +85,11 @@ import Testing
         report(bench, node: 2, leads: true)
         report(bench, node: 2, leads: false)
         report(bench, node: 3, leads: true, term: 3)
-        #expect(try explanation(bench).contains("(as planned)"))
+        #expect(try change(bench).leaderChange?.reason == "as planned")
         #expect(
             bench.store.durable.decisions.contains {
-                $0.text.hasPrefix("node-3 leads group 1 instead of node-2 (it stepped down)")
+                $0.event == .leadersChanged(from: "node-2", reason: "it stepped down")
+                    && $0.group == GroupID(1) && $0.text.hasPrefix("node-3 ")
             })
     }
 
@@ -122,15 +124,12 @@ import Testing
         simulation.run(for: .seconds(7))
         #expect(simulation.nodes.map(\.leads.count) == [6, 6, 6])
         simulation.run(for: .seconds(30))
-        let changes = simulation.store.durable.decisions.map(\.text).filter {
-            $0.contains(" instead of ")
+        let changes = simulation.store.durable.decisions.compactMap(\.leaderChange).filter {
+            !$0.from.isEmpty
         }
         #expect(changes.count >= 3)
-        for text in changes {
-            let reason =
-                text.contains("instead of node-1")
-                ? "it is in maintenance" : "to spread leaders evenly"
-            #expect(text.contains("(\(reason))"))
+        for (from, reason) in changes {
+            #expect(Golden.mismatch(reason, from == "node-1" ? "maintenance" : "rebalance") == nil)
         }
     }
 
@@ -179,8 +178,7 @@ import Testing
         simulation.operate(2, .transfer(group, node: other))
         simulation.run(for: .seconds(3))
         #expect(
-            simulation.store.durable.operations.first?.outcome
-                == "withdrawn: \(other) leads group 1 now")
+            Golden.mismatch(simulation.store.durable.operations.first?.outcome, "withdrawn") == nil)
     }
 
     @Test func belowLevelSixATransferIsOnlySuggested() throws {

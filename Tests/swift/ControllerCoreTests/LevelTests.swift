@@ -3,6 +3,7 @@
 import KVBase
 import NodeCore
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -81,11 +82,11 @@ import Testing
             }
         }
         let old = refusal([node("a"), node("b", highest: 1)])
-        #expect(old?.contains("b (to be upgraded)") == true)
+        #expect(Golden.mismatch(old, "old node") == nil)
         let down = [node("a"), node("b", isUp: false)]
         #expect(refusal(down)?.contains("kvctl replace b") == true)
         #expect(refusal(down, without: ["b"])?.contains("holds 1 replica") == true)
-        #expect(refusal(down, without: ["c"])?.contains("no daemon named c") == true)
+        #expect(Golden.mismatch(refusal(down, without: ["c"]), "unknown daemon") == nil)
         let empty = [node("a"), node("b", isUp: false, replicas: 0)]
         #expect(refusal(empty)?.contains("kvctl node remove b") == true)
         #expect(refusal(empty, without: ["b"]) == nil)
@@ -95,11 +96,13 @@ import Testing
         #expect(refusal(lost, without: ["b"]) == nil)
         let router = FormatUpgrade.Daemon(
             kind: .router, name: "r", version: "", levels: .first, isUp: false, marked: nil)
-        #expect(refusal([node("a"), router])?.contains("r (to be upgraded; down)") == true)
+        #expect(Golden.mismatch(refusal([node("a"), router]), "old router is down") == nil)
         #expect(refusal([node("a"), router], without: ["r"]) == nil)
         var other = router
         other.isUp = true
-        #expect(refusal([node("a"), router, other], without: ["r"])?.contains("r runs") == true)
+        #expect(
+            Golden.mismatch(
+                refusal([node("a"), router, other], without: ["r"]), "excluded router runs") == nil)
     }
 
     /// Only the next level brings the way to go on without them.

@@ -3,6 +3,7 @@
 import KVBase
 import NodeCore
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -53,7 +54,7 @@ import Testing
         simulation.run(for: .seconds(3))
         let ended = try #require(simulation.store.durable.operations.last)
         #expect(ended.step == .cancelled, "\(ended.step)")
-        #expect(ended.outcome.contains("refused the shard") && ended.outcome.contains("do not fit"))
+        #expect(Golden.mismatch(ended.outcome, "move refused") == nil)
         let held = simulation.states[GroupID(1)]?.state.shards[shard.id]
         #expect(held?.phase == .owned)
         #expect(simulation.violations == [] && simulation.store.violations == [])
@@ -70,7 +71,8 @@ import Testing
                     table: "long", shard: shard.id, at: Self.key(0x70, 300_000), to: nil)))
         simulation.run(for: .seconds(2))
         let ended = try #require(simulation.store.durable.operations.last)
-        #expect(ended.step == .failed && ended.outcome.hasPrefix("the split was refused"))
+        #expect(ended.step == .failed)
+        #expect(Golden.mismatch(ended.outcome, "split refused") == nil)
         #expect(Base.shards(simulation).count == 4)
     }
 
@@ -237,8 +239,7 @@ import Testing
         simulation.run(for: .seconds(2))
         let state = simulation.store.durable
         #expect(state.operations.last?.step == .done)
-        #expect(
-            state.operations.last?.outcome.contains("to undo, split at the long key mqq") == true)
+        #expect(Golden.mismatch(state.operations.last?.outcome, "long key") == nil)
         #expect(state.operations.allSatisfy { $0.outcome.utf8.count < 1_000 })
         #expect(state.decisions.allSatisfy { $0.text.utf8.count < 2_000 })
     }

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -190,9 +191,8 @@ private final class CopyBench {
         let cluster = try CopyBench()
         cluster.shortage = SpaceShortage(neededBytes: 3 << 30, availableBytes: 1 << 30)
         cluster.pass(2)
-        let text =
-            "the copy of group 1 does not fit on node-4: it needs 3.0 GiB, and the disk has room for 1.0 GiB"
-        #expect(cluster.operation?.note == text)
+        let text = try #require(cluster.operation?.note)
+        #expect(Golden.mismatch(text, "no space") == nil)
         cluster.pass(35)
         #expect(cluster.step == .failed)
         #expect(cluster.operation?.record.outcome.hasPrefix(text) == true)

@@ -5,6 +5,7 @@ import KVBase
 import NodeCore
 import ReplicationCore
 import ShardCore
+import TestKit
 import Testing
 import ValueCore
 
@@ -211,7 +212,7 @@ extension MetadataRecovery.Request {
         // And the restore itself is the last thing that happened.
         let restore = try #require(operations.last)
         #expect(restore.kind == .restore && restore.isFinished)
-        #expect(restore.outcome.hasPrefix("restored from "))
+        #expect(Golden.mismatch(restore.outcome, "outcome") == nil)
     }
 
     @Test func nodesAloneAreEnough() throws {
@@ -298,7 +299,7 @@ extension MetadataRecovery.Request {
         #expect(outcome.error == nil)
         simulation.loseControllers()
         let recovered = try simulation.rebuild(from: older)
-        #expect(recovered.findings.contains { $0.text.contains("was being restored") })
+        #expect(Golden.mismatch(recovered.findings.map(\.text), "interrupted restore") == nil)
         let table = simulation.store.durable.tables.first { $0.id == shard.table }
         #expect(table?.state == .dropping)
         simulation.run(for: .seconds(20))
@@ -316,8 +317,7 @@ extension MetadataRecovery.Request {
         #expect(
             simulation.store.durable.tables.map(\.name) == ["recovered-1", "recovered-2"])
         #expect(recovered.shards == 3)
-        #expect(
-            recovered.findings.contains { $0.text.contains("offline: inspect it, and drop it") })
+        #expect(Golden.mismatch(recovered.findings.map(\.text), "unnamed table") == nil)
     }
 
     /// Its groups still have it, for some nodes were away while it was dropped.

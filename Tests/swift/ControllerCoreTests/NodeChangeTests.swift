@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -55,12 +56,10 @@ import Testing
         simulation.run(for: .seconds(4))
         simulation.operate(1, .setWeight(node: "node-3", weight: 0))
         simulation.run(for: .seconds(1))
-        let why = simulation.store.durable.decisions.map(\.text)
-        #expect(
-            why.contains {
-                $0.hasPrefix("the weight of node-3 is 0 now, was 10: set by the operator; ")
-                    && $0.contains("no node can take over group 1 from node-3")
-            }, "\(why)")
+        let why = simulation.store.texts {
+            $0.event == .weightChanged(node: "node-3", from: 10, to: 0)
+        }
+        #expect(Golden.mismatch(why, "weight 0 without a target") == nil)
     }
 
     @Test func anEmptyNodeBecomesASpareAgain() {
@@ -70,7 +69,7 @@ import Testing
         #expect(simulation.refusal(1).contains("holds 2 replicas"))
         #expect(simulation.refusal(1).contains("kvctl drain node-1"))
         simulation.operate(2, .setSpare(node: "node-4", true))
-        #expect(simulation.refusal(2).contains("is a spare already"))
+        #expect(Golden.mismatch(simulation.refusal(2), "already a spare") == nil)
         simulation.operate(3, .replace(node: "node-1", group: nil, with: nil))
         simulation.run(for: .milliseconds(20))
         simulation.operate(4, .setSpare(node: "node-1", true))
@@ -97,9 +96,9 @@ import Testing
         let simulation = ClusterSimulation(seed: 33, options())
         simulation.run(for: .seconds(4))
         simulation.operate(1, .removeNode("node-2"))
-        #expect(simulation.refusal(1).contains("holds 2 replicas and cannot be removed"))
+        #expect(Golden.mismatch(simulation.refusal(1), "remove with replicas") == nil)
         simulation.operate(2, .removeNode("node-4"))
-        #expect(simulation.refusal(2).contains("still runs; stop it first"))
+        #expect(Golden.mismatch(simulation.refusal(2), "remove while running") == nil)
         simulation.crash(node: 1)
         simulation.run(for: .seconds(20))
         #expect(placed(simulation, on: 1) == 0)
@@ -132,9 +131,7 @@ import Testing
         #expect(status(simulation, 0)?.stateName == "maintenance")
         // The other two must stay.
         simulation.operate(2, .maintenance(node: "node-2", for: .seconds(60)))
-        #expect(
-            simulation.refusal(2).hasSuffix(
-                "first end the maintenance of node-1 with kvctl node maintenance node-1 --end"))
+        #expect(Golden.mismatch(simulation.refusal(2), "second maintenance") == nil)
         simulation.crash(node: 0)
         simulation.run(for: .seconds(10))
         simulation.crashController()
@@ -144,8 +141,9 @@ import Testing
         simulation.run(for: .seconds(30))
         #expect(simulation.store.durable.maintenances.isEmpty)
         #expect(simulation.store.durable.operations.count { $0.step == .done } == 2)
-        let why = simulation.store.durable.decisions.map(\.text)
-        #expect(why.contains("the maintenance of node-1 has ended: the maintenance window expired"))
+        #expect(
+            simulation.store.events.contains(
+                .maintenanceEnded(node: "node-1", reason: "the maintenance window expired")))
     }
 
     /// Its disk was exchanged: what it held will not come back.
@@ -168,7 +166,7 @@ import Testing
         simulation.run(for: .seconds(4))
         simulation.operate(1, .maintenance(node: "node-1", for: .seconds(600)))
         simulation.operate(2, .maintenance(node: "node-2", for: .seconds(600)))
-        #expect(simulation.refusal(2).contains("first end the maintenance of node-1"))
+        #expect(Golden.mismatch(simulation.refusal(2), "overlapping maintenance") == nil)
         // It ends and begins again before either is stored.
         simulation.operate(3, .endMaintenance(node: "node-1"))
         simulation.operate(4, .maintenance(node: "node-1", for: .seconds(600)))
@@ -240,9 +238,9 @@ import Testing
         let simulation = ClusterSimulation(seed: 35, options())
         simulation.run(for: .seconds(4))
         simulation.operate(1, .endMaintenance(node: "node-1"))
-        #expect(simulation.refusal(1) == "node-1 is not in maintenance")
+        #expect(Golden.mismatch(simulation.refusal(1), "not in maintenance") == nil)
         simulation.operate(2, .maintenance(node: "node-1", for: .milliseconds(5)))
-        #expect(simulation.refusal(2).contains("from 1s to 7d"))
+        #expect(Golden.mismatch(simulation.refusal(2), "invalid duration") == nil)
         simulation.operate(3, .maintenance(node: "node-1", for: .seconds(3_600)))
         simulation.run(for: .seconds(30))
         #expect(simulation.nodes[0].leads.isEmpty, "the balance of leaders does not send any back")

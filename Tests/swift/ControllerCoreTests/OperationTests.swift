@@ -3,6 +3,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -246,11 +247,8 @@ import Testing
         let record = try #require(simulation.store.durable.operations.first)
         #expect(record.step == .done)
         #expect(placed(simulation, on: 7) == [GroupID(1)])
-        let why = simulation.store.durable.decisions.map(\.text).joined(separator: "\n")
-        #expect(why.contains("node-4: 1.0 MiB free, 256.0 MiB needed"))
-        #expect(why.contains("node-5 refused: disk /a failed"))
-        #expect(why.contains("node-6 received nothing for 30 s"))
-        #expect(why.contains("node-7: suspect, no heartbeat for 1 s"))
+        let why = simulation.store.texts { $0.operation != .none }
+        #expect(Golden.mismatch(why, "unusable targets") == nil)
         for index in 3...6 { #expect(isSpare(simulation, index) == true) }
         simulation.start(node: 6)
         simulation.run(for: .seconds(3))
@@ -264,12 +262,13 @@ import Testing
         simulation.nodes[3].isStuck = true
         simulation.operate(1, .replace(node: "node-1", group: GroupID(1), with: "node-4"))
         simulation.run(for: .seconds(20))
-        #expect(simulation.controller?.operations.last?.note == "node-4 does not respond")
+        #expect(
+            Golden.mismatch(simulation.controller?.operations.last?.note, "silent target") == nil)
         simulation.run(for: .seconds(15))
         #expect(simulation.store.durable.operations.map(\.step) == [.done])
         #expect(placed(simulation, on: 4) == [GroupID(1)])
-        let why = simulation.store.durable.decisions.map(\.text)
-        #expect(why.contains { $0.contains("node-4 did not create its replica in 30 s") })
+        let why = simulation.store.texts { $0.operation != .none }
+        #expect(Golden.mismatch(why, "creation timeout") == nil)
         #expect(isSpare(simulation, 3) == true)
         simulation.nodes[3].isStuck = false
         ControllerSimulationTests.expectConverged(simulation, "a stuck spare")
@@ -303,7 +302,7 @@ import Testing
         simulation.run(for: .seconds(5))
         let record = try #require(simulation.store.durable.operations.first)
         #expect(record.step == .failed)
-        #expect(record.outcome.contains("node-4: was tried before and failed"))
+        #expect(Golden.mismatch(record.outcome, "no target left") == nil)
         #expect(isSpare(simulation, 3) == true)
         ControllerSimulationTests.expectConverged(simulation, "no spare")
     }
@@ -317,8 +316,8 @@ import Testing
         simulation.run(for: .seconds(10))
         #expect(placed(simulation, on: 1) == [])
         #expect(placed(simulation, on: 3).count == 2)
-        let why = simulation.store.durable.decisions.map(\.text)
-        #expect(why.contains { $0.contains("its disk on node-2 failed") })
+        let why = simulation.store.texts { $0.operation != .none }
+        #expect(Golden.mismatch(why, "failed disk") == nil)
     }
 
     /// A disk was changed for an empty one: no other node is free, so the replicas are made anew there.
@@ -367,7 +366,7 @@ import Testing
         #expect(simulation.refusal(2).contains(advice))
         // What a plan names can be asked for.
         simulation.operate(3, .replace(node: "node-1", group: GroupID(1), with: "node-1"))
-        #expect(simulation.refusal(3) == "node-1 cannot replace itself")
+        #expect(Golden.mismatch(simulation.refusal(3), "same node") == nil)
         simulation.operate(4, .replace(node: "node-2", group: GroupID(1), with: "node-2"))
         simulation.run(for: .seconds(10))
         #expect(simulation.refusal(4) == "no error")
@@ -447,7 +446,7 @@ import Testing
         let drain = try #require(simulation.operationAnswers[RequestID(4)]).get()
         #expect(placed(simulation, on: 3) == [])
         let note = simulation.controller?.operations[drain]?.note
-        #expect(note?.hasPrefix("operation \(coming) is copying a replica to node-4") == true)
+        #expect(Golden.mismatch(note, "drain waits for a copy") == nil)
         simulation.operate(5, .resume(coming))
         simulation.run(for: .seconds(15))
         #expect(simulation.store.durable.operations.allSatisfy { $0.step == .done })
@@ -466,7 +465,7 @@ import Testing
         #expect(simulation.store.durable.operations.map(\.step) == [.done])
         ControllerSimulationTests.expectConverged(simulation, "transfer")
         simulation.operate(2, .transfer(GroupID(1), node: other.name))
-        #expect(simulation.refusal(2) == "\(other.name) leads group 1 already")
+        #expect(Golden.mismatch(simulation.refusal(2), "already the leader") == nil)
         let third = try #require(
             simulation.nodes.first { $0.id != leader && $0.id != other.id && !$0.isSpare })
         simulation.operate(3, .maintenance(node: third.name, for: .seconds(60)))
@@ -488,7 +487,7 @@ import Testing
         simulation.operate(4, .removeNode("node-1"))
         simulation.run(for: .seconds(1))
         simulation.operate(5, .reverse(OperationID(1)))
-        #expect(simulation.refusal(5).contains("was removed"))
+        #expect(Golden.mismatch(simulation.refusal(5), "removed node") == nil)
         #expect(simulation.refusal(5).hasSuffix("--replica node-4"))
     }
 
@@ -496,32 +495,32 @@ import Testing
         let simulation = ClusterSimulation(seed: 10, options(nodes: 3, spares: 1))
         simulation.run(for: .seconds(4))
         simulation.operate(1, .replace(node: "node-9", group: nil, with: nil))
-        #expect(simulation.refusal(1).contains("there are node-"))
+        #expect(Golden.mismatch(simulation.refusal(1), "unknown node") == nil)
         simulation.operate(2, .replace(node: "node-1", group: nil, with: "node-2"))
-        #expect(simulation.refusal(2).contains("live spares: node-4"))
+        #expect(Golden.mismatch(simulation.refusal(2), "unknown target") == nil)
         simulation.operate(3, .replace(node: "node-4", group: nil, with: nil))
-        #expect(simulation.refusal(3).contains("nothing to replace"))
+        #expect(Golden.mismatch(simulation.refusal(3), "empty node") == nil)
         simulation.operate(11, .drain(node: "node-4"))
-        #expect(simulation.refusal(11).contains("node-4 holds no replica"))
+        #expect(Golden.mismatch(simulation.refusal(11), "no replica") == nil)
         simulation.operate(4, .replace(node: "node-1", group: GroupID(1), with: nil))
         simulation.operate(5, .replace(node: "node-2", group: GroupID(1), with: nil))
         #expect(simulation.refusal(5).contains("kvctl ops cancel 1"))
         simulation.operate(6, .transfer(GroupID(2), node: "node-4"))
-        #expect(simulation.refusal(6).contains("holds no replica of group 2"))
+        #expect(Golden.mismatch(simulation.refusal(6), "not a member") == nil)
         simulation.operate(7, .cancel(OperationID(99)))
         #expect(simulation.refusal(7).contains("kvctl ops list"))
         simulation.operate(10, .transfer(GroupID(99), node: "node-1"))
-        #expect(simulation.refusal(10) == "there is no group 99; there are 1, 2")
+        #expect(Golden.mismatch(simulation.refusal(10), "unknown group") == nil)
         simulation.operate(12, .drain(node: "node-4"))
-        #expect(simulation.refusal(12).hasPrefix("operation 1 is copying a replica to node-4"))
+        #expect(Golden.mismatch(simulation.refusal(12), "incoming copy") == nil)
         #expect(simulation.nodes[3].isSpare, "no spare leaves the pool for nothing")
         simulation.run(for: .seconds(3))
         for index in 0..<2 { simulation.crash(node: index) }
         simulation.run(for: .seconds(1))
         simulation.operate(8, .replace(node: "node-3", group: GroupID(2), with: nil))
-        #expect(simulation.refusal(8).contains("1 of 3 replicas live"))
+        #expect(Golden.mismatch(simulation.refusal(8), "no quorum 1") == nil)
         simulation.operate(9, .drain(node: "node-3"))
-        #expect(simulation.refusal(9).contains("1 of 3 replicas live"))
+        #expect(Golden.mismatch(simulation.refusal(9), "no quorum 2") == nil)
         simulation.run(for: .seconds(1))
         let refused = simulation.store.durable.decisions.filter { $0.text.hasPrefix("refused") }
         #expect(refused.count == 11)

@@ -3,6 +3,7 @@
 import KVBase
 import QuorumCore
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -75,13 +76,13 @@ import Testing
     @Test func termsAreRefusedThatDoNotHoldWhatTheyPromise() {
         let simulation = Self.cluster(seed: 2, nodes: 3, isEmpty: true)
         let refused: [(TableRequest, String)] = [
-            (Self.create(wish: QuorumTableOptions(writes: 1)), "may not overlap"),
-            (Self.create(wish: QuorumTableOptions(writes: 3, reads: 1)), "more than half"),
-            (Self.create(wish: QuorumTableOptions(writes: 4)), "from 1 to REPLICAS"),
-            (Self.create(partitioning: .range), "HASH table"),
-            (Self.create(acks: .all), "does not accept ACKS"),
-            (Self.create(replicas: 6), "1 to 5 replicas"),
-            (Self.create(replicas: 5), "needs 5 live nodes"),
+            (Self.create(wish: QuorumTableOptions(writes: 1)), "disjoint quorums"),
+            (Self.create(wish: QuorumTableOptions(writes: 3, reads: 1)), "minority quorum"),
+            (Self.create(wish: QuorumTableOptions(writes: 4)), "quorum too large"),
+            (Self.create(partitioning: .range), "range partitioning"),
+            (Self.create(acks: .all), "ACKS option"),
+            (Self.create(replicas: 6), "too many replicas"),
+            (Self.create(replicas: 5), "more replicas than nodes"),
         ]
         for (place, (request, _)) in refused.enumerated() {
             simulation.request(UInt64(10 + place), request)
@@ -90,9 +91,9 @@ import Testing
             30, Self.create("weak", wish: QuorumTableOptions(writes: 1, reads: 1, isWeak: true)))
         simulation.request(31, Self.create("two", replicas: 2))
         simulation.run(for: .seconds(2))
-        for (place, (_, text)) in refused.enumerated() {
+        for (place, (_, cause)) in refused.enumerated() {
             let answer = simulation.answers[RequestID(UInt64(10 + place))]?.first ?? nil
-            #expect(answer?.message.contains(text) == true, "\(text): \(answer?.message ?? "made")")
+            #expect(Golden.mismatch(answer?.message, cause) == nil)
         }
         #expect(simulation.answers[RequestID(30)] == [nil])
         #expect(simulation.answers[RequestID(31)] == [nil])
@@ -417,14 +418,14 @@ import Testing
         simulation.start(node: lost[0])
         simulation.run(for: .seconds(2))
         simulation.operate(11, .revive(group, from: nil))
-        #expect(simulation.refusal(11).contains("nothing is lost"))
+        #expect(Golden.mismatch(simulation.refusal(11), "nothing lost") == nil)
         for index in simulation.nodes.indices { simulation.crash(node: index) }
         simulation.run(for: .seconds(1))
         simulation.operate(12, .revive(group, from: nil))
-        #expect(simulation.refusal(12).contains("may come back"))
+        #expect(Golden.mismatch(simulation.refusal(12), "node may return") == nil)
         simulation.run(for: .seconds(8))
         simulation.operate(13, .revive(group, from: nil))
-        #expect(simulation.refusal(13).contains("no replica of group \(group) is left"))
+        #expect(Golden.mismatch(simulation.refusal(13), "no survivor") == nil)
     }
 
     /// Whoever is being filled then stays, and a replacement that cannot go back ends.
@@ -633,7 +634,7 @@ import Testing
         simulation.run(for: .seconds(120))
         let answer = try #require(simulation.operationAnswers[RequestID(12)])
         let error = #expect(throws: DatabaseError.self) { try answer.get() }
-        #expect(error?.message.contains("too few nodes are left") == true)
+        #expect(Golden.mismatch(error?.message, "too few nodes, drain: \(drains)") == nil)
         let owners = simulation.nodes.indices.map { Self.owners(simulation, on: $0) }
         #expect(owners == [0, 0, 5, 5, 5], "\(Self.outcomes(simulation))")
     }
@@ -657,7 +658,7 @@ import Testing
         simulation.run(for: .seconds(1))
         let answer = try #require(simulation.operationAnswers[RequestID(10)])
         let error = #expect(throws: DatabaseError.self) { try answer.get() }
-        #expect(error?.message.contains("drain the node instead") == true)
+        #expect(Golden.mismatch(error?.message, "replace a live node") == nil)
     }
 
     @Test func whatConcernsLeadersIsRefused() throws {

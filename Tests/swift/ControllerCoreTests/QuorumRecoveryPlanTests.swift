@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -86,28 +87,26 @@ import Testing
     @Test func refusalsSayWhatWouldWork() {
         let (former, _) = cluster(seed: 3, level: .first)
         former.operate(1, .revive(GroupID(1), from: nil))
-        #expect(
-            former.refusal(1)
-                == "needs format version 2, but the cluster is at 1: see kvctl upgrade status")
+        #expect(Golden.mismatch(former.refusal(1), "old format version") == nil)
         let (simulation, lost) = cluster(seed: 3)
         simulation.operate(1, .revive(GroupID(2), from: nil))
-        #expect(simulation.refusal(1).contains("it will elect a leader"))
+        #expect(Golden.mismatch(simulation.refusal(1), "quorum intact") == nil)
         simulation.operate(2, .revive(GroupID(1), from: simulation.nodes[lost[0]].name))
-        #expect(simulation.refusal(2).contains("has no surviving replica of group 1"))
+        #expect(Golden.mismatch(simulation.refusal(2), "not a survivor") == nil)
         for index in simulation.nodes.indices { simulation.crash(node: index) }
         simulation.run(for: .seconds(1))
         simulation.operate(3, .revive(GroupID(1), from: nil))
-        #expect(simulation.refusal(3).contains("may come back: retry"))
+        #expect(Golden.mismatch(simulation.refusal(3), "node may return") == nil)
         simulation.run(for: .seconds(5))
         simulation.operate(4, .revive(GroupID(1), from: nil))
-        #expect(simulation.refusal(4).contains("no replica of group 1 is left: start one of"))
+        #expect(Golden.mismatch(simulation.refusal(4), "no survivor") == nil)
     }
 
     @Test func aMajorityThatOnlyTheControllerDoesNotHearKeepsItsGroup() {
         let (simulation, _) = cluster(seed: 1, isCutOff: true)
         #expect(simulation.leader(of: GroupID(1)) != nil)
         simulation.operate(1, .revive(GroupID(1), from: nil))
-        #expect(simulation.refusal(1).contains("follows a leader that sends no heartbeats here"))
+        #expect(Golden.mismatch(simulation.refusal(1), "unseen leader") == nil)
     }
 
     /// The nodes that were taken for lost run after all, unheard here.
@@ -132,7 +131,7 @@ import Testing
         #expect(pass(.seconds(3), following: ReplicaID(2)) == 0)
         let operation = bench.store.durable.operations.first { $0.kind == .revive }
         #expect(operation?.step == .failed)
-        #expect(operation?.outcome.contains("follows a leader") == true)
+        #expect(Golden.mismatch(operation?.outcome, "leader appeared") == nil)
     }
 
     /// A revival from node 1 that is stored while its node drops out: nothing was sent when all three are heard no
@@ -187,7 +186,7 @@ import Testing
         #expect(reforms(comeBack(1...3, to: bench)) == 0)
         let operation = bench.store.durable.operations.first { $0.kind == .revive }
         #expect(operation?.step == .failed)
-        #expect(operation?.outcome.contains("3 of 3 replicas live") == true)
+        #expect(Golden.mismatch(operation?.outcome, "quorum returned") == nil)
     }
 
     @Test func aRevivalThatWasNotSentCanBeCancelled() throws {
@@ -420,9 +419,7 @@ import Testing
         let errors = effects.compactMap { effect -> DatabaseError? in
             if case .operationAnswer(_, .failure(let error)) = effect { error } else { nil }
         }
-        #expect(
-            errors.map(\.message) == ["group 1 has no old replicas retained from a quorum recovery"]
-        )
+        #expect(Golden.mismatch(errors.map(\.message), "nothing retained") == nil)
     }
 
     /// The third node never created its replica, and says so when the group is already without it.

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -51,17 +52,17 @@ private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
     @Test(arguments: [
         (
             FormatVersion.fifth, QuotaChange.set(shop, requests: 1, bytes: nil),
-            "need format version 6"
+            "old format version"
         ),
-        (.sixth, .set(shop, requests: 0, bytes: nil), "at least one limit"),
-        (.sixth, .set(shop, requests: .max, bytes: nil), "at most 1099511627776 per second"),
-        (.sixth, .set(QuotaSubject(.table, "_x"), requests: 1, bytes: 1), "not a valid table"),
-        (.sixth, .set(QuotaSubject(.user, "a b"), requests: 1, bytes: 1), "not a valid user"),
-        (.sixth, .remove(shop), "has no quota"),
+        (.sixth, .set(shop, requests: 0, bytes: nil), "no limit"),
+        (.sixth, .set(shop, requests: .max, bytes: nil), "limit too high"),
+        (.sixth, .set(QuotaSubject(.table, "_x"), requests: 1, bytes: 1), "invalid table"),
+        (.sixth, .set(QuotaSubject(.user, "a b"), requests: 1, bytes: 1), "invalid user"),
+        (.sixth, .remove(shop), "unknown quota"),
     ])
     func aRefusalStoresNothing(level: FormatVersion, change: QuotaChange, cause: String) throws {
         let bench = try bench(level)
-        #expect(refusal(change, bench)?.contains(cause) == true)
+        #expect(Golden.mismatch(refusal(change, bench), cause) == nil)
         #expect(bench.store.durable.quotas.isEmpty)
     }
 

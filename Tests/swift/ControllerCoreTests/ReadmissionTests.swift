@@ -3,6 +3,7 @@
 import KVBase
 import SecurityCore
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -30,7 +31,7 @@ import Testing
     @Test func returnsOnceTheSuccessorHasStopped() throws {
         let bench = try displaced()
         let refusal = try #require(bench.register(5, original()).rejections.first)
-        #expect(refusal.message.contains("keep these data directories"))
+        #expect(Golden.mismatch(refusal.message, "refusal") == nil)
         bench.step(.connectionClosed(ConnectionID(4)))
         #expect(bench.register(6, original()).admissions.map(\.node) == [NodeID(1)])
         #expect(names(bench) == ["node-1", "node-2", "node-3", "node-1~4"])

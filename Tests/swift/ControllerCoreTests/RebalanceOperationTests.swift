@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -57,18 +58,13 @@ import Testing
         #expect(Self.placed(simulation) == [3, 3, 3, 3], "\(simulation.log.suffix(30))")
         let record = try #require(Self.rebalance(simulation))
         #expect(record.step == .done)
-        #expect(
-            record.outcome.contains("before: 0 to 4 replicas and")
-                && record.outcome.contains("now: 3 replicas and"), "\(record.outcome)")
+        #expect(Golden.mismatch(record.outcome, "outcome") == nil)
         #expect(Self.parts(simulation).allSatisfy { $0.step == .done })
         ControllerSimulationTests.expectConverged(simulation, "filled")
         // Nothing is left to do, and the refusal has the figures.
         simulation.operate(2, .rebalance)
         simulation.run(for: .milliseconds(100))
-        #expect(
-            Self.failure(simulation, 2).hasPrefix(
-                "nothing to rebalance: 3 replicas and 1 leader per"),
-            "\(Self.failure(simulation, 2))")
+        #expect(Golden.mismatch(Self.failure(simulation, 2), "already balanced") == nil)
     }
 
     @Test func spreadsLoadAndLeaders() throws {
@@ -116,15 +112,14 @@ import Testing
         simulation.run(for: .seconds(2))
         simulation.operate(1, .rebalance)
         simulation.run(for: .milliseconds(100))
-        #expect(
-            Self.failure(simulation, 1).hasPrefix("node-2 is suspect; the affected groups cannot"))
+        #expect(Golden.mismatch(Self.failure(simulation, 1), "suspect node") == nil)
         simulation.start(node: 1)
         simulation.run(for: .seconds(5))
         simulation.operate(2, .rebalance)
         simulation.operate(3, .rebalance)
         simulation.run(for: .milliseconds(100))
         #expect(Self.failure(simulation, 2).hasPrefix("operation "))
-        #expect(Self.failure(simulation, 3).contains("works on cluster rebalancing"))
+        #expect(Golden.mismatch(Self.failure(simulation, 3), "second rebalance") == nil)
         simulation.run(for: .seconds(90))
         ControllerSimulationTests.expectConverged(simulation, "one")
     }

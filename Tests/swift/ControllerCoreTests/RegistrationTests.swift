@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -49,7 +50,7 @@ import Testing
         #expect(code(Bench.registration("b", node: NodeID(1), cluster: 0xC1)) == .fenced)
         #expect(code(Bench.registration("a~1")) == .invalidRequest)
         #expect(code(Bench.registration("")) == .invalidRequest)
-        let refused = bench.store.durable.decisions.filter { $0.text.hasPrefix("refused node") }
+        let refused = bench.store.durable.decisions.filter { $0.event == .plain(.refused) }
         #expect(refused.map(\.nodes) == [[NodeID(1)], [NodeID(7)], [NodeID(1)], [], []])
         #expect(bench.store.durable.nodes.count == 1)
     }
@@ -65,10 +66,9 @@ import Testing
             let effects = bench.register(
                 UInt64(connection),
                 Bench.registration("a", node: NodeID(1), cluster: 0xC1, incarnation: 6))
-            #expect(
-                effects.rejections.first?.message.contains("was removed from this cluster") == true)
+            #expect(Golden.mismatch(effects.rejections.first?.message, "removed node") == nil)
         }
-        let refused = bench.store.durable.decisions.filter { $0.text.hasPrefix("refused node a") }
+        let refused = bench.store.durable.decisions.filter { $0.event == .plain(.refused) }
         #expect(refused.count == 1)
     }
 
@@ -173,10 +173,7 @@ import Testing
         #expect(refusal(neighbour) == nil)
         let stranger = register(
             bench, 3, "c", at: "127.0.0.1:7400", from: "10.0.0.3", host: "10.0.0.3")
-        #expect(
-            refusal(stranger)
-                == "node c is at 127.0.0.1:7400, which only its own machine reaches, and a is "
-                + "on another one; listen on an external address: listen.rpc = :7400")
+        #expect(Golden.mismatch(refusal(stranger), "loopback address") == nil)
         // One that was reached keeps its address rather than changing it for such a one.
         _ = register(bench, 3, "c", at: "10.0.0.3:7400", from: "10.0.0.3", host: "10.0.0.3")
         bench.step(.connectionClosed(ConnectionID(3)))

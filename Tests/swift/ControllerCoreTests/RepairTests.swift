@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -62,7 +63,7 @@ import Testing
         simulation.run(for: .seconds(30))
         #expect(operations(simulation) == [])
         #expect(placed(simulation, on: dead).contains(group.id))
-        #expect(why(simulation).contains { $0.contains("257.0 MiB free, 51.2 GiB are reserved") })
+        #expect(Golden.mismatch(simulation.store.notices(), "reserved space") == nil)
         // What a plan or a rule has found is no word of an operator.
         let found = simulation.nodes.first { node in
             !group.placements.contains { $0.node == node.id }
@@ -72,7 +73,7 @@ import Testing
             .replace(
                 node: simulation.nodes[dead].name, group: group.id, with: found?.name,
                 isNamed: false))
-        #expect(simulation.refusal(2).contains("51.2 GiB are reserved (disks.reserved)"))
+        #expect(Golden.mismatch(simulation.refusal(2), "reserved space refusal") == nil)
         // An operator who names a node is obeyed.
         let other = try #require(
             simulation.nodes.first { node in
@@ -100,11 +101,7 @@ import Testing
         simulation.crash(node: dead)
         simulation.run(for: .seconds(30))
         #expect(placed(simulation, on: dead) == [group.id], "\(operations(simulation))")
-        #expect(
-            why(simulation).contains {
-                $0.contains("60.0 GiB free, 750.3 GiB needed")
-                    && $0.hasSuffix("; the size of the group is not known yet")
-            })
+        #expect(Golden.mismatch(simulation.store.notices(), "unknown size") == nil)
         simulation.sizes[shard.id] = ShardReport(
             shard: shard.id, epoch: shard.epoch, bytes: 1 << 30, records: 1)
         simulation.run(for: .seconds(10))
@@ -391,7 +388,9 @@ import Testing
         let simulation = cutOffFollowers(tellsSilence: true)
         #expect(operations(simulation) == [])
         #expect(why(simulation).count { $0.hasPrefix("repair waits: ") } == 1)
-        #expect(simulation.controller?.repairWait?.reason.contains("the leaders of") == true)
+        #expect(
+            Golden.mismatch(simulation.controller?.repairWait?.reason, "waiting for leaders") == nil
+        )
         simulation.cutOff(false) { _ in true }
         simulation.run(for: .seconds(30))
         #expect(operations(simulation) == [])
@@ -406,10 +405,7 @@ import Testing
         for index in 0..<2 { simulation.crash(node: index) }
         simulation.run(for: .seconds(60))
         #expect(operations(simulation) == [])
-        #expect(
-            why(simulation).contains {
-                $0.hasPrefix("repair waits: 40 % of the nodes are lost; bring them back")
-            })
+        #expect(Golden.mismatch(simulation.store.notices(), "too many nodes lost") == nil)
         // One of them is back: the other one alone is replaced.
         simulation.start(node: 0)
         simulation.run(for: .seconds(30))
@@ -588,7 +584,7 @@ import Testing
         simulation.operate(
             1, .split(SplitRequest(table: "h", at: [0, 0], to: nil)))
         simulation.run(for: .seconds(1))
-        #expect(simulation.refusal(1).contains("hash:0 is a boundary already"))
+        #expect(Golden.mismatch(simulation.refusal(1), "existing boundary") == nil)
     }
 
     /// Three nodes have all replicas; a spare or a fourth node could take any of them over.

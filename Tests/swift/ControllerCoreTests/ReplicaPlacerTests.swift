@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -136,12 +137,7 @@ import Testing
         #expect(best(9, .beyondReserve).place?.node == NodeID(1))
         let none = best(10, .beyondReserve)
         #expect(none.place == nil)
-        #expect(
-            none.skipped.map(\.reason) == [
-                "59.0 GiB free, 50.0 GiB are reserved (disks.reserved) unless the node is chosen explicitly",
-                "40.0 GiB free, 50.0 GiB are reserved (disks.reserved) unless the node is chosen explicitly",
-                "9.0 GiB free, 15.3 GiB needed",
-            ])
+        #expect(Golden.mismatch(none.skipped.map(\.reason), "reserved space") == nil)
         #expect(best(10, .enough).place?.node == NodeID(1))
         #expect(best(40, .enough).place == nil, "no name makes room")
         var copy = places
@@ -161,6 +157,6 @@ import Testing
         places.expect(20 * Self.gigabyte, at: Placement(replica: .none, node: NodeID(1), disk: 2))
         let full = places.best(for: wish)
         #expect(full.place == nil)
-        #expect(full.skipped.first?.reason.hasPrefix("70.0 GiB free after copies in") == true)
+        #expect(Golden.mismatch(full.skipped.first?.reason, "pending copies") == nil)
     }
 }

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -77,6 +78,6 @@ import Testing
         simulation.run(for: .seconds(3))
         simulation.operate(3, .restoreTable(Self.wanted(number)))
         simulation.run(for: .seconds(1))
-        #expect(simulation.refusal(3).contains("was already used in this cluster"))
+        #expect(Golden.mismatch(simulation.refusal(3), "reused ID") == nil)
     }
 }

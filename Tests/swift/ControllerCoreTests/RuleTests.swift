@@ -3,6 +3,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -57,13 +58,12 @@ import Testing
         #expect(simulation.store.durable.shards.count == 1, "\(origins(simulation))")
         #expect(origins(simulation) == ["split.hot split done", "merge.cold merge done"])
         let reason = HotShardTests.operations(simulation).last?.reason ?? ""
-        #expect(reason.contains("have 40 requests/s and 0 B together"), "\(reason)")
+        #expect(Golden.mismatch(reason, "merge reason") == nil)
         // Hot again at once: the rule waits for the quiet time after the join.
         simulation.traffic?.setRate(100)
         simulation.run(for: .seconds(300))
         #expect(HotShardTests.operations(simulation).count == 2)
-        #expect(
-            HotShardTests.why(simulation).contains { $0.contains("it was merged less than 10m") })
+        #expect(Golden.mismatch(simulation.store.notices(), "recently merged") == nil)
         simulation.run(for: .seconds(300))
         #expect(simulation.store.durable.shards.count == 2)
         ControllerSimulationTests.expectConverged(simulation, "cold")
@@ -137,8 +137,8 @@ import Testing
         simulation.traffic?.setRate(40)
         simulation.run(for: .seconds(10))
         #expect(
-            HotShardTests.operations(simulation).last?.outcome
-                == "withdrawn: the shards are in use again")
+            Golden.mismatch(HotShardTests.operations(simulation).last?.outcome, "merge withdrawn")
+                == nil)
     }
 
     // MARK: A day
@@ -307,7 +307,7 @@ import Testing
         simulation.run(for: .seconds(5))
         let last = simulation.store.durable.operations.last
         #expect(last?.step == .cancelled)
-        #expect(last?.outcome == "withdrawn: node-2 is back with its replica")
+        #expect(Golden.mismatch(last?.outcome, "repair withdrawn") == nil)
         ControllerSimulationTests.expectConverged(simulation, "proposed repair")
     }
 }

@@ -4,6 +4,7 @@ import Cryptography
 import KVBase
 import SecurityCore
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -94,7 +95,7 @@ import Testing
         #expect(security.state.users.map(\.passwords) == [[[2]], []])
         let said = recovered.findings.filter { $0.text.contains("users and revocations") }
         #expect(said.map(\.kind) == ["changed"])
-        #expect(said.first?.text.contains("(kvctl user password): carl;") == true)
+        #expect(Golden.mismatch(said.first?.text, "missing password") == nil)
     }
 
     /// Nobody could speak with a controller that proves nothing.

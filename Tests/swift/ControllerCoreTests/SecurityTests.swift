@@ -3,6 +3,7 @@
 import KVBase
 import SecurityCore
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -144,23 +145,25 @@ private let node2 = Identity(.node, "node-2")
         let again = try bench.certify(node1, "a", token)
         #expect(again.issuedAt > first.issuedAt)
         #expect(
-            bench.objection(node1, "b", token)?.contains("used by node node-1 60 min ago") == true)
-        #expect(bench.objection(node2, "a", token)?.contains("used by node node-1") == true)
+            Golden.mismatch(bench.objection(node1, "b", token), "token reused with another key")
+                == nil)
+        #expect(
+            Golden.mismatch(bench.objection(node2, "a", token), "token reused by another node")
+                == nil)
     }
 
     @Test func refusalsNameTheCause() throws {
         let bench = try SecurityBench()
         let (free, named) = (try bench.token(1), try bench.token(2, name: "node-2"))
         let wrong = CertificateRequest.Credential.token(number: 1, secretHash: [1])
-        #expect(bench.objection(node1, "a", wrong)?.contains("token is unknown") == true)
+        #expect(Golden.mismatch(bench.objection(node1, "a", wrong), "unknown token") == nil)
         let unknown = CertificateRequest.Credential.token(number: 9, secretHash: [1])
-        #expect(bench.objection(node1, "a", unknown)?.contains("token is unknown") == true)
+        #expect(Golden.mismatch(bench.objection(node1, "a", unknown), "unknown token") == nil)
         let router = Identity(.router, "r")
-        #expect(
-            bench.objection(router, "a", free)?.contains("for a node, not for a router") == true)
-        #expect(bench.objection(node1, "a", named)?.contains("is for node-2") == true)
+        #expect(Golden.mismatch(bench.objection(router, "a", free), "wrong role") == nil)
+        #expect(Golden.mismatch(bench.objection(node1, "a", named), "wrong name") == nil)
         bench.pass(minutes: 42)
-        #expect(bench.objection(node1, "a", free)?.contains("expired 12 min ago") == true)
+        #expect(Golden.mismatch(bench.objection(node1, "a", free), "expired token") == nil)
         let open = try SecurityBench(accepts: false)
         #expect(open.objection(node1, "a", free)?.contains("kvctl security accept") == true)
     }
@@ -171,9 +174,9 @@ private let node2 = Identity(.node, "node-2")
         let (used, lost) = (try bench.token(1), try bench.token(2))
         try bench.certify(node1, "a", used)
         try bench.ask(.withdraw(2))
-        #expect(bench.objection(node2, "b", lost)?.contains("expired just now") == true)
+        #expect(Golden.mismatch(bench.objection(node2, "b", lost), "withdrawn token") == nil)
         #expect(bench.refusal(.withdraw(1))?.contains("kvctl certs revoke node node-1") == true)
-        #expect(bench.refusal(.withdraw(3))?.contains("no join token") == true)
+        #expect(Golden.mismatch(bench.refusal(.withdraw(3)), "withdraw an unknown token") == nil)
     }
 
     @Test func onlyATokenWithItsNameTakesANameOver() throws {
@@ -216,7 +219,9 @@ private let node2 = Identity(.node, "node-2")
         // Metadata that were restored from before it came: a good certificate speaks for itself.
         try bench.certify(node2, "b", .renewal(issuedAt: 5))
         let third = Identity(.node, "node-3")
-        #expect(bench.objection(third, "c", .renewal(issuedAt: nil))?.contains("not known") == true)
+        #expect(
+            Golden.mismatch(bench.objection(third, "c", .renewal(issuedAt: nil)), "unknown renewal")
+                == nil)
     }
 
     /// The one that gave the certificate before had a clock that was ahead.
@@ -238,14 +243,17 @@ private let node2 = Identity(.node, "node-2")
             Identity(.controller, "controller-1"), Identity(.controller, "controller-2")
         )
         let token = try bench.token(1, kind: .controller)
-        #expect(bench.objection(second, "a", token)?.contains("just taken over") == true)
+        #expect(Golden.mismatch(bench.objection(second, "a", token), "takeover") == nil)
         bench.know(controllers: ["controller-1"])
         // It comes before it is added.
         try bench.certify(second, "a", token)
         bench.know(controllers: ["controller-1", "controller-2"])
         try bench.certify(second, "a", .renewal(issuedAt: nil))
         // Signed by whoever has the seal, for a name that is there.
-        #expect(bench.objection(first, "b", .renewal(issuedAt: 5))?.contains("not known") == true)
+        #expect(
+            Golden.mismatch(
+                bench.objection(first, "b", .renewal(issuedAt: 5)), "renewal after takeover") == nil
+        )
         bench.settle([first, second])
         #expect(bench.refusal(.revoke(second))?.contains("--new-seal") == true)
 
@@ -262,7 +270,7 @@ private let node2 = Identity(.node, "node-2")
 
     @Test func membershipIsForOneKeyThatIsThere() throws {
         let bench = try SecurityBench()
-        #expect(bench.objection(node1, "a", .membership)?.contains("connected from") == true)
+        #expect(Golden.mismatch(bench.objection(node1, "a", .membership), "wrong address") == nil)
         try bench.certify(node1, "a", .membership, isPresent: true)
         try bench.certify(node1, "a", .membership)
         #expect(
@@ -353,13 +361,20 @@ private let node2 = Identity(.node, "node-2")
         // On two machines at once.
         try bench.certify(anna, "b", .password(verifier: [1]))
         #expect(
-            bench.objection(anna, "a", .renewal(issuedAt: grant.issuedAt))?.contains("log in")
-                == true)
-        #expect(bench.objection(anna, "a", .password(verifier: [2])) == "user or password is wrong")
+            Golden.mismatch(
+                bench.objection(anna, "a", .renewal(issuedAt: grant.issuedAt)), "user renewal")
+                == nil)
+        #expect(
+            Golden.mismatch(bench.objection(anna, "a", .password(verifier: [2])), "login failed")
+                == nil)
         let bert = Identity(.user, "bert")
-        #expect(bench.objection(bert, "a", .password(verifier: [2])) == "user or password is wrong")
+        #expect(
+            Golden.mismatch(bench.objection(bert, "a", .password(verifier: [2])), "login failed")
+                == nil)
         try bench.ask(.change(user: "anna", UserChange(isEnabled: false)))
-        #expect(bench.objection(anna, "a", .password(verifier: [1])) == "user or password is wrong")
+        #expect(
+            Golden.mismatch(bench.objection(anna, "a", .password(verifier: [1])), "login failed")
+                == nil)
         try bench.ask(.removeUser("anna"))
         #expect(bench.state.isRevoked(anna, issuedAt: grant.issuedAt))
     }
@@ -388,10 +403,10 @@ private let node2 = Identity(.node, "node-2")
             bench.settle([node1, node2], isPlain: true)
         }
         #expect(bench.state.dialsSecurely)
-        #expect(
-            bench.refusal(.require(without: []))?.contains("does not connect over TLS yet") == true)
+        #expect(Golden.mismatch(bench.refusal(.require(without: [])), "plaintext daemon") == nil)
         bench.settle([node1, node2])
-        #expect(bench.refusal(.require(without: ["node-9"]))?.contains("no daemon named") == true)
+        #expect(
+            Golden.mismatch(bench.refusal(.require(without: ["node-9"])), "unknown daemon") == nil)
         try bench.ask(.require(without: []))
         #expect(bench.state.mode == .require)
         #expect(bench.refusal(.open)?.contains("kvctl security accept") == true)
@@ -412,7 +427,7 @@ private let node2 = Identity(.node, "node-2")
         ]
         bench.bench.step(.securityMembers(members))
         let refusal = bench.refusal(.require(without: []))
-        #expect(refusal?.contains("node node-2 (has no certificate yet)") == true)
+        #expect(Golden.mismatch(refusal, "missing certificate") == nil)
         try bench.ask(.require(without: ["node-2"]))
     }
 
@@ -423,7 +438,7 @@ private let node2 = Identity(.node, "node-2")
         try bench.certify(router, "a", .membership, isPresent: true)
         bench.settle([router, router])
         #expect(!bench.state.dialsSecurely)
-        #expect(bench.refusal(.require(without: []))?.contains("a unique name") == true)
+        #expect(Golden.mismatch(bench.refusal(.require(without: [])), "duplicate name") == nil)
         bench.settle([router])
         #expect(bench.state.dialsSecurely)
     }
@@ -434,11 +449,11 @@ private let node2 = Identity(.node, "node-2")
         try bench.certify(node1, "a", .membership, isPresent: true)
         try bench.certify(node2, "b", .membership, isPresent: true)
         bench.settle([node1, node2])
-        #expect(bench.refusal(.endExchange)?.contains("no CA rotation") == true)
+        #expect(Golden.mismatch(bench.refusal(.endExchange), "no rotation") == nil)
         try bench.ask(.exchange(SecurityBench.authority(2)))
         #expect(
-            bench.refusal(.exchange(SecurityBench.authority(3)))?.contains(
-                "a CA rotation is in progress") == true)
+            Golden.mismatch(bench.refusal(.exchange(SecurityBench.authority(3))), "second rotation")
+                == nil)
         func phases() -> [CertificateAuthority.Phase] { bench.state.authorities.map(\.phase) }
         bench.settle([node1])
         #expect(phases() == [.leaving, .signing], "who is away hears of it later")
@@ -501,9 +516,13 @@ private let node2 = Identity(.node, "node-2")
             .foundSecurity(
                 SecurityState(number: 1, mode: .require, dialsSecurely: true, authorities: [own])))
         let renewal = CertificateRequest.Credential.renewal(issuedAt: 5)
-        #expect(bench.objection(node1, "a", renewal)?.contains("external CA") == true)
         #expect(
-            bench.refusal(.exchange(SecurityBench.authority(1)))?.contains("external CA") == true)
+            Golden.mismatch(bench.objection(node1, "a", renewal), "renewal with external CA") == nil
+        )
+        #expect(
+            Golden.mismatch(
+                bench.refusal(.exchange(SecurityBench.authority(1))), "rotation with external CA")
+                == nil)
         // Its certificates may last for decades.
         try bench.ask(.revoke(node1))
         bench.bench.now = bench.bench.now + .seconds(410 * 86_400)
@@ -525,7 +544,9 @@ private let node2 = Identity(.node, "node-2")
         #expect(
             bench.refusal(.change(user: "a p", UserChange(isNew: true)))?.contains("letters")
                 == true)
-        #expect(bench.refusal(.change(user: "ape", UserChange()))?.contains("no user ape") == true)
+        #expect(
+            Golden.mismatch(
+                bench.refusal(.change(user: "ape", UserChange())), "change an unknown user") == nil)
         var user: User? { bench.state.user(named: "app") }
         for (change, passwords) in [
             (UserChange.Password.beside([2]), [[1], [2]] as [Bytes]), (.beside([3]), [[2], [3]]),
@@ -539,11 +560,12 @@ private let node2 = Identity(.node, "node-2")
             .change(user: "app", UserChange(role: .some(.viewer), rules: [none])))
         #expect(user?.rules == [] && user?.role == .viewer)
         #expect(
-            bench.refusal(.change(user: "app", UserChange(rules: [none])))?.contains("no rule")
-                == true)
+            Golden.mismatch(
+                bench.refusal(.change(user: "app", UserChange(rules: [none]))), "unknown rule")
+                == nil)
         try bench.ask(.change(user: "app", UserChange(role: .some(nil))))
         #expect(user?.role == nil)
-        #expect(bench.refusal(.removeUser("ape"))?.contains("no user") == true)
+        #expect(Golden.mismatch(bench.refusal(.removeUser("ape")), "remove an unknown user") == nil)
     }
 
     /// One record holds them, which etcd has to take.
@@ -557,15 +579,15 @@ private let node2 = Identity(.node, "node-2")
             refusal = bench.refusal(
                 .change(user: "user-\(number)", UserChange(isNew: true, rules: rules)))
         }
-        #expect(refusal?.contains("above the limit") == true)
+        #expect(Golden.mismatch(refusal, "size limit") == nil)
         #expect(bench.bench.store.largestRecord < Limits.etcdRecordBytesMax)
         // Revocations are never refused, and what came beyond the bound by them can still be changed.
         let long = String(repeating: "n", count: 100)
         for number in 0..<200 { try bench.ask(.revoke(Identity(.node, "\(long)\(number)"))) }
         #expect(
-            bench.refusal(.change(user: "last", UserChange(isNew: true)))?.contains(
-                "above the limit")
-                == true)
+            Golden.mismatch(
+                bench.refusal(.change(user: "last", UserChange(isNew: true))),
+                "new user at the size limit") == nil)
         try bench.ask(.removeUser("user-1"))
         try bench.ask(.open)
     }

@@ -3,6 +3,7 @@
 import KVBase
 import NodeCore
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -132,7 +133,7 @@ import Testing
         simulation.run(for: .seconds(1))
         #expect(Self.steps(simulation) == [.copying, .forming])
         let waiting = simulation.controller?.operations.last?.note
-        #expect(waiting == "group 1 takes part in operation 1")
+        #expect(Golden.mismatch(waiting, "busy group") == nil)
         simulation.holdsCopies = false
         simulation.run(for: .seconds(3))
         #expect(Self.steps(simulation) == [.done, .done])
@@ -170,7 +171,7 @@ import Testing
         }
         #expect(Set(written).count == written.count)
         let waiting = simulation.controller?.operations.last?.note ?? ""
-        #expect(waiting.contains("takes part in 1 move on disk"), "\(waiting)")
+        #expect(Golden.mismatch(waiting, "busy disk") == nil)
         simulation.holdsCopies = false
         simulation.run(for: .seconds(5))
         #expect(Self.steps(simulation) == [.done, .done, .done])
@@ -304,7 +305,7 @@ import Testing
         simulation.holdsCopies = false
         simulation.run(for: .seconds(20))
         #expect(Self.steps(simulation) == [.verifying])
-        #expect(simulation.controller?.operations.last?.note == "no digest received yet")
+        #expect(Golden.mismatch(simulation.controller?.operations.last?.note, "no digest") == nil)
         simulation.isSilentAboutMoves = false
         simulation.run(for: .seconds(40))
         #expect(Self.steps(simulation) == [.done])
@@ -353,9 +354,8 @@ import Testing
         simulation.run(for: .seconds(1))
         simulation.request(1, .drop(name: "t"))
         #expect(
-            simulation.answers[RequestID(1)]?.first??.message
-                == "operation 1 (move, copying) works on table t; wait for it, or stop it with: "
-                + "kvctl ops cancel 1")
+            Golden.mismatch(simulation.answers[RequestID(1)]?.first??.message, "drop during a move")
+                == nil)
         simulation.operate(2, .cancel(OperationID(1)))
         simulation.holdsCopies = false
         simulation.run(for: .seconds(3))
@@ -363,7 +363,7 @@ import Testing
         simulation.operate(3, .move(ShardID(1), to: .any))
         simulation.run(for: .seconds(1))
         #expect(simulation.answers[RequestID(2)] == [nil])
-        #expect(Self.failure(simulation, 3) == "table t is being dropped")
+        #expect(Golden.mismatch(Self.failure(simulation, 3), "move during a drop") == nil)
         #expect(Self.shards(simulation).isEmpty)
         ControllerSimulationTests.expectConverged(simulation, "drop")
     }
@@ -392,7 +392,7 @@ import Testing
         simulation.run(for: .seconds(1))
         #expect(Self.steps(simulation) == [.cancelled, .proposed, .proposed])
         simulation.operate(1, .pause(OperationID(2)))
-        #expect(Self.failure(simulation, 1).contains("start it with kvctl apply 2"))
+        #expect(Golden.mismatch(Self.failure(simulation, 1), "existing proposal") == nil)
         #expect(
             try simulation.controller?.proposed(OperationID(2))
                 == .move(ShardID(1), to: .found(GroupID(2))))
@@ -401,7 +401,7 @@ import Testing
         #expect(Self.steps(simulation) == [.cancelled, .done, .proposed])
         #expect(Self.shards(simulation).map(\.group) == [GroupID(2), GroupID(2)])
         simulation.operate(3, .apply(OperationID(2)))
-        #expect(Self.failure(simulation, 3).contains("is done, not proposed"))
+        #expect(Golden.mismatch(Self.failure(simulation, 3), "apply twice") == nil)
         #expect(throws: DatabaseError.self) {
             try simulation.controller?.proposed(OperationID(2))
         }
@@ -422,9 +422,7 @@ import Testing
         }
         simulation.operate(2, .apply(OperationID(1)))
         simulation.run(for: .seconds(1))
-        #expect(
-            Self.failure(simulation, 2)
-                == "the plan is out of date: shard 1 has epoch 2, the plan is for epoch 1")
+        #expect(Golden.mismatch(Self.failure(simulation, 2), "stale plan") == nil)
         #expect(Self.steps(simulation) == [.failed, .done])
         ControllerSimulationTests.expectConverged(simulation, "world moved")
     }

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -44,42 +45,25 @@ import Testing
         func merge(_ shard: UInt32) -> String {
             message { _ = try controller.plan(mergeOf: ShardID(shard), now: simulation.now) }
         }
-        #expect(split("x", nil) == "there is no table named x; there are t, h, b")
-        #expect(split("t", shard: ShardID(99), "a") == "there is no shard 99; see: kvctl shards")
+        #expect(Golden.mismatch(split("x", nil), "unknown table") == nil)
         #expect(
-            split("t", shard: ShardID(3), "a")
-                == "shard 3 belongs to table h, not to t; the shards of t: 1, 2")
+            Golden.mismatch(split("t", shard: ShardID(99), "a"), "split an unknown shard") == nil)
+        #expect(Golden.mismatch(split("t", shard: ShardID(3), "a"), "wrong table") == nil)
+        #expect(Golden.mismatch(split("t", shard: ShardID(1), "z"), "key outside") == nil)
+        #expect(Golden.mismatch(split("t", "m"), "existing boundary") == nil)
+        #expect(Golden.mismatch(split("t", ""), "empty key") == nil)
+        #expect(Golden.mismatch(split("t", nil), "no split key") == nil)
+        #expect(Golden.mismatch(split("h", nil), "single virtual range") == nil)
+        #expect(Golden.mismatch(split("h", shard: ShardID(4), "key"), "key in a hash table") == nil)
         #expect(
-            split("t", shard: ShardID(1), "z")
-                == "the key z is not inside shard 1, which has the keys up to m")
-        #expect(
-            split("t", "m")
-                == "m is a boundary already: shard 2 begins there; give a key inside it, or none")
-        #expect(split("t", "").hasPrefix("cannot split at the empty key"))
-        #expect(split("t", nil).contains("give one with: kvctl split t --at KEY"))
-        #expect(
-            split("h", nil)
-                == "shard 3 is one virtual range of HASH table h and cannot be split; move it as it is "
-                + "with: kvctl move 3")
-        #expect(
-            split("h", shard: ShardID(4), "key").contains(
-                "is split between virtual ranges only; shard 4 has the one virtual range 1"))
-        #expect(split("t", "f", to: .group(GroupID(1))).contains("is in group 1 already"))
-        #expect(
-            move(1, .group(GroupID(9))) == "there is no group 9; groups that fit: 2, or --to new")
-        #expect(
-            move(1, .group(GroupID(1)))
-                == "the shard is in group 1 already; groups that fit: 2, or --to new")
-        #expect(
-            move(1, .group(GroupID(3)))
-                == "group 3 is a BTREE group of 3 replicas, table t lives on LSM groups of 3 "
-                + "replicas; groups that fit: 2, or --to new")
-        #expect(move(99, .any).contains("there is no shard 99"))
-        #expect(
-            merge(2)
-                == "shard 2 is the last one of table t and has no right neighbour; merge it from the "
-                + "left with: kvctl merge 1")
-        #expect(merge(7).contains("it is the only one, there is nothing to merge"))
+            Golden.mismatch(split("t", "f", to: .group(GroupID(1))), "split to the same group")
+                == nil)
+        #expect(Golden.mismatch(move(1, .group(GroupID(9))), "unknown group") == nil)
+        #expect(Golden.mismatch(move(1, .group(GroupID(1))), "move to the same group") == nil)
+        #expect(Golden.mismatch(move(1, .group(GroupID(3))), "wrong engine") == nil)
+        #expect(Golden.mismatch(move(99, .any), "move an unknown shard") == nil)
+        #expect(Golden.mismatch(merge(2), "last shard") == nil)
+        #expect(Golden.mismatch(merge(7), "only shard") == nil)
     }
 
     /// What else nodes have counts too, and whoever will lead gets the load.
@@ -107,7 +91,7 @@ import Testing
         simulation.operate(2, .move(ShardID(1), to: .any))
         simulation.operate(3, .merge(ShardID(1)))
         for number in [UInt64(1), 2, 3] {
-            #expect(Base.failure(simulation, number).contains("group 1 has 1 of 3 replicas live"))
+            #expect(Golden.mismatch(Base.failure(simulation, number), "no quorum \(number)") == nil)
         }
     }
 
@@ -119,25 +103,20 @@ import Testing
         simulation.operate(2, .move(ShardID(1), to: .any))
         simulation.operate(3, .merge(ShardID(1)))
         for number in [UInt64(2), 3] {
-            #expect(
-                Base.failure(simulation, number)
-                    == "operation 1 (move, copying) works on shard 1; wait for it, or stop it with: "
-                    + "kvctl ops cancel 1")
+            #expect(Golden.mismatch(Base.failure(simulation, number), "busy shard") == nil)
         }
         simulation.holdsCopies = false
         simulation.run(for: .seconds(3))
         simulation.operate(4, .cancel(OperationID(1)))
-        #expect(Base.failure(simulation, 4) == "operation 1 has ended: done")
+        #expect(Golden.mismatch(Base.failure(simulation, 4), "ended operation") == nil)
         simulation.operate(5, .merge(ShardID(1)))
         simulation.run(for: .seconds(3))
         simulation.operate(6, .reverse(OperationID(2)))
-        #expect(Base.failure(simulation, 6).contains("to undo: kvctl split t --at m --to none"))
+        #expect(Golden.mismatch(Base.failure(simulation, 6), "reverse a merge") == nil)
         simulation.operate(7, .split(SplitRequest(table: "t", at: Bytes("c".utf8), to: nil)))
         simulation.run(for: .seconds(1))
         simulation.operate(8, .reverse(OperationID(3)))
-        #expect(
-            Base.failure(simulation, 8)
-                == "operation 3 moved nothing; merge the halves again with: kvctl merge 1")
+        #expect(Golden.mismatch(Base.failure(simulation, 8), "reverse a local split") == nil)
         simulation.run(for: .seconds(1))
         let refused = simulation.store.durable.decisions.filter { $0.text.hasPrefix("refused") }
         #expect(refused.count == 5)
@@ -155,7 +134,7 @@ import Testing
         let idle = try #require(
             try simulation.controller?.plan(split: request, now: simulation.now))
         #expect(idle.work.cut == middle && idle.movesUpper && idle.bytes == 500)
-        #expect(idle.grounds == "the key g halves 1000 B")
+        #expect(Golden.mismatch(idle.grounds, "split by size") == nil)
         simulation.loads[GroupID(1)] = LoadReport(
             groups: [GroupLoad(group: GroupID(1), reads: 900, writes: 100)],
             shards: [
@@ -167,7 +146,7 @@ import Testing
             try simulation.controller?.plan(split: request, now: simulation.now))
         // The lower half has less to copy.
         #expect(busy.work.cut == half && !busy.movesUpper && busy.work.moving == ShardID(1))
-        #expect(busy.grounds == "the key e halves 1000 requests/s")
+        #expect(Golden.mismatch(busy.grounds, "split by load") == nil)
         #expect(busy.groupsBefore.map(\.operations) == [1_000, 0])
         #expect(busy.groupsAfter.map(\.operations) == [500, 500])
         #expect(busy.groupsAfter.map(\.shards) == [1, 2])
@@ -179,18 +158,17 @@ import Testing
         let alone = try #require(
             try simulation.controller?.plan(split: request, now: simulation.now))
         #expect(!alone.moves && alone.formsOn.isEmpty)
-        #expect(alone.grounds.contains("both halves stay in group 1: no other group can take it"))
-        #expect(alone.grounds.contains("1.0 MiB free, 256.0 MiB needed"))
+        #expect(Golden.mismatch(alone.grounds, "split in place") == nil)
         let refused = message {
             _ = try simulation.controller?.plan(
                 moveOf: ShardID(1), to: .any, now: simulation.now)
         }
-        #expect(refused.contains("no other group can take it"))
+        #expect(Golden.mismatch(refused, "no target") == nil)
         let full = message {
             _ = try simulation.controller?.plan(
                 moveOf: ShardID(1), to: .group(GroupID(2)), now: simulation.now)
         }
-        #expect(full.contains("1.0 MiB free, 256.0 MiB needed; no other group fits"), "\(full)")
+        #expect(Golden.mismatch(full, "full target") == nil)
     }
 
     @Test func keepsSparesForRepairs() throws {
@@ -202,9 +180,6 @@ import Testing
             _ = try simulation.controller?.plan(
                 moveOf: ShardID(1), to: .new, now: simulation.now)
         }
-        #expect(
-            refused
-                == "a new group of 3 replicas needs 3 live nodes with 256.0 MiB free, found 1 (1 of 2 "
-                + "live spares are kept for repairs); add a node")
+        #expect(Golden.mismatch(refused, "too few nodes") == nil)
     }
 }

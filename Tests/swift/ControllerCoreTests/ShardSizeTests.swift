@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -112,10 +113,7 @@ import Testing
         simulation.run(for: .seconds(1))
         let above = try plan("l")
         #expect(above.bytes == 0 && above.records == 0 && above.operations == 0 && above.moves)
-        #expect(
-            above.grounds
-                == "the operator chose the key l; about 0 % of the bytes and about 0 % of the requests "
-                + "lie above it")
+        #expect(Golden.mismatch(above.grounds, "known share") == nil)
         #expect(above.groupsAfter.map(\.operations) == above.groupsBefore.map(\.operations))
         let quarter = try plan("k00075")
         #expect(quarter.bytes == 250 && quarter.records == 25 && quarter.operations == 250)
@@ -129,7 +127,7 @@ import Testing
         simulation.run(for: .seconds(1))
         let unknown = try plan("k00075")
         #expect(unknown.bytes == nil && unknown.records == nil && unknown.operations == nil)
-        #expect(unknown.grounds.hasSuffix("; the share above it is unknown"))
+        #expect(Golden.mismatch(unknown.grounds, "unknown share") == nil)
     }
 
     @Test func aCopyNeverGoesBack() {

@@ -2,6 +2,7 @@
 
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 import ValueCore
 
@@ -70,7 +71,7 @@ import ValueCore
         simulation.run(for: .seconds(3))
         simulation.operate(1, .restoreTable(tooWide))
         simulation.run(for: .seconds(1))
-        #expect(simulation.refusal(1).contains("live nodes"), "\(simulation.refusal(1))")
+        #expect(Golden.mismatch(simulation.refusal(1), "too few nodes") == nil)
         for index in simulation.nodes.indices.dropFirst() { simulation.start(node: index) }
         simulation.run(for: .seconds(5))
         simulation.operate(2, .restoreTable(wanted))
@@ -90,13 +91,14 @@ import ValueCore
         simulation.operate(4, .restoreTable(Self.wanted()))
         simulation.run(for: .seconds(1))
         let refusals = [2, 3].map { simulation.answers[RequestID($0)]?.first??.message ?? "" }
-        #expect(refusals[0].contains("being restored") && refusals[1].contains("works on"))
-        #expect(simulation.refusal(4).contains("table old already exists"))
+        #expect(Golden.mismatch(refusals[0], "table being restored") == nil)
+        #expect(Golden.mismatch(refusals[1], "restore in progress") == nil)
+        #expect(Golden.mismatch(simulation.refusal(4), "existing table") == nil)
         simulation.holdsCopies = false
         simulation.run(for: .seconds(8))
         let operation = try #require(Self.newest(simulation))
         #expect(operation.step == .done, "\(simulation.log.suffix(40))")
-        #expect(operation.outcome.contains("300 records were restored"))
+        #expect(Golden.mismatch(operation.outcome, "outcome") == nil)
         #expect(Self.shown(simulation) == ["old", "t"])
         let table = try #require(simulation.store.durable.tables.first { $0.name == "old" })
         let own = simulation.store.durable.shards.filter { $0.table == table.id }
@@ -163,7 +165,8 @@ import ValueCore
         simulation.operate(1, .restoreTable(Self.wanted()))
         simulation.run(for: .seconds(5))
         let operation = try #require(Self.newest(simulation))
-        #expect(operation.step == .failed && operation.outcome.contains("hold different records"))
+        #expect(operation.step == .failed)
+        #expect(Golden.mismatch(operation.outcome, "digest mismatch") == nil)
         #expect(Self.shown(simulation) == ["t"])
         #expect(simulation.shardDifferences == [])
     }
@@ -176,7 +179,7 @@ import ValueCore
         simulation.run(for: .seconds(6))
         #expect(Self.newest(simulation)?.step == .naming)
         let note = simulation.controller?.operations.last?.note ?? ""
-        #expect(note.contains("the name old is taken"), "\(note)")
+        #expect(Golden.mismatch(note, "name in use") == nil)
         simulation.names["old"] = nil
         simulation.run(for: .seconds(10))
         #expect(Self.newest(simulation)?.step == .done, "\(simulation.log.suffix(20))")
@@ -203,7 +206,7 @@ import ValueCore
         simulation.run(for: .seconds(6))
         let operation = try #require(Self.newest(simulation))
         #expect(operation.step == .done, "\(simulation.log.suffix(40))")
-        #expect(operation.outcome.contains("all 200 records of table t"))
+        #expect(Golden.mismatch(operation.outcome, "verified") == nil)
         #expect(simulation.store.durable.tables.map(\.name) == ["t"])
         #expect(simulation.shardDifferences == [])
         ControllerSimulationTests.expectConverged(simulation, "drill")
@@ -223,7 +226,8 @@ import ValueCore
         simulation.operate(1, .drill(table: "t"))
         simulation.run(for: .seconds(6))
         let operation = try #require(Self.newest(simulation))
-        #expect(operation.step == .failed && operation.outcome.contains("the live table had 100"))
+        #expect(operation.step == .failed)
+        #expect(Golden.mismatch(operation.outcome, "count mismatch") == nil)
         #expect(simulation.shardDifferences == [])
         ControllerSimulationTests.expectConverged(simulation, "drill")
     }

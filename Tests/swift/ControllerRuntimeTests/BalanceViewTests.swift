@@ -2,6 +2,7 @@
 
 import BalanceCore
 import KVBase
+import TestKit
 import Testing
 
 @testable import ControllerCore
@@ -27,20 +28,17 @@ import Testing
     }
 
     @Test(arguments: [
-        (Obstacle.hotKey(ShardID(4), share: 604), "one key has 60 % of the load of shard 4"),
-        (.backoff(until: .origin + .seconds(100)), "pauses for another 60 s"),
-        (.backoff(until: .origin), "pauses for another 0 s"),
-        (.refused("no room"), "refused: no room"),
+        (Obstacle.hotKey(ShardID(4), share: 604), "hot key"),
+        (.backoff(until: .origin + .seconds(100)), "backoff"),
+        (.backoff(until: .origin), "expired backoff"),
+        (.refused("no room"), "refused"),
     ])
-    func anOverloadNamesItsObstacle(obstacle: Obstacle, ending: String) {
+    func anOverloadNamesItsObstacle(obstacle: Obstacle, name: String) {
         let overload = Overload(
             node: NodeLoad(id: NodeID(1), cost: 1, imbalance: 3_600), utilization: 640,
             since: .origin, obstacle: obstacle)
         let text = FindingView(overload, on: "node-1", now: .origin + .seconds(40)).text
-        #expect(
-            text.hasPrefix(
-                "node-1 has been overloaded for 40 s, at 3.6 times its share of the load and 64 %"))
-        #expect(text.hasSuffix(ending))
+        #expect(Golden.mismatch(text, name) == nil)
     }
 
     @Test(arguments: [true, false])

@@ -5,6 +5,7 @@ import ControllerCore
 import KVBase
 import ReplicationCore
 import ShardCore
+import TestKit
 import Testing
 
 @testable import ControllerRuntime
@@ -108,7 +109,8 @@ import Testing
         let early = #expect(throws: DatabaseError.self) {
             try Self.inquiry(Self.at(3)).plan(in: Self.archive)
         }
-        #expect(early?.code == .refused && early?.message.contains("it can be restored at") == true)
+        #expect(early?.code == .refused)
+        #expect(Golden.mismatch(early?.message, "before the first recovery point") == nil)
         let unknown = #expect(throws: DatabaseError.self) {
             try Self.inquiry(Self.at(40), of: "u").plan(in: Self.archive)
         }

@@ -1,6 +1,7 @@
 import ControllerCore
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import FleetCore
@@ -91,24 +92,16 @@ import Testing
         #expect(try lose("controller-3", copy).controllers == ["controller-3"])
         #expect(try lose("zone:node-3", copy).nodes == ["node-2", "node-3"])
         #expect(try lose("node:node-3", copy).nodes == ["node-3"])
-        for (word, message) in [
-            ("node-3", "node-3 is a node and a zone: specify node:node-3 or zone:node-3"),
-            (
-                "node-9",
-                "there is no running node or zone or controller named node-9; there are the nodes node-0, "
-                    + "node-1, node-2, node-3; the zones a, node-3; the controllers controller-1, "
-                    + "controller-2, controller-3"
-            ),
-            (
-                "zone:b",
-                "there is no running zone named b; there are the zones a, node-3"
-            ),
+        for word in [
+            "node-3",
+            "node-9",
+            "zone:b",
         ] {
             do {
                 _ = try lose(word, copy)
                 Issue.record("\(word) was taken")
             } catch let error as DatabaseError {
-                #expect(error.message == message)
+                #expect(Golden.mismatch(error.message, word) == nil)
             }
         }
     }

@@ -1,6 +1,7 @@
 import ControllerCore
 import KVBase
 import ShardCore
+import TestKit
 import Testing
 
 @testable import FleetCore
@@ -78,8 +79,7 @@ import Testing
         let outage = try #require(forecast.outages.first { $0.tables == ["q8"] })
         #expect(outage.groups == [8] && outage.lasts == nil)
         let notes = forecast.notes.joined(separator: "; ")
-        #expect(notes.contains("(q7) is still available"), "\(notes)")
-        #expect(notes.contains("writes to 1 quorum group (q9) wait"), "\(notes)")
+        #expect(Golden.mismatch(notes, "quorum groups") == nil)
         #expect(forecast.dangers.contains { $0.nodes == ["node-0"] && $0.groups == [9] })
     }
 
@@ -235,7 +235,7 @@ import Testing
         #expect(nobody.events.isEmpty && nobody.course.left == 2)
         // Groups find their leaders by themselves.
         #expect(nobody.outages.map(\.lasts) == [3_000])
-        #expect(nobody.notes.first?.hasPrefix("no active controller is left") == true)
+        #expect(Golden.mismatch(nobody.notes.first, "no controller") == nil)
     }
 
     @Test func aFullDiskLeadsNothing() throws {
@@ -278,7 +278,7 @@ import Testing
             _ = try Forecaster.answer(question, about: copy, SampleCluster.controllers)
             Issue.record("there is no such table")
         } catch {
-            #expect(error.message == "there is no table named orders; there are table-0")
+            #expect(Golden.mismatch(error.message, "unknown table") == nil)
         }
     }
 

@@ -1,4 +1,5 @@
 import KVBase
+import TestKit
 import Testing
 
 struct EncodingVersionTests {
@@ -13,11 +14,7 @@ struct EncodingVersionTests {
     @Test func aLaterVersionIsNamedWithTheOwn() {
         let error = refusal("RKFORM12", known: "RKFORM02")
         #expect(error?.fault == .newer && error?.code == .invalidRequest)
-        #expect(
-            error?.message
-                == "/data/file was written by a later version, in format 12; this is "
-                + "\(Product.version), which supports formats up to 2. Install the later version. "
-                + "Nothing was changed.")
+        #expect(Golden.mismatch(error?.message, "newer format") == nil)
     }
 
     @Test(arguments: ["RKFORM02", "RKFORM01", "RKOTHR03", "RKFORM0:", "RKFORM\0\0"])

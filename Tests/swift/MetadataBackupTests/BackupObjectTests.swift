@@ -1,5 +1,6 @@
 import Checksum
 import KVBase
+import TestKit
 import Testing
 
 @testable import MetadataBackup
@@ -78,11 +79,7 @@ import Testing
             try BackupObject(bytes, named: Self.log.name)
         }
         #expect(error?.fault == .newer)
-        #expect(
-            error?.message.hasPrefix(
-                "backup object \(Self.log.name.text) was written by a later version, in format 2;"
-            )
-                == true)
+        #expect(Golden.mismatch(error?.message, "newer format") == nil)
     }
 
     @Test func logThatSkipsARevisionIsDamaged() throws {
@@ -96,7 +93,7 @@ import Testing
         let error = #expect(throws: DatabaseError.self) {
             try BackupObject(bytes, named: log.name)
         }
-        #expect(error?.message.contains("found revision 303, expected 302") == true)
+        #expect(Golden.mismatch(error?.message, "revision gap") == nil)
     }
 
     @Test func snapshotTellsTheGapThatItCloses() throws {
@@ -109,7 +106,7 @@ import Testing
         let bytes = try Self.log.encoded()
         let name = BackupName(logFrom: Revision(301), to: Revision(305), at: 9)
         let error = #expect(throws: DatabaseError.self) { try BackupObject(bytes, named: name) }
-        #expect(error?.message.contains("was renamed") == true)
+        #expect(Golden.mismatch(error?.message, "renamed") == nil)
     }
 
     @Test(arguments: [

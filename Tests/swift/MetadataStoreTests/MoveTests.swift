@@ -108,14 +108,10 @@ import Testing
                 try find(move(to: .etcd), configured: .etcd, prefix: prefix)
             }
         }
+        #expect(Golden.mismatch(objection(.etcd, prefix: "other/"), "other prefix") == nil)
         #expect(
-            objection(.etcd, prefix: "other/")
-                == "its settings say etcd.prefix = other/; migrate to that destination, or change the settings first"
-        )
-        #expect(
-            objection(.etcd, ["http://f:1"], prefix: "rk/")?.hasPrefix(
-                "its settings say etcd.endpoints = http://f:1; migrate to that destination") == true
-        )
+            Golden.mismatch(objection(.etcd, ["http://f:1"], prefix: "rk/"), "other endpoints")
+                == nil)
     }
 
     @Test func settingsOfTheOldStoreAreNamed() {

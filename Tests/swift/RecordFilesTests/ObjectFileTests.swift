@@ -1,4 +1,5 @@
 import KVBase
+import TestKit
 import Testing
 
 @testable import RecordFiles
@@ -45,31 +46,23 @@ import Testing
         #expect(records.map(\.deadline) == [5, nil, nil])
     }
 
-    static let problems: [(file: String, message: String)] = [
-        ("{\"key\":\"a\",\"value\":null}", "line 1, column 20: 'value' is null"),
-        (
-            "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\",\"worth\":1}\n",
-            "line 2, column 1: the object has no 'value'; it has 'worth'"
-        ),
-        ("{\"key\":\"a\",\n\"value\":\"1\"", "line 2, column 12: the file ends within an object"),
-        ("{\"key\":\"a\"\"value\":\"1\"}", "line 1, column 11: expected a comma or '}'"),
-        ("{\"key\":\"a\",\"value\":\"1\n2\"}", "line 1, column 20: the string contains an"),
-        ("{\"key\":\"a\",\"value\":nan}", "line 1, column 20: invalid JSON value"),
-        ("{\"key\":\"a\",\"value\":\"\\ud83d\"}", "line 1, column"),
-        (
-            "{\"key\":\"a\",\"key\":\"b\",\"value\":1}",
-            "line 1, column 12: the object has this field twice"
-        ),
-        ("{\"key\":\"\",\"value\":1}", "line 1, column 8: there is no key"),
-        ("[{\"key\":\"a\",\"value\":\"1\"}\n", "line 2: unterminated array of objects"),
-        ("{\"key\":\"a\",\"value\":\"1\"}\n```", "line 2, column 1: expected an object"),
+    static let problems = [
+        "{\"key\":\"a\",\"value\":null}",
+        "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\",\"worth\":1}\n",
+        "{\"key\":\"a\",\n\"value\":\"1\"",
+        "{\"key\":\"a\"\"value\":\"1\"}",
+        "{\"key\":\"a\",\"value\":\"1\n2\"}",
+        "{\"key\":\"a\",\"value\":nan}",
+        "{\"key\":\"a\",\"value\":\"\\ud83d\"}",
+        "{\"key\":\"a\",\"key\":\"b\",\"value\":1}",
+        "{\"key\":\"\",\"value\":1}",
+        "[{\"key\":\"a\",\"value\":\"1\"}\n",
+        "{\"key\":\"a\",\"value\":\"1\"}\n```",
     ]
 
     @Test(arguments: problems, [1, 5, 1 << 20])
-    func problemsNamePlaceAndCause(
-        problem: (file: String, message: String), pieceBytes: Int
-    ) throws {
-        let found = FileProblem.found(in: problem.file, pieceBytes: pieceBytes)
-        #expect(found.hasPrefix(problem.message), "\(found)")
+    func problemsNamePlaceAndCause(file: String, pieceBytes: Int) throws {
+        let found = FileProblem.found(in: file, pieceBytes: pieceBytes)
+        #expect(Golden.mismatch(found, file.debugDescription) == nil)
     }
 }

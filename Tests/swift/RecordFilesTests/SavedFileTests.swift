@@ -1,4 +1,5 @@
 import KVBase
+import TestKit
 import Testing
 
 @testable import RecordFiles
@@ -141,7 +142,7 @@ import Testing
         let error = #expect(throws: FileProblem.self) {
             try read(file + [0x61], options, pieceBytes: pieceBytes)
         }
-        #expect(error?.description == "line 3: the file ends within a character of UTF-16")
+        #expect(Golden.mismatch(error?.description, "truncated UTF-16") == nil)
     }
 
     @Test func otherNamesAndForms() throws {
@@ -160,44 +161,32 @@ import Testing
             ])
     }
 
-    /// `file | where and why`
-    static let problems: [(file: String, message: String)] = [
-        ("", "line 1: the file is empty"),
-        ("\n \n", "line 1: the file is empty"),
-        (
-            "name,price\na,1\n",
-            "line 1: no row has the columns 'key', 'value'; this one has 'name', 'price'"
-        ),
-        ("key,value,value\n", "line 1, column 3: this is the second column called 'value'"),
-        ("key,value,;key;value\n", "line 1: the header contains several possible separators"),
-        ("key,value\na,\"b\nc\n", "line 2, column 2: the quote that opens here is never closed"),
-        ("key,value\na,\"b\"c\n", "line 2, column 2: unexpected text after the closing quote"),
-        ("key,value\na, \"b\"\n", "line 2, column 2: space before an opening quote"),
-        (
-            "key,value\na,b\n\na,b,c\n",
-            "line 4, column 3: the row has 3 fields where the header has 2"
-        ),
-        ("key,value\na\n", "line 2, column 2: the row has 1 field where the header has 2"),
-        ("key,value\n\"a\nb\",1\n,1\n", "line 4, column 1: there is no key"),
-        ("key,value\na,b\0\n", "line 2, column 2: the text contains a zero byte"),
-        ("key,value\na,\"data:;base64,A\"\n", "line 2, column 2: the value is not valid base64"),
-        ("PK\u{3}\u{4}\u{14}", "line 1: this is a spreadsheet or an archive"),
+    static let problems = [
+        "",
+        "\n \n",
+        "name,price\na,1\n",
+        "key,value,value\n",
+        "key,value,;key;value\n",
+        "key,value\na,\"b\nc\n",
+        "key,value\na,\"b\"c\n",
+        "key,value\na, \"b\"\n",
+        "key,value\na,b\n\na,b,c\n",
+        "key,value\na\n",
+        "key,value\n\"a\nb\",1\n,1\n",
+        "key,value\na,b\0\n",
+        "key,value\na,\"data:;base64,A\"\n",
+        "PK\u{3}\u{4}\u{14}",
     ]
 
     @Test(arguments: problems, [1, 5, 1 << 20])
-    func problemsNamePlaceAndCause(
-        problem: (file: String, message: String), pieceBytes: Int
-    ) throws {
-        let found = FileProblem.found(in: problem.file, pieceBytes: pieceBytes)
-        #expect(found.hasPrefix(problem.message), "\(found)")
+    func problemsNamePlaceAndCause(file: String, pieceBytes: Int) throws {
+        let found = FileProblem.found(in: file, pieceBytes: pieceBytes)
+        #expect(Golden.mismatch(found, file.debugDescription) == nil)
     }
 
     @Test func aByteThatIsNoTextIsNamed() throws {
         let file = Bytes("key,value\na,1\nZo".utf8) + [0xEB, 0x2C, 0x31, 0x0A]
         let error = #expect(throws: FileProblem.self) { try read(file) }
-        #expect(
-            error?.description.hasPrefix(
-                "line 3, column 1: byte 0xEB of the key is not valid UTF-8")
-                == true)
+        #expect(Golden.mismatch(error?.description, "invalid UTF-8") == nil)
     }
 }

@@ -1,6 +1,7 @@
 import Configuration
 import Glibc
 import KVBase
+import TestKit
 import Testing
 
 private let settings: [Setting] = [
@@ -114,41 +115,20 @@ private func problems(
     }
 
     @Test(arguments: [
-        (
-            "name=f\n[limits]\nthreds = 3\n",
-            "FILE:3: unknown setting \"limits.threds\"; did you mean \"limits.threads\"?"
-        ),
-        (
-            "name=f\n[limits]\n\n# c\nthreads = 0\n",
-            "FILE:5: limits.threads = \"0\": not from 1 to 64"
-        ),
-        (
-            "name=f\n[limits]\nthreads = 3\nthreads = 4\n",
-            "FILE:4: limits.threads is given twice; a value takes one line"
-        ),
-        ("name=f\nnonsense\n", "FILE:2: neither [section] nor key = value"),
-        (
-            "name=f\n[log]\nlevel = debg\n",
-            "FILE:3: log.level = \"debg\": not one of info, debug; did you mean \"debug\"?"
-        ),
-        (
-            "name=f\n[limits]\nwait = 100\n",
-            "FILE:3: limits.wait = \"100\": a duration needs a unit, such as 250ms or 10s"
-        ),
-        ("name=f\n[limits]\nwait = 61s\n", "FILE:3: limits.wait = \"61s\": not from 0s to 1m"),
-        (
-            "name=f\n[limits]\nmemory = 1XB\n",
-            "FILE:3: limits.memory = \"1XB\": not a number of bytes such as 4096 or 64MiB"
-        ),
-        (
-            "name=f\n[listen]\nrpc = localhost\n",
-            "FILE:3: listen.rpc = \"localhost\": an address is host:port"
-        ),
-        ("name=f\n\u{0}\n", "FILE:2: not UTF-8 text; save the file as UTF-8"),
+        "name=f\n[limits]\nthreds = 3\n",
+        "name=f\n[limits]\n\n# c\nthreads = 0\n",
+        "name=f\n[limits]\nthreads = 3\nthreads = 4\n",
+        "name=f\nnonsense\n",
+        "name=f\n[log]\nlevel = debg\n",
+        "name=f\n[limits]\nwait = 100\n",
+        "name=f\n[limits]\nwait = 61s\n",
+        "name=f\n[limits]\nmemory = 1XB\n",
+        "name=f\n[listen]\nrpc = localhost\n",
+        "name=f\n\u{0}\n",
     ])
-    func fileErrorsNameTheirLine(content: String, message: String) throws {
+    func fileErrorsNameTheirLine(content: String) throws {
         let found = try #require(problems([], file: content))
-        #expect(found.messages == [message])
+        #expect(Golden.mismatch(found.messages, content.debugDescription) == nil)
         #expect(found.exitCode == 78)
     }
 
@@ -159,7 +139,7 @@ private func problems(
         let error = #expect(throws: ConfigurationError.self) {
             _ = try loader.load(arguments: ["kvtest", "--threads=x"], environment: [:])
         }
-        #expect(error?.messages == ["--threads: threads = \"x\": not a whole number"])
+        #expect(Golden.mismatch(error?.messages, "invalid required setting") == nil)
     }
 
     @Test func everyProblemIsReportedAtOnce() throws {
@@ -167,27 +147,17 @@ private func problems(
             problems(
                 ["--limits-threads=x"], file: "[log]\nlevl=info\n",
                 environment: ["KVTEST_LIMITS_MEMORY": "-1"]))
-        #expect(
-            found.messages == [
-                "FILE:2: unknown setting \"log.levl\"; did you mean \"log.level\"?",
-                "KVTEST_LIMITS_MEMORY: limits.memory = \"-1\": not a number of bytes such as 4096"
-                    + " or 64MiB",
-                "--limits-threads: limits.threads = \"x\": not a whole number",
-                "name is required: set it in the file, by KVTEST_NAME or by --name",
-            ])
+        #expect(Golden.mismatch(found.messages, "several problems") == nil)
     }
 
     @Test(arguments: [
-        (
-            ["--limits-thread=1"],
-            "unknown flag --limits-thread; did you mean \"--limits-threads\"? (see kvtest --help)"
-        ),
-        (["--name"], "--name needs a value (see kvtest --help)"),
-        (["stray"], "unexpected argument \"stray\" (see kvtest --help)"),
+        ["--limits-thread=1"],
+        ["--name"],
+        ["stray"],
     ])
-    func usageErrors(flags: [String], message: String) throws {
+    func usageErrors(flags: [String]) throws {
         let found = try #require(problems(flags))
-        #expect(found.messages == [message])
+        #expect(Golden.mismatch(found.messages, flags.joined(separator: " ")) == nil)
         #expect(found.exitCode == 2)
     }
 
@@ -220,7 +190,7 @@ private func problems(
             environment: environment.merging(["KVTEST_AUTH_PASSWORD": "other"]) { $1 })
         #expect(overridden.string("auth.password") == "other")
         let wrong = try #require(problems(["--name=n", "--auth-level=s3cret"]))
-        #expect(wrong.messages == ["--auth-level: auth.level = \"(secret)\": not a whole number"])
+        #expect(Golden.mismatch(wrong.messages, "secret value") == nil)
     }
 
     @Test func aPathMayBeThatOfACredential() throws {

@@ -1,6 +1,7 @@
 import EventLoop
 import Glibc
 import KVBase
+import TestKit
 import Testing
 
 /// The end of a loop ends everything on it.
@@ -19,7 +20,7 @@ import Testing
         }
         loop.run()
         #expect(client.closed.count == 1)
-        #expect(client.closed.first??.message.contains("loop ended") == true)
+        #expect(Golden.mismatch(client.closed.first??.message, "loop ended") == nil)
         #expect(server.closed.count == 1)
         #expect(weakConnection == nil, "the loop lets go of closed connections")
     }

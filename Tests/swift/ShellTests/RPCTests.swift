@@ -1,6 +1,7 @@
 import EventLoop
 import KVBase
 import RPC
+import TestKit
 import Testing
 import WireProtocol
 
@@ -77,7 +78,7 @@ private final class Silent: TCPConnectionDelegate {
             loop: loop, to: server.localAddress, timeout: loopTimeMax, delegate: stranger)
         loop.run()
         withExtendedLifetime((client, server, stranger)) {}
-        #expect(observer.reasons.first??.message.contains("before hello") == true)
+        #expect(Golden.mismatch(observer.reasons.first??.message, "missing hello") == nil)
     }
 
     /// One that took over an address, and lets itself be taken for the node that was there.
@@ -140,10 +141,10 @@ private final class Silent: TCPConnectionDelegate {
             let (accepted, dialled) = try meet(server, client)
             #expect(accepted.opened + dialled.opened == 0)
             #expect(
-                dialled.reasons.map { $0?.message } == [
-                    "node-1 supports format versions up to 2, but node-2 requires 3 or higher: install a newer "
-                        + "version for node-1"
-                ])
+                Golden.mismatch(
+                    dialled.reasons.map { $0?.message ?? "no error" }, "incompatible versions")
+                    == nil
+            )
         }
     }
 

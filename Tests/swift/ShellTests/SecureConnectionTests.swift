@@ -3,6 +3,7 @@ import EventLoop
 import Glibc
 import KVBase
 import SecurityCore
+import TestKit
 import Testing
 
 /// A peer that does TLS by itself on a plain connection, so that a test decides over each byte.
@@ -125,7 +126,7 @@ private final class PeerByHand: TCPConnectionDelegate {
         // A failed `==` would have the difference of megabytes worked out, for minutes.
         #expect(client.received.elementsEqual(sent))
         #expect(client.closed == [nil])
-        #expect(server.closed.first??.message == "closed by the peer")
+        #expect(Golden.mismatch(server.closed.first??.message, "closed by peer") == nil)
         #expect(connection.pendingWriteBytes == 0)
     }
 
@@ -142,7 +143,7 @@ private final class PeerByHand: TCPConnectionDelegate {
         #expect(server.received.prefix(3) == [1, 2, 3])
         #expect(server.received.last == 4)
         #expect(server.received.count == size + 4)
-        #expect(server.closed.first??.message == "closed by the peer", "and not cut off")
+        #expect(Golden.mismatch(server.closed.first??.message, "closed by peer") == nil)
     }
 
     @Test func backPressureDrains() throws {
@@ -369,7 +370,7 @@ private final class PeerByHand: TCPConnectionDelegate {
         withExtendedLifetime(connection) {}
         #expect(server.received == [1])
         #expect(!hasEnded)
-        #expect(server.closed.first??.message.contains("without a TLS close_notify") == true)
+        #expect(Golden.mismatch(server.closed.first??.message, "truncated") == nil)
     }
 
     // MARK: Bad input
@@ -393,7 +394,7 @@ private final class PeerByHand: TCPConnectionDelegate {
     @Test func plainTextAtAPortForTLSIsRefused() throws {
         let heard = try send(Bytes("*1\r\n$4\r\nPING\r\n".utf8))
         #expect(heard.server?.code == .refused)
-        #expect(heard.server?.message.contains("TLS is required") == true)
+        #expect(Golden.mismatch(heard.server?.message, "TLS required") == nil)
         #expect(heard.answer == [])
     }
 
@@ -416,7 +417,7 @@ private final class PeerByHand: TCPConnectionDelegate {
     @Test(arguments: [[], [22], [22, 3, 1, 2, 0, 1, 0]] as [Bytes])
     func whoStopsInTheMiddleIsClosed(_ bytes: Bytes) throws {
         let heard = try send(bytes, timeout: .milliseconds(30))
-        #expect(heard.server?.message == "the TLS handshake timed out")
+        #expect(Golden.mismatch(heard.server?.message, "handshake timeout") == nil)
     }
 
     @Test func whoDialsPlainTextHearsThat() throws {

@@ -3,6 +3,7 @@ import EventLoop
 import KVBase
 import RPC
 import SecurityCore
+import TestKit
 import Testing
 import WireProtocol
 
@@ -217,8 +218,7 @@ private final class Talker: RPCConnectionDelegate {
 
     @Test func nobodyClaimsToBeAnother() throws {
         let dialling = try meet(member(.controller), member(.node), as: .controller)
-        #expect(
-            dialling.reasons.first??.message == "node node is no controller controller")
+        #expect(Golden.mismatch(dialling.reasons.first??.message, "wrong identity") == nil)
     }
 
     /// As released programs dial.
@@ -264,7 +264,7 @@ private final class Talker: RPCConnectionDelegate {
             delegate: talker)
         loop.run()
         withExtendedLifetime((client, own)) {}
-        #expect(talker.reasons.first??.message == "the certificate of node node was revoked")
+        #expect(Golden.mismatch(talker.reasons.first??.message, "revoked") == nil)
         #expect(refused.map(\.code) == [.unauthenticated])
     }
 }

@@ -1,6 +1,7 @@
 import Configuration
 import Glibc
 import KVBase
+import TestKit
 import Testing
 
 @Suite final class SettingAliasTests {
@@ -87,7 +88,7 @@ import Testing
         let environment = problem {
             try load(environment: ["KVTEST_OLD_COUNT": "2", "KVTEST_NEW_TOTAL": "3"])
         }
-        #expect(environment.hasPrefix("KVTEST_OLD_COUNT and KVTEST_NEW_TOTAL both set old.count"))
+        #expect(Golden.mismatch(environment, "environment conflict") == nil)
         let credentials = problem { try load(credentials: ["old.word": "a", "new.secret": "b"]) }
         #expect(credentials.contains("new.secret both set old.word"))
     }

@@ -102,40 +102,23 @@ private func utf16(_ text: String, mark: [UInt8], isLittle: Bool) -> [UInt8] {
     }
 
     @Test(arguments: [
-        (
-            "data = /disk1\n  spair = true\n",
-            "3: unknown setting \"spair\"; did you mean \"spare\"?"
-        ),
-        ("data = /disk1\n  spair: true\n", "3: unknown setting \"spair\"; did you mean \"spare\"?"),
-        (
-            "data = \"/disk1\n",
-            "2: data: a quoted value must end with its closing quote"
-        ),
-        (
-            "data = \"/disk1\" /disk2\n",
-            "2: data: a quoted value must end with its closing quote"
-        ),
-        ("[log\nlevel = info\n", "2: the section header has no closing ]"),
-        (
-            "[log]\nlevel = #debug\n",
-            "3: log.level = \"#debug\": not one of info, debug; did you mean \"debug\"?"
-        ),
-        ("cache = 10M\n", "2: cache = \"10M\": not a number of bytes such as 4096 or 64MiB"),
-        (
-            "[slow]\nrequest = 10M\n",
-            "3: slow.request = \"10M\": not a duration such as 250ms or 10s"
-        ),
-        ("zone\n", "2: neither [section] nor key = value"),
-        (
-            "listen.rpc = m\u{FF11}:7400\n",
-            "2: listen.rpc = \"m\u{FF11}:7400\": the host name contains an invalid character"
-        ),
+        "data = /disk1\n  spair = true\n",
+        "data = /disk1\n  spair: true\n",
+        "data = \"/disk1\n",
+        "data = \"/disk1\" /disk2\n",
+        "[log\nlevel = info\n",
+        "[log]\nlevel = #debug\n",
+        "cache = 10M\n",
+        "[slow]\nrequest = 10M\n",
+        "zone\n",
+        "listen.rpc = m\u{FF11}:7400\n",
     ])
-    func whatCannotBeMeantIsRefused(content: String, message: String) throws {
+    func whatCannotBeMeantIsRefused(content: String) throws {
         let error = #expect(throws: ConfigurationError.self) {
             try load(Array("name = x\n\(content)".utf8), in: directory)
         }
-        #expect(error?.messages == ["\(directory.path)/settings.ini:\(message)"])
+        let messages = error?.messages.map { $0.replacing(directory.path, with: "DIR") }
+        #expect(Golden.mismatch(messages, content.debugDescription) == nil)
     }
 
     @Test(arguments: ["", "\n       ", " # all of them\n       "])

@@ -250,7 +250,7 @@ private final class FullAtFirst: Sendable {
             one.learn(authorities.state(2, revocations: [revocation]))
         }
         run { dialled.reason != nil }
-        #expect(dialled.reason?.message == "the certificate of node node-2 was revoked")
+        #expect(Golden.mismatch(dialled.reason?.message, "revoked") == nil)
         one.close()
         other.close()
         withExtendedLifetime((client, transports)) {}
