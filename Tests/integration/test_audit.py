@@ -246,7 +246,7 @@ def test_a_runbook_has_the_answers_of_what_only_looks(cluster):
     change(cluster, "config set repair off")
     noted = commands(cluster)
     shown = cluster.kvctl("runbook", "KVNodeDown", "node", "node-2")
-    assert shown.returncode == 0 and shown.stdout.startswith("Must you do something now? "), shown
+    assert shown.returncode == 0 and shown.stdout.startswith("Action needed now? "), shown
     assert "$ kvctl why node node-2\n" in shown.stdout and "admitted new node" in shown.stdout
     assert "[ ] kvctl node remove node-2 --yes" in shown.stdout
     assert "(not run) kvctl replace NODE --wait" in cluster.kvctl("runbook", "kvnodedown").stdout

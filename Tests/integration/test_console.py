@@ -439,7 +439,7 @@ def test_a_finding_leads_to_its_runbook_with_answers(page, cluster):
     link = page.locator(".verdict a").filter(has_text="RK031")
     # Several notices are folded.
     link.dispatch_event("click")
-    expect(page.locator(".runbook .verdict")).to_contain_text(re.compile(r"Must you do something now\?.*automatic repair is off"))
+    expect(page.locator(".runbook .verdict")).to_contain_text(re.compile(r"Action needed now\?.*automatic repair is off"))
     expect(page.locator(".step").filter(has_text="kvctl config get repair").locator("td").nth(1)).to_have_text("off")
     assert cluster.kvctl("config", "set", "repair", "default").returncode == 0
 

@@ -101,9 +101,28 @@ def test_decommission_a_dead_node(fresh_cluster):
     wait_for(lambda: cluster.json("node", "describe", "node-2")["node"]["state"] == "down")
     [node] = cluster.json("node", "decommission", "node-2", "--yes")["nodes"]
     assert node["replicas"] == 0
+    assert "as last reported" in succeed(cluster, "node", "describe", "node-2")
     succeed(cluster, "node", "remove", "node-2", "--yes")
     cluster.wait_until_healthy()
     assert cluster.json("get", "t", "k")["value"] == "v"
+
+
+@pytest.mark.extended
+def test_a_decommissioned_node_needs_its_weight_back(fresh_cluster):
+    cluster, remedy = fresh_cluster, "kvctl node weight node-2 10"
+    cluster.wait_until_caught_up()
+    assert "can be decommissioned" in succeed(cluster, "node", "decommission", "node-2", "--dry-run")
+    succeed(cluster, "node", "decommission", "node-2", "--yes")
+    assert "node-2: is drained" in cluster.kvctl("doctor").stdout
+    for command in (["drain", "node-2", "--end"], ["spare", "node-2"]):
+        result = cluster.kvctl("node", *command)
+        assert result.returncode == 0 and remedy in result.stderr, result
+    assert remedy in cluster.kvctl("doctor").stdout
+    cluster.wait_until_healthy()
+    assert "(1 spare)" not in succeed(cluster, "health")
+    succeed(cluster, "node", "weight", "node-2", "10")
+    assert "(1 spare)" in succeed(cluster, "health")
+    assert "weight" not in cluster.kvctl("node", "spare", "node-2", "--end").stderr
 
 
 DECOMMISSION = ["node", "decommission", "n", "--yes"]
@@ -157,3 +176,20 @@ def test_decommission_fails_if_a_replica_returns():
         fake.answers["nodes"] = {"nodes": [{"name": "n", "state": "up", "weight": 0, "replicas": 1}]}
         result = run("kvctl", *DECOMMISSION, *fake.flags)
     assert result.returncode == 1 and "still holds replicas" in result.stderr, result
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("verb, weights", [("node.decommission.check", [0, 20]), ("drain", [0, 20]), ("ops.show", [0])])
+def test_a_refused_decommission_restores_the_weight_unless_a_drain_started(verb, weights):
+    def refuse_after_the_first_check(_):
+        if "node.weight" in fake.verbs():
+            raise Refusal("the target is taken")
+        return {"nodes": ["n"]}
+
+    with controller_with([], node_weight={}, drain={"operation": DRAIN}) as fake:
+        fake.answers["nodes"] = {"nodes": [{"name": "n", "state": "up", "weight": 20}]}
+        fake.answers[verb] = refuse_after_the_first_check
+        result = run("kvctl", *DECOMMISSION, *fake.flags)
+    assert result.returncode == REFUSED, result
+    assert [arguments["weight"] for asked, arguments in fake.asked if asked == "node.weight"] == weights
+    assert ("run the same command" in result.stderr) == (weights == [0])

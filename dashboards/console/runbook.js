@@ -44,7 +44,7 @@ const show = (data, view) => [view.part(data.page, (page) => {
     const subject = ['node', 'group', 'shard', 'operation', 'table'].find((kind) => page.names[kind] !== undefined);
     return [
         h('section', {class: `verdict ${KINDS[page.urgency]}`, 'data-key': 'verdict'},
-            h('h1', {}, 'Must you do something now? ', page.verdict),
+            h('h1', {}, 'Action needed now? ', page.verdict),
             page.first ? h('p', {}, 'See first: ', runbook({code: page.first})) : [],
             h('h2', {}, page.title),
             page.cases.length ? h('ul', {}, page.cases.map((one) => h('li', {}, h('strong', {}, brief(one.text)), one.advice ? `: ${one.advice}` : '')),

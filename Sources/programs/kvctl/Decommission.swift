@@ -30,13 +30,16 @@ extension Command {
 }
 
 /// Derives each step from the cluster's state, so a second run continues where the first one stopped.
-private struct Decommission {
+private final class Decommission {
     /// An operation that blocks a drain may start and end between two polls, so one refusal is not final.
     private static let refusalsMax = 3
     private static let retryMicroseconds: UInt32 = 300_000
 
     private let invocation: Invocation
     private let cluster: Cluster
+    /// The nodes that this run has changed, as they were before.
+    private var originals: [NodeView] = []
+    private var hasStartedDrain = false
 
     init(_ invocation: Invocation) throws(Failure) {
         self.invocation = invocation
@@ -47,7 +50,11 @@ private struct Decommission {
         let plan = try cluster.callOutlastingElection(
             API.CheckDecommission(nodes: invocation.positionals))
         guard !invocation.has("dry-run") else {
-            Command.print(plan, invocation, Self.lines)
+            Command.print(plan, invocation) { view, palette in
+                Self.lines(view, palette) + [
+                    "\(view.nodes.joined(separator: ", ")) can be decommissioned; nothing was changed"
+                ]
+            }
             return .ok
         }
         for line in Self.lines(plan.body, Palette(invocation)) { Terminal.say(line) }
@@ -59,11 +66,17 @@ private struct Decommission {
         }
         do throws(Failure) {
             try excludeFromPlacement(names)
+            // Another operator may have taken the targets since the first check.
+            _ = try cluster.callOutlastingElection(API.CheckDecommission(nodes: names))
             for (index, name) in names.enumerated() {
                 Terminal.say("draining \(name) (\(index + 1) of \(names.count))")
                 try drain(name)
             }
         } catch {
+            if error.code == .refused, !hasStartedDrain {
+                restorePlacement()
+                throw Failure(.refused, error.message + "\nno drain was started")
+            }
             throw Failure(
                 error.code,
                 error.message + "\ndecommissioning is incomplete; run the same command to continue")
@@ -88,7 +101,31 @@ private struct Decommission {
                 try cluster.call(API.SetNodeWeight(node: node.name, weight: 0))
                 Terminal.say("changed the weight of \(node.name) from \(node.weight) to 0")
             }
+            originals.append(node)
             if node.state == "spare" { try cluster.call(API.EndSpare(node: node.name)) }
+        }
+    }
+
+    private func restorePlacement() {
+        for node in originals {
+            // The pool first: with its weight back, a former spare could receive a replica.
+            if node.state == "spare" {
+                restore("\(node.name) to the spare pool", with: API.MakeSpare(node: node.name))
+            }
+            if node.weight > 0 {
+                restore(
+                    "the weight of \(node.name) to \(node.weight)",
+                    with: API.SetNodeWeight(node: node.name, weight: Int(node.weight)))
+            }
+        }
+    }
+
+    private func restore(_ subject: String, with request: some APIRequest) {
+        do throws(Failure) {
+            try cluster.call(request)
+            Terminal.say("restored \(subject)")
+        } catch {
+            Terminal.say("cannot restore \(subject): \(error.message)")
         }
     }
 
@@ -123,6 +160,7 @@ private struct Decommission {
     }
 
     private func finish(_ drain: OperationView) throws(Failure) {
+        hasStartedDrain = true
         let end = try OperationWatch(cluster, drain.id).run()
         guard end.step == "done" else {
             throw Failure(.failure, "operation \(drain.id) \(end.step): \(end.outcome)")
@@ -142,9 +180,14 @@ private struct Decommission {
             StatusReport.nodes(nodes.map(\.body), palette)
         }
         for node in nodes {
-            let step = node.state == "down" ? "to remove it" : "stop it, then run"
+            let step =
+                switch node.state {
+                case "down": "to remove it"
+                case "suspect": "it is not responding; once it is shown as down, run"
+                default: "stop it, then run"
+                }
             Terminal.say(
-                "\(node.name) is drained; \(step): " + Shell.kvctl("node remove", node.name))
+                "\(node.name) holds no replicas; \(step): " + Shell.kvctl("node remove", node.name))
         }
     }
 }

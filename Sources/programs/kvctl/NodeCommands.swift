@@ -62,10 +62,24 @@ extension Command {
 
     private static func spareNode(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
-        guard invocation.has("end") else {
-            return try change(API.MakeSpare(node: name), "\(name) is a spare", invocation)
+        let cluster = try Cluster(invocation)
+        if invocation.has("end") {
+            try cluster.call(API.EndSpare(node: name))
+        } else {
+            try cluster.call(API.MakeSpare(node: name))
         }
-        return try change(API.EndSpare(node: name), "\(name) may hold replicas", invocation)
+        let state = invocation.has("end") ? "no longer a spare" : "a spare"
+        Terminal.say("\(name) is \(state)" + weightCaveat(for: name, in: cluster))
+        if invocation.wantsJSON { Terminal.data("{}") }
+        return .ok
+    }
+
+    /// Empty unless the node is known to have weight 0, as it does after `node decommission`.
+    static func weightCaveat(for name: String, in cluster: Cluster) -> String {
+        let nodes = (try? cluster.call(API.ListNodes()))?.nodes ?? []
+        guard nodes.contains(where: { $0.name == name && $0.weight == 0 }) else { return "" }
+        return ", but it receives no replicas while its weight is 0; run: "
+            + Shell.kvctl("node weight", name, "10")
     }
 
     private static func maintainNode(_ invocation: Invocation) throws(Failure) -> ExitCode {

@@ -61,7 +61,8 @@ struct NodeDetails {
                 Quantity.milliseconds(disk.engineDelayMillis),
             ])
         }
-        return table.lines(palette)
+        guard ["down", "suspect"].contains(node.state) else { return table.lines(palette) }
+        return ["disks as last reported (\(node.name) is \(node.state)):"] + table.lines(palette)
     }
 }
 

@@ -201,8 +201,9 @@ extension Command {
         guard !invocation.has("dry-run") else {
             throw invocation.usage("--end has no plan: it only lets the node hold replicas again")
         }
-        let answer = try Cluster(invocation).document(API.EndDrain(node: node))
-        Terminal.say("\(node) may hold replicas again")
+        let cluster = try Cluster(invocation)
+        let answer = try cluster.document(API.EndDrain(node: node))
+        Terminal.say("\(node) is no longer drained" + weightCaveat(for: node, in: cluster))
         if invocation.wantsJSON { Terminal.data(answer.encoded(pretty: true)) }
         return .ok
     }

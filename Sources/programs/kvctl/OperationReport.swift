@@ -37,7 +37,8 @@ enum OperationReport {
                 + [kind(entry), subject(entry)].filter { !$0.isEmpty }.joined(separator: " "),
             "  step     \(step(entry, palette))"
                 + (isOver(entry) ? "" : " (\(entry.percent) %)"),
-            "  reason   \(entry.origin): \(entry.reason)",
+            entry.origin == "operator"
+                ? "  reason   \(entry.reason)" : "  reason   \(entry.origin): \(entry.reason)",
             "  started  \(time(entry.startedAt))",
         ]
         if let end = entry.endedAt { lines.append("  ended    \(time(end))") }

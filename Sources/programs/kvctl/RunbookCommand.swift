@@ -95,7 +95,7 @@ extension Command {
             case "no": palette.good(verdict)
             default: palette.warning(verdict)
             }
-        var lines = ["Must you do something now? \(colored)"]
+        var lines = ["Action needed now? \(colored)"]
         if let first = page.first { lines.append("see first: kvctl runbook \(first)") }
         lines += ["", palette.strong(page.title)]
         for one in page.cases {

@@ -31,7 +31,7 @@ struct StatusReport {
     /// `4 nodes (1 spare), 2 groups, 3 tables`.
     var summary: String {
         let nodes = status.nodes
-        let spares = nodes.count { $0.state == "spare" }
+        let spares = nodes.count { $0.state == "spare" && $0.weight > 0 }
         let spareText = spares > 0 ? " (\(Quantity.of(spares, "spare")))" : ""
         return Quantity.of(nodes.count, "node") + spareText + ", "
             + Quantity.of(status.groups.count, "group") + ", "

@@ -146,6 +146,10 @@ import Testing
         simulation.operate(2, .pause(OperationID(1)))
         simulation.run(for: .seconds(5))
         #expect(simulation.store.durable.operations.first?.isPaused == true)
+        let refusal = #expect(throws: DatabaseError.self) {
+            try simulation.controller?.checkFree(GroupID(2))
+        }
+        #expect(refusal?.message.contains("kvctl ops resume 1") == true)
         simulation.crashController()
         simulation.run(for: .seconds(5))
         #expect(sizes(simulation) == [2, 2])

@@ -71,7 +71,9 @@ public struct APITokens: Sendable {
         }) {
             throw DatabaseError(
                 .refused,
-                "API token \(other.name) already has this name or secret; choose another, or revoke it first"
+                other.name == token.name
+                    ? "API token \(other.name) already exists; choose another name, or revoke it first"
+                    : "API token \(other.name) has the same secret; generate a new secret"
             )
         }
         guard accepted.count < Self.countMax else {

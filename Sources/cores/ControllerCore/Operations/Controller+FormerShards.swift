@@ -165,7 +165,7 @@ extension Controller {
                 status.isDisputed = false
                 status.note = ""
                 status.findings.append(
-                    "\(replicas) replicas of group \(shard.group) agree on \(digest.records) records of "
+                    "\(replicas) replicas of group \(shard.group) agree on \(plural(Int(clamping: digest.records), "record")) of "
                         + "shard \(shard.id)")
             }
             guard let status = leftovers.former[id] else { return false }

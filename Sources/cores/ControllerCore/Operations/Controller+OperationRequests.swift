@@ -126,6 +126,7 @@ extension Controller {
 
     func checkFree(_ group: GroupID) throws(DatabaseError) {
         guard let running = operations.working(on: group) else { return }
+        if operations.isHeldBack(running.record) { throw isWorkedOn("group \(group)", running) }
         throw DatabaseError(
             .refused,
             "operation \(running.record.id) works on group \(group) (\(running.record.step.words)); wait "

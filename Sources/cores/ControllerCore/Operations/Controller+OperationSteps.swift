@@ -15,8 +15,13 @@ extension Controller {
         change.record.startedAt = at
         change.record.changedAt = at
         operations.begin(change.record, for: request, now: now)
+        let reason = change.record.reason
+        // The reasons of rules are clauses; those of requests and parts are not.
+        let cause =
+            reason == OperationRecord.operatorReason || change.record.parent != .none
+            ? " (\(reason))" : ", because \(reason)"
         decide(
-            "operation \(change.record.id) \(decision), because \(change.record.reason)",
+            "operation \(change.record.id) \(decision)\(cause)",
             event: .plain(change.record.step == .proposed ? .operationProposed : .operationStarted),
             nodes: [change.record.old.node, change.record.new.node].filter { $0 != .none },
             group: change.record.group, operation: change.record.id,

@@ -36,7 +36,7 @@ extension Controller {
                         RetiredReplica(
                             group: record.group, replica: record.old.replica,
                             node: record.old.node,
-                            reason: "operation \(record.id): \(outcome), because \(record.reason)")
+                            reason: "operation \(record.id): \(outcome) (\(record.reason))")
                     ]), as: .done, outcome, event: event, now: now, into: &effects)
     }
 

@@ -10,6 +10,14 @@ import ShardCore
 extension Controller {
     func isWorkedOn(_ what: String, _ running: OperationStatus) -> DatabaseError {
         let id = running.record.id
+        if operations.isHeldBack(running.record) {
+            let paused = running.record.isPaused ? id : running.record.parent
+            return DatabaseError(
+                .refused,
+                "operation \(id) (\(running.record.kind.words)) works on \(what) and is paused; "
+                    + "continue with: kvctl ops resume \(paused), or stop it with: kvctl ops cancel \(paused)"
+            )
+        }
         return DatabaseError(
             .refused,
             "operation \(id) (\(running.record.kind.words), \(running.record.step.words)) works on \(what); wait "

@@ -30,7 +30,7 @@ extension Controller {
             }
             advance(
                 record, to: .finishing,
-                "\(replicas) replicas of group \(work.target) agree on \(digest.records) records",
+                "\(replicas) replicas of group \(work.target) agree on \(plural(Int(clamping: digest.records), "record"))",
                 now: now, into: &effects)
         case .differ(let text):
             // Stays so until an operator looked: nothing is finished, the source keeps its records.

@@ -139,7 +139,7 @@ public struct NodeStatus: Sendable {
         for case let illness? in diskIllnesses where illness.isFull {
             return "is degraded: \(illness.reason)"
         }
-        if isHeld { return "is being drained" }
+        if isHeld { return groups.isEmpty ? "is drained" : "is being drained" }
         if isInMaintenance { return "is in maintenance" }
         return weight == 0 ? "has the weight 0" : nil
     }

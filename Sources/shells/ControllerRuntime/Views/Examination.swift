@@ -243,9 +243,18 @@ extension ClusterViews {
             }
         }
         if looksAhead, let (node, reason) = controller.firstUnplaceableReplica(now: now) {
+            let excluded = controller.nodes.elements.first {
+                $0.isLive && $0.weight == 0 && $0.replicas == 0
+            }
+            let caveat =
+                excluded.map {
+                    "; \($0.record.name) also needs a weight above 0: "
+                        + Shell.kvctl("node weight", $0.record.name, "10")
+                } ?? ""
             add(
                 "RK030", "notice", "if \(nodeName(node)) failed, \(reason)",
                 "start a node with spare = true, or make an empty node a spare: kvctl node spare NODE"
+                    + caveat
             )
         }
         if let (reason, advice) = controller.repairWait {
