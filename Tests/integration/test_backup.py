@@ -151,7 +151,7 @@ def test_what_is_gone_from_the_place_is_noticed(tmp_path):
         create(cluster, "three")
         wait_for(lambda: any(place.glob("snapshot-*")), 45, "a new snapshot")
         wait_for(lambda: tables_in(place) == {"one", "two", "three"}, 10, "everything")
-        assert "is not there any more" in cluster.log_tails(10_000)
+        assert "are missing: they were deleted" in cluster.log_tails(10_000)
         assert cluster.kvctl("backup", "status").returncode == 0
     finally:
         cluster.kvctl("playground", "down")
@@ -244,7 +244,7 @@ def tell_how_far_they_are(cluster, double):
         assert cluster.kvctl("backup", "verify", "--no-wait").returncode == 0
         reading = under_way("verifyBackup", "objects")
         refused = cluster.kvctl("backup", "verify")
-        assert refused.returncode == 7 and "works on the backup" in refused.stderr, refused.stderr
+        assert refused.returncode == 7 and "is in progress on the backup" in refused.stderr, refused.stderr
         assert cluster.kvctl("ops", "cancel", str(reading["id"])).returncode == 0
     ended("verifyBackup", "cancelled")
     sound = cluster.json("backup", "verify")

@@ -377,7 +377,7 @@ def wait_until_backed_up(cluster):
     """The first copies take their time, and faults may leave a gap, which the nodes close (docs/backup.md)."""
     def stored():
         result = cluster.kvctl("data-backup", "now")
-        if "until its copies are taken" not in result.stdout:
+        if "until its full backup completes" not in result.stdout:
             return result
         print(result.stdout.strip())
     result = wait_for(stored, 60, "a backup with copies of all tables")

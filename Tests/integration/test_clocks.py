@@ -69,7 +69,7 @@ def test_offsets_are_measured_and_named(tmp_path, shifting_library, metadata):
             assert text.startswith(f"the clock of {name} is ") and word in text, texts
             assert acting in text
         # Most agree with the controller, so it is not the one to look at.
-        assert all(finding["advice"].startswith("set it") for finding in found), found
+        assert all(finding["advice"].startswith("correct the clock") for finding in found), found
         # Nothing depends on it but times that people read: the cluster serves.
         assert cluster.redis().hset("clocks", "a", "b") == 1
 

@@ -113,7 +113,7 @@ def test_the_next_question_of_a_page_ends_its_forecast(whole):
 @pytest.mark.long
 def test_a_forecast_that_does_not_end_is_ended(whole):
     held = Held(whole)
-    assert "it was not ready after 140 s" in held.answer.result()["message"]
+    assert "the simulation timed out after 140 s" in held.answer.result()["message"]
     assert not Path(f"/proc/{held.pid}").exists()
 
 

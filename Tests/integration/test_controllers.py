@@ -255,7 +255,7 @@ def test_the_data_plane_serves_without_controllers(controllers):
 
     wait_for(lambda: of_a_node().startswith("unknown: cluster health is known to the active controller"), what="what a node knows")
     controllers.kill(*NAMES)
-    wait_for(lambda: of_a_node().startswith("uncontrolled: no node reaches"), what="that nodes miss them")
+    wait_for(lambda: of_a_node().startswith("uncontrolled: no node can reach"), what="that nodes miss them")
     with controllers.redis() as client:
         client.hset("t", "b", "2")
         assert client.hget("t", "a") == b"1"

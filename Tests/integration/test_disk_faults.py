@@ -97,7 +97,7 @@ def test_a_drain_makes_room_on_a_full_disk(small_log_cluster, small_disk):
     wait_for(lambda: table_bytes(*disks) > 50 << 20, what="table files")
     for path in disks:
         fill_up(path)
-    wait_for(lambda: "is full: clients may only delete" in cluster.kvctl("doctor").stdout, 60,
+    wait_for(lambda: "is full: only deletes are accepted" in cluster.kvctl("doctor").stdout, 60,
              "a report of the full disk")
     drained = cluster.kvctl("drain", victim, "--wait")
     assert drained.returncode == 0, drained.stdout + drained.stderr

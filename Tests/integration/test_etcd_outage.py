@@ -345,5 +345,5 @@ def test_the_prefix_deleted_in_etcd(lost):
         wait_for(lambda: client.done > written + 50, what="writes without controllers")
     assert not client.failures, client.failures[:5]
     for name in NAMES:
-        message = re.findall(r"cluster ([0-9a-f]{16}) at revision \d+ was there", lost.log_of(name))
+        message = re.findall(r"previously held cluster ([0-9a-f]{16}) at revision \d+", lost.log_of(name))
         assert message, "the cluster is not named"

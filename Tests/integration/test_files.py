@@ -56,7 +56,7 @@ def test_deadlines_go_with_the_records_that_have_one(cluster, tmp_path):
     moment = 4_000_000_000_123
     client.execute_command("HPEXPIREAT", "expiring", moment, "FIELDS", 1, "a")
     plain = cluster.kvctl("export", "expiring")
-    assert plain.stdout == "key,value\na,1\nb,2\n" and "--deadline NAME adds a column" in plain.stderr
+    assert plain.stdout == "key,value\na,1\nb,2\n" and "--ttl NAME adds a column" in plain.stderr
     whole = cluster.kvctl("export", "expiring", "--deadline", "until")
     assert whole.stdout == f"key,value,until\na,1,{moment}\nb,2,\n" and not whole.stderr
     result = cluster.kvctl("import", "expiring-too", "-", "--deadline", "until", input=whole.stdout)
@@ -120,7 +120,7 @@ def test_an_import_that_broke_off_goes_on_where_it_was(cluster, tmp_path):
     client.hset("resumed", "k0", "changed since")
 
     other = cluster.kvctl(*words[:-2], input=rows(1_100).replace("k7,7", "k7,8"))
-    assert other.returncode == 7 and "--anew" in other.stderr
+    assert other.returncode == 7 and "--restart" in other.stderr
     result = cluster.kvctl(*words[:-2], input=rows(1_500))
     assert result.returncode == 0, result.stderr
     assert "has written 1,024 records" in result.stderr and result.stdout == "476 records written\n"

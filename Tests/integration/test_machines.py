@@ -341,7 +341,7 @@ def test_a_node_that_only_its_own_machine_reaches_is_refused(site):
     # As it comes from the package, but for the controllers.
     site.start("m2", "kvnode", NODE.format(
         name="node-2", controllers=site.controllers).replace("rpc = :7400", ""))
-    reason = ("node node-2 is at 127.0.0.1:7400, which only its own machine reaches, and node-1 is on "
+    reason = ("node node-2 is at 127.0.0.1:7400, which is reachable only from its own machine, and node-1 is on "
               "another one; listen on an external address: listen.rpc = :7400")
     wait_for(lambda: reason in site.log("m2", "kvnode"), what="the reason in the node's log")
     assert reason in site.kvctl("why").stdout

@@ -282,7 +282,7 @@ def test_settings_follow_when_the_operator_comes_to_it(tmp_path, etcd):
                 refused = cluster.kvctl("metadata", "migrate", "--to", "etcd", "--etcd-endpoints",
                                         where[0], "--etcd-prefix", where[1], *dry)
                 assert refused.returncode == 7, refused.stdout
-                assert f"nothing is moved: controller-1: its settings say {said}; migrate to that destination" \
+                assert f"nothing is moved: controller-1: it is configured with {said}; migrate to that destination" \
                     in refused.stderr, refused.stderr
         assert cluster.form() == "embedded"
         restart()
@@ -625,7 +625,7 @@ def test_restored_into_etcd(tmp_path, etcd):
             found, result = cluster.rebuild(verb, *source, *flags)
             assert result.returncode == 0 and found["written"], result.stderr
             _, again = cluster.rebuild(verb, *source, *flags)
-            assert again.returncode == 7 and f"below {prefix}" in again.stderr, again.stderr
+            assert again.returncode == 7 and f"under the prefix {prefix}" in again.stderr, again.stderr
             assert f"del --prefix {prefix.rstrip('/')}/)" in again.stderr, again.stderr
             cluster.environment = cluster.environment | there | {
                 "KVCONTROLLERD_ETCD_PREFIX": prefix}

@@ -130,7 +130,7 @@ def test_maintenance_moves_leaders_and_ends(pool):
 @pytest.mark.extended
 def test_removal_of_a_node(pool):
     assert "kvctl drain node-2" in refusal(pool, "node", "remove", "node-2", "--yes")
-    assert "still runs" in refusal(pool, "node", "remove", "node-5", "--yes")
+    assert "is still running" in refusal(pool, "node", "remove", "node-5", "--yes")
     pool.kvctl("playground", "stop", "node-5")
     assert "--yes" in refusal(pool, "node", "remove", "node-5")
     wait_for(lambda: pool.kvctl("node", "remove", "node-5", "--yes").returncode == 0,

@@ -104,7 +104,7 @@ def test_what_no_node_has_is_given_up_by_an_operator(cluster):
         write_and_be_heard(cluster)
     start_without_leaders(cluster, *nodes)
     group = cluster.group_of("t")["id"]
-    assert f"if no node has them any more: kvctl group revive {group}" in advice(cluster)
+    assert f"if no node has them any more: kvctl group unsafe-recover {group}" in advice(cluster)
     assert "known entries, and any later ones" in cluster.kvctl("group", "revive", group, "--dry-run").stdout
     revive_all(cluster)
     assert wait_for(lambda: cluster.redis().hgetall("t"), 30, "the table") == {b"old": b"1"}
@@ -184,7 +184,7 @@ def test_nodes_that_came_back_empty_are_not_waited_for(cluster):
     for node in nodes:
         empty(cluster.directory / node / "data")
         cluster.kvctl("playground", "start", node, "--timeout", "1s")
-    said = f"only if that data is lost for good: kvctl group revive {group['id']}"
+    said = f"only if that data is lost for good: kvctl group unsafe-recover {group['id']}"
     wait_for(lambda: said in advice(cluster), what="the advice")
     assert "came back empty, so no majority is left: start " in advice(cluster)
     remedies = [one["advice"] for one in cluster.json("doctor")["findings"] if one["code"] == "RK020"]

@@ -170,7 +170,7 @@ def test_down_and_up_keep_the_data(fresh_cluster):
     ids = [node["id"] for node in fresh_cluster.info["nodes"]]
     fresh_cluster.down()
     assert all(daemon["pid"] is None for daemon in fresh_cluster.daemons.values())
-    assert fresh_cluster.down().stderr.startswith("nothing runs")
+    assert fresh_cluster.down().stderr.startswith("no playground is running")
     result = fresh_cluster.kvctl("playground", "up", "--detach")
     assert result.returncode == 0, result.stderr
     assert [node["id"] for node in fresh_cluster.info["nodes"]] == ids
@@ -181,7 +181,7 @@ def test_down_and_up_keep_the_data(fresh_cluster):
 def test_up_while_it_runs(cluster):
     pids = {name: daemon["pid"] for name, daemon in cluster.daemons.items()}
     again = cluster.kvctl("playground", "up", "--detach")
-    assert again.returncode == 0 and "already runs" in again.stderr
+    assert again.returncode == 0 and "is already running" in again.stderr
     assert pids == {name: daemon["pid"] for name, daemon in cluster.daemons.items()}
     contradiction = cluster.kvctl("playground", "up", "--detach", "--nodes", "7")
     assert contradiction.returncode == 7
@@ -372,7 +372,7 @@ def test_interrupted_while_its_nodes_register(tmp_path):
         wait_for((one.directory / "logs/node-1.log").exists, what="the first node")
         process.send_signal(signal.SIGINT)
         _, said = process.communicate(timeout=60)
-        assert process.returncode == 130 and "stopped what was started" in said, said
+        assert process.returncode == 130 and "stopped the daemons that had been started" in said, said
     finally:
         process.kill()
         one.down()

@@ -88,7 +88,7 @@ def test_a_group_goes_on_without_owners_that_are_lost_for_good(five_nodes):
     early = cluster.kvctl("group", "revive", bereft[0], "--dry-run")
     assert early.returncode == 7 and "nothing is lost" in early.stderr, early.stderr
     cluster.kill(*lost)
-    wait_for(lambda: f"kvctl group revive {bereft[0]}" in cluster.kvctl("doctor").stdout, what="the way out")
+    wait_for(lambda: f"kvctl group unsafe-recover {bereft[0]}" in cluster.kvctl("doctor").stdout, what="the way out")
     assert not next(one for one in cluster.groups() if str(one["id"]) == bereft[0])["served"]
 
     def plan():

@@ -437,7 +437,7 @@ REFUSED = [
     ("kvcontrollerd", CONTROLLER.replace("/srv/controller", "/srv/disk1, /srv/disk2"),
      ['2: data = "/srv/disk1, /srv/disk2": expected one directory, not a list']),
     ("kvcontrollerd", CONTROLLER + "peers = c1=m1:7300 c2=m2:7300 c3=m3:7300\n",
-     ["3: peers is a list of NAME=HOST:PORT separated by commas, not 'c1=m1:7300 c2=m2:7300 c3=m3:7300'"]),
+     ["3: peers must be a list of NAME=HOST:PORT separated by commas, not 'c1=m1:7300 c2=m2:7300 c3=m3:7300'"]),
     ("kvcontrollerd", CONTROLLER + "repair = true\n[replicas]\ndefault = three\n",
      ['3: repair = "true": not one of off, auto', '5: replicas.default = "three": not one of 1, 3, 5']),
     ("kvnode", NODE.replace("node-1", "node 1 (new)"),

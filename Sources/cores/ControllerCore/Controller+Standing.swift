@@ -26,7 +26,7 @@ extension Controller {
 
     mutating func takeOver(into effects: inout ControllerEffects) {
         guard case .candidate(let candidacy) = standing else {
-            preconditionFailure("a controller takes over once")
+            preconditionFailure("internal error: the controller was activated twice")
         }
         if let before = candidacy.actingBefore, before.holder != settings.name {
             effects.append(.standBy(holder: before.holder))

@@ -104,7 +104,8 @@ struct Outbox: Sendable {
     /// What follows now that a transaction is durable, and the newest decision that is.
     mutating func stored(_ ticket: StoreTicket) -> (then: Continuation, decision: UInt64) {
         precondition(
-            continuations.first?.ticket == ticket, "the store answers in order, once each")
+            continuations.first?.ticket == ticket,
+            "internal error: unexpected or out-of-order response from the metadata store")
         let (_, continuation, decision) = continuations.removeFirst()
         return (continuation, decision)
     }

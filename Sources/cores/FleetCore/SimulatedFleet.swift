@@ -160,7 +160,7 @@ public struct SimulatedFleet {
                 settings: settings, snapshot: MetadataSnapshot(revision: .none, records: []),
                 lease: LeaseID(1), clusterCandidate: 1, now: now)
         } catch {
-            preconditionFailure("an empty store: \(error)")
+            preconditionFailure("internal error: cannot start the simulated controller: \(error)")
         }
     }
 

@@ -64,7 +64,7 @@ public struct ControllerRoster: Hashable, Sendable {
         guard members.count(where: { !$0.isLeaving }) < Self.membersMax else {
             throw DatabaseError(
                 .refused,
-                "a cluster has at most \(Self.membersMax) controllers; remove one first")
+                "a cluster can have at most \(Self.membersMax) controllers; remove one first")
         }
         highest = ReplicaID(highest.rawValue + 1)
         members.append(ControllerMember(replica: highest, name: name, address: address))

@@ -91,7 +91,9 @@ extension MetadataCommand {
             case 6: return .moved(try reader.read(), address: try reader.readString())
             case 7: return .dismiss(try reader.read())
             case 8: return .forget(try reader.read())
-            case let kind: throw DatabaseError(.malformed, "unknown metadata command type \(kind)")
+            case let kind:
+                throw DatabaseError(
+                    .malformed, "corrupt or newer data: unknown metadata command type \(kind)")
             }
         }
     }

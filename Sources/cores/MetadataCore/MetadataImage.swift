@@ -117,7 +117,9 @@ public struct MetadataImage: Sendable {
         _ replica: ReplicaID, _ body: (inout ControllerMember) -> Void
     ) -> Result<MetadataAnswer, MetadataError> {
         guard roster.update(replica, body) else {
-            return .failure(.failed(DatabaseError(.refused, "no controller \(replica)")))
+            return .failure(
+                .failed(
+                    DatabaseError(.refused, "there is no controller with replica ID \(replica)")))
         }
         return .success(.done)
     }

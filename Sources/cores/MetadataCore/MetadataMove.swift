@@ -136,13 +136,19 @@ extension MetadataImage {
     ) throws(DatabaseError) {
         guard let first = members.first, members.count <= ControllerRoster.membersMax else {
             throw DatabaseError(
-                .refused, "a group has 1 to \(ControllerRoster.membersMax) controllers")
+                .refused,
+                "the embedded metadata store requires 1 to \(ControllerRoster.membersMax) "
+                    + "controllers")
         }
         var image = MetadataImage(
             founder: first.name, address: first.address, state: state, replica: first.replica)
         for member in members.dropFirst() {
             guard try image.admit(name: member.name, address: member.address) == member.replica
-            else { throw DatabaseError(.invalidRequest, "replica ids must be consecutive") }
+            else {
+                throw DatabaseError(
+                    .invalidRequest,
+                    "invalid metadata migration: the controllers' replica IDs must be consecutive")
+            }
         }
         self = image.with(
             voters: members.map { Member(replica: $0.replica, node: NodeID($0.replica.rawValue)) })
@@ -214,14 +220,14 @@ public enum MetadataStartAction: Hashable, Sendable {
     ) -> String? {
         let advice = "migrate to that destination, or change the settings first"
         if contradicts(target, configured: configured, prefix: prefix) {
-            return "its settings say etcd.prefix = \(prefix); \(advice)"
+            return "it is configured with etcd.prefix = \(prefix); \(advice)"
         }
         func whole(_ url: String) -> String { url.hasSuffix("/") ? String(url.dropLast()) : url }
         let targets = endpoints.map(whole)
         guard configured == .etcd, !own.contains(where: { targets.contains(whole($0)) }) else {
             return nil
         }
-        return "its settings say etcd.endpoints = \(own.joined(separator: ",")); \(advice)"
+        return "it is configured with etcd.endpoints = \(own.joined(separator: ",")); \(advice)"
     }
 
     /// What to change in the settings so that they name the place that the move left; nil when they do.

@@ -39,7 +39,9 @@ extension MetadataMutation {
             self = .leaseGranted(
                 try reader.read(), ttl: Nanoseconds(try reader.readUInt64()))
         case 3: self = .leaseEnded(try reader.read())
-        case let kind: throw DatabaseError(.malformed, "unknown metadata mutation type \(kind)")
+        case let kind:
+            throw DatabaseError(
+                .malformed, "corrupt or newer data: unknown metadata mutation type \(kind)")
         }
     }
 }
@@ -65,7 +67,9 @@ extension MetadataChange {
                 key: try reader.readBytes(), value: try reader.readBytes(),
                 lease: try reader.read())
         case 2: self = .delete(key: try reader.readBytes())
-        case let kind: throw DatabaseError(.malformed, "unknown metadata change type \(kind)")
+        case let kind:
+            throw DatabaseError(
+                .malformed, "corrupt or newer data: unknown metadata change type \(kind)")
         }
     }
 }

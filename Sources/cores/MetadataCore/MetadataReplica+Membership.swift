@@ -102,8 +102,9 @@ extension MetadataReplica {
         let names = dead.map(\.name).joined(separator: ", ")
         return DatabaseError(
             .refused,
-            "without \(name) the controllers are \(staying.map(\.name).joined(separator: ", ")), of "
-                + "which \(needed) must answer, and \(names) \(dead.count == 1 ? "does" : "do") not; "
-                + "start \(names) first, or remove \(dead[0].name) instead")
+            "removal would lose quorum: without \(name) the controllers are "
+                + "\(staying.map(\.name).joined(separator: ", ")), of which \(needed) must answer, "
+                + "and \(names) \(dead.count == 1 ? "does" : "do") not; start \(names) first, or "
+                + "remove \(dead[0].name) instead")
     }
 }

@@ -173,8 +173,8 @@ public struct MetadataReplica: Sendable {
                     .failed(
                         DatabaseError(
                             .tooLarge,
-                            "a transaction has at most \(Limits.transactionBytesMax) bytes, not "
-                                + "\(payload.count)"))))
+                            "a metadata transaction can have at most "
+                                + "\(Limits.transactionBytesMax) bytes, not \(payload.count)"))))
         add(Pending(token: token, wait: wait), into: &effects)
     }
 
@@ -184,7 +184,9 @@ public struct MetadataReplica: Sendable {
                 (
                     request.token,
                     .failure(
-                        .failed(DatabaseError(.overloaded, "too many metadata requests are queued"))
+                        .failed(
+                            DatabaseError(
+                                .overloaded, "too many metadata requests are queued; retry later"))
                     )
                 ))
             return

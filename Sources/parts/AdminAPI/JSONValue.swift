@@ -91,7 +91,7 @@ extension JSONValue: Codable {
             self = .string(value)
         } else if decoder.codingPath.count > Self.depthMax {
             throw DecodingError.dataCorruptedError(
-                in: container, debugDescription: "nested too deeply")
+                in: container, debugDescription: "the JSON document is nested too deeply")
         } else if let value = try? container.decode([String: JSONValue].self) {
             self = .object(value)
         } else if let value = try? container.decode([JSONValue].self) {

@@ -21,10 +21,10 @@ extension Command {
                 """,
             flags: [
                 .option("role", "ROLE", choices: roles, "the kind of daemon that may join"),
-                .option("name", "NAME", "the only name that may join with it"),
+                .option("name", "NAME", "restrict the token to the daemon with this name"),
                 .option("for", "TIME", "time until the token expires; default: 30m"),
                 .option(
-                    "end", "NUMBER", "revoke an unused token; kvctl certs lists the numbers"
+                    "end", "NUMBER", "revoke an unused token; kvctl certs lists the token IDs"
                 ),
             ],
             examples: [
@@ -70,7 +70,7 @@ extension Command {
             details: """
                 Daemons first trust both CAs, then renew their certificates; then the old CA is
                 removed. kvctl certs shows which are pending. If a controller or the CA root secret
-                was compromised, use --new-seal, then --finish once the daemons have renewed.
+                was compromised, use --new-root-secret, then --finish once the daemons have renewed.
                 """,
             flags: [
                 .toggle("new-seal", "derive the new CA from a new CA root secret"),
@@ -79,7 +79,9 @@ extension Command {
                     "stop trusting the old CA now, even if its certificates are in use"),
                 .toggle("yes", "do not ask for confirmation"),
             ],
-            examples: ["certs rotate --dir /tmp/rk", "certs rotate --new-seal --dir /tmp/rk"],
+            examples: [
+                "certs rotate --dir /tmp/rk", "certs rotate --new-root-secret --dir /tmp/rk",
+            ],
             run: rotate),
     ]
 
@@ -87,7 +89,8 @@ extension Command {
         _ text: String, _ invocation: Invocation
     ) throws(Failure) -> ExitCode {
         guard let number = UInt64(hex: text) else {
-            throw invocation.usage("--end takes 16 hexadecimal digits, not '\(text)'")
+            throw invocation.usage(
+                "--revoke (--end) takes a token ID of 16 hexadecimal digits, not '\(text)'")
         }
         try Cluster(invocation).call(API.RevokeJoinToken(number: number))
         print(["number": .string(text), "ended": true], invocation) { _, _ in
@@ -199,7 +202,7 @@ extension Command {
         let cluster = try Cluster(invocation)
         if invocation.has("finish") {
             guard !invocation.has("new-seal") else {
-                throw invocation.usage("--finish and --new-seal cannot be used together")
+                throw invocation.usage("--finish and --new-root-secret cannot be used together")
             }
             let missing = try cluster.call(API.ListCertificates()).missing
             if !missing.isEmpty, !invocation.has("yes") {

@@ -121,7 +121,7 @@ enum ClusterAddress {
             try PlaygroundFile(directory: directory)
         }
         guard !file.controllers.isEmpty else {
-            throw Failure(.refused, "the playground in \(directory) names no controller")
+            throw Failure(.refused, "the playground in \(directory) has no controller configured")
         }
         return file
     }

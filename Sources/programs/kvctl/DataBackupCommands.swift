@@ -236,7 +236,7 @@ enum DataBackupReport {
                             ? "first full copy pending: "
                             : "no recovery point since \(Clock.text(since)) for: ")
                             + gap.tables.joined(separator: ", "))
-                    + "; new copies should finish by \(Clock.text(gap.until))")
+                    + "; a new full backup should finish by \(Clock.text(gap.until))")
         }
         if !status.problem.isEmpty {
             lines.append("problem      " + palette.bad(status.problem))

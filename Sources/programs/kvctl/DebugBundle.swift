@@ -60,7 +60,9 @@ struct DebugBundle {
         let daemons = Self.daemons(status, directory: invocation.string("dir"))
         if daemons.isEmpty {
             gaps.append(
-                Gap(name: "daemons", reason: "without a controller their addresses are not known"))
+                Gap(
+                    name: "daemons",
+                    reason: "daemon addresses are unknown because no controller is reachable"))
         }
         let (timeout, identity) = (cluster.timeout, cluster.controllers.identity)
         let parts = inParallel(

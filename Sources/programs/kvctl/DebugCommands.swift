@@ -55,7 +55,8 @@ extension Command {
         if invocation.has("header") {
             guard let identity else {
                 throw Failure(
-                    .refused, "this cluster is used without an identity: no header is needed")
+                    .refused,
+                    "no client certificate is in use for this cluster: no header is needed")
             }
             let page = String(path.prefix { $0 != "?" })
             let proof = identity.proof(of: invocation.has("post") ? "POST" : "GET", page)

@@ -6,8 +6,9 @@ import KVBase
 
 enum EtcdFlags {
     static let all: [Flag] = [
-        .option("etcd-endpoints", "URL,...", "as the controllers' etcd.endpoints"),
-        .option("etcd-prefix", "PREFIX", "as etcd.prefix; default: rangekeeper/"),
+        .option(
+            "etcd-endpoints", "URL,...", "etcd URLs, as in the controllers' etcd.endpoints setting"),
+        .option("etcd-prefix", "PREFIX", "key prefix in etcd (etcd.prefix); default: rangekeeper/"),
         .option("etcd-ca", "FILE", "as etcd.ca"),
         .option("etcd-cert", "FILE", "as etcd.cert"),
         .option("etcd-key", "FILE", "as etcd.key"),
@@ -20,7 +21,7 @@ enum EtcdFlags {
             .map(String.init)
         guard !endpoints.isEmpty,
             endpoints.allSatisfy({ $0.hasPrefix("http://") || $0.hasPrefix("https://") })
-        else { throw invocation.usage("--etcd-endpoints is a list of http://HOST:PORT") }
+        else { throw invocation.usage("--etcd-endpoints must be a list of http://HOST:PORT") }
         var settings = EtcdSettings(
             endpoints: endpoints, prefix: invocation.string("etcd-prefix") ?? "rangekeeper/")
         settings.authorityFile = invocation.string("etcd-ca")

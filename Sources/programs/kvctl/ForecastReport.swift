@@ -31,7 +31,9 @@ struct ForecastReport {
         }
         lines += EventReport.lines(entries, palette)
         guard !forecast.advice.isEmpty else { return lines }
-        lines += ["", palette.strong("can be done now") + " (--plan FILE makes a plan)"]
+        lines += [
+            "", palette.strong("recommended actions") + " (--plan FILE saves them as a plan)",
+        ]
         return lines + forecast.advice.flatMap { ["  \($0.commandLine)", "      \($0.reason)"] }
     }
 

@@ -253,7 +253,7 @@ struct HeatReport {
         guard !marks.isEmpty else { return [] }
         var lines = [""]
         let omitted = answer.omitted + answer.marks.count - marks.count
-        if omitted > 0 { lines.append("\(Quantity.grouped(omitted)) earlier events: kvctl story") }
+        if omitted > 0 { lines.append("\(Quantity.grouped(omitted)) earlier events: kvctl events") }
         for (letter, mark) in marks {
             let time = time(mark.at)
             let day = isLong ? time.day.dropFirst(5).prefix(5) + " " : ""

@@ -139,8 +139,8 @@ extension Invocation {
         guard let text = string(flag) else { return nil }
         if let time = LocalTime.past(text, now: time(nil)) { return time }
         throw usage(
-            "--\(flag) takes a time that has been: yesterday, 18:30, 2026-03-01, '2026-03-01 18:30', or 2h "
-                + "for two hours ago, not '\(text)'")
+            "--\(flag) takes a time in the past: yesterday, 18:30, 2026-03-01, '2026-03-01 "
+                + "18:30', or 2h for two hours ago, not '\(text)'")
     }
 
     /// Likewise a moment that is still to come.
@@ -148,7 +148,7 @@ extension Invocation {
         guard let text = string(flag) else { return nil }
         if let time = LocalTime.future(text, now: time(nil)) { return time }
         throw usage(
-            "--\(flag) takes a time that is to come: tomorrow, 18:30, march, 2027-03-01, or 90d for 90 days from "
-                + "now, not '\(text)'")
+            "--\(flag) takes a time in the future: tomorrow, 18:30, march, 2027-03-01, or "
+                + "90d for 90 days from now, not '\(text)'")
     }
 }

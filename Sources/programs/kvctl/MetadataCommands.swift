@@ -27,8 +27,11 @@ extension Command {
             flags: [
                 .option("to", "STORE", choices: ["etcd", "embedded"], "the new metadata backend"),
                 .option(
-                    "etcd-endpoints", "URL,...", "with --to etcd: http://HOST:PORT of its members"),
-                .option("etcd-prefix", "PREFIX", "with --to etcd; default: rangekeeper/"),
+                    "etcd-endpoints", "URL,...",
+                    "with --to etcd: http://HOST:PORT of the etcd members"),
+                .option(
+                    "etcd-prefix", "PREFIX", "with --to etcd: the key prefix; default: rangekeeper/"
+                ),
                 .toggle("dry-run", "run the checks and show what would be migrated"),
             ],
             examples: [
@@ -77,14 +80,15 @@ extension Command {
 
     private static func migrate(_ invocation: Invocation) throws(Failure) -> ExitCode {
         guard let to = invocation.string("to") else {
-            throw invocation.usage("--to is etcd or embedded")
+            throw invocation.usage("--to must be etcd or embedded")
         }
         let endpoints = (invocation.string("etcd-endpoints") ?? "").split(separator: ",").map(
             String.init)
         guard
             to == "etcd" ? !endpoints.isEmpty : endpoints.isEmpty && !invocation.has("etcd-prefix")
         else {
-            throw invocation.usage("--etcd-endpoints is needed with --to etcd, and only there")
+            throw invocation.usage(
+                "--etcd-endpoints is required with --to etcd, and not allowed otherwise")
         }
         let cluster = try Cluster(invocation)
         var addresses = cluster.controllers.addresses

@@ -25,7 +25,7 @@ extension Command {
             details: "Maintenance ends after the --for duration, or earlier with --end.",
             positionals: [node],
             flags: [
-                .option("for", "TIME", "such as 30m or 1d; at most 7d"),
+                .option("for", "TIME", "maintenance duration, such as 30m or 1d; at most 7d"),
                 .toggle("end", "end the maintenance now"),
             ],
             examples: [
@@ -37,7 +37,8 @@ extension Command {
             path: ["node", "probation"], summary: "end the probation of a node that kept failing",
             details:
                 "Clears the node's failure history, so that it can receive leaders and replicas again.",
-            positionals: [node], flags: [.toggle("end", "the cause of the failures is fixed")],
+            positionals: [node],
+            flags: [.toggle("end", "end the probation; use once the cause is fixed")],
             examples: ["node probation node-2 --end --dir /tmp/rk"], run: endProbation),
         nodeScrub,
         Command(
@@ -101,7 +102,8 @@ extension Command {
     private static func endProbation(_ invocation: Invocation) throws(Failure) -> ExitCode {
         let name = invocation.positionals[0]
         guard invocation.has("end") else {
-            throw invocation.usage("--end is required: only the controller begins a probation")
+            throw invocation.usage(
+                "--end is required: probation starts automatically and can only be ended")
         }
         return try change(
             API.EndProbation(node: name), "the probation of \(name) is over",

@@ -4,7 +4,7 @@ import OperatorClient
 
 extension Command {
     private static let sloppyWarning =
-        "Writes to sloppy tables that only this node has are lost if it has been down for five minutes."
+        "Writes to tables with hinted handoff (--sloppy) that only this node has are lost if it has been down for five minutes."
 
     static let operationCommands: [Command] = [
         Command(
@@ -17,7 +17,7 @@ extension Command {
                 """,
             positionals: [Positional(name: "NODE", isRequired: false, kind: .node)],
             flags: [
-                .option("with", "SPARE", "the node that takes over"),
+                .option("with", "SPARE", "the replacement node"),
                 .option("group", "GROUP", "replace only in this group; requires --replica"),
                 .option("replica", "NODE", "the node whose replica of --group is replaced"),
             ] + planFlags,
@@ -60,7 +60,7 @@ extension Command {
             path: ["group", "release"],
             summary: "delete the replicas that an unsafe quorum recovery excluded",
             details: """
-                If a lost replica returns after group revive with writes that the group lacks, it
+                If a lost replica returns after group unsafe-recover with writes that the group lacks, it
                 is kept until you run this command. kvctl doctor lists such replicas.
                 Asks for confirmation. Without a terminal, --yes is required.
                 """,
@@ -199,7 +199,8 @@ extension Command {
             return try startOrPlan(API.Drain(node: node), invocation)
         }
         guard !invocation.has("dry-run") else {
-            throw invocation.usage("--end has no plan: it only lets the node hold replicas again")
+            throw invocation.usage(
+                "--end does not support --dry-run: it only lets the node hold replicas again")
         }
         let cluster = try Cluster(invocation)
         let answer = try cluster.document(API.EndDrain(node: node))

@@ -40,7 +40,7 @@ enum PasswordInput {
     }
 
     private static var tooLong: Failure {
-        Failure(.refused, "a password has \(bytesMax) bytes at most")
+        Failure(.refused, "a password can have at most \(bytesMax) bytes")
     }
 
     private static func checked(_ password: Bytes) throws(Failure) -> Bytes {
@@ -68,7 +68,7 @@ enum PasswordInput {
         var line = Bytes(repeating: 0, count: bytesMax + 2)
         let count = Glibc.read(0, &line, line.count)
         guard count > 0, line[count - 1] != interrupt else {
-            throw Failure(.interrupted, "no password: nothing was done")
+            throw Failure(.interrupted, "no password entered: nothing was done")
         }
         return Bytes(line[..<count].filter { $0 != newline })
     }

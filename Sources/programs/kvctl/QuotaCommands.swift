@@ -6,7 +6,7 @@ import OperatorClient
 extension Command {
     static let quotaCommands: [Command] = [
         Command(
-            path: ["quota", "list"], summary: "quotas, with their current use and refusals",
+            path: ["quota", "list"], summary: "list quotas with their usage and rejected requests",
             examples: ["quota list --dir /tmp/rk"], run: listQuotas),
         Command(
             path: ["quota", "set"],
@@ -16,7 +16,8 @@ extension Command {
                 + "A limit that you omit keeps its value.",
             flags: subjectFlags + [
                 .option("requests", "N", "keys read or written per second, or none"),
-                .option("bytes", "SIZE", "bytes read or written per second, as 10MiB, or none"),
+                .option(
+                    "bytes", "SIZE", "bytes read or written per second, such as 10MiB, or none"),
             ],
             examples: [
                 "quota set --user shop --requests 5000 --dir /tmp/rk",
@@ -29,8 +30,8 @@ extension Command {
     ]
 
     private static let subjectFlags: [Flag] = [
-        .option("user", "NAME", "a user; default covers clients that do not log in"),
-        .option("table", "NAME", "a table; _keys covers plain keys and inline hashes"),
+        .option("user", "NAME", "user name; 'default' covers clients that do not log in"),
+        .option("table", "NAME", "table name; _keys covers Redis strings and small hashes"),
     ]
 
     private static func quotaSubject(_ invocation: Invocation) throws(Failure) -> (

@@ -13,7 +13,8 @@ extension Command {
         "if", "SEQUENCER", "compare-and-set: only if the record has this sequencer (0: no record)")
     private static let context = Flag.option(
         "replaces", "CONTEXT",
-        "replace the values that kvctl get returned with this context (--conflicts keep)")
+        "resolve a conflict: replace the versions that kvctl get returned with this context (--conflicts keep)"
+    )
 
     static let recordCommands: [Command] = [
         Command(
@@ -48,10 +49,10 @@ extension Command {
             path: ["list"], summary: "list records in key order",
             positionals: [Positional(name: "TABLE", kind: .table)],
             flags: [
-                .option("from", "KEY", "first key; default: the table's first"),
+                .option("from", "KEY", "first key to export; default: the start of the table"),
                 .option("to", "KEY", "end key, exclusive"),
                 .option("limit", "N", "maximum number of records; default: 100"),
-                .toggle("all", "every record, page by page"),
+                .toggle("all", "list all records, without a limit"),
             ],
             examples: [
                 "list stocks --dir /tmp/rk", "list stocks --from A --to C --limit 10 --dir /tmp/rk",
@@ -109,7 +110,8 @@ extension Command {
             words[2] == "-"
             ? try Terminal.read(
                 "-", bytesMax: Limits.valueBytesMax,
-                tooLong: Failure(.refused, "a value has \(Limits.valueBytesMax) bytes at most"))
+                tooLong: Failure(.refused, "a value can have at most \(Limits.valueBytesMax) bytes")
+            )
             : bytes(words[2])
         let command = ["KV.PUT", words[0], words[1]].map(bytes) + [value]
         let reply = try change(invocation, command)
@@ -137,7 +139,8 @@ extension Command {
         var command = command
         if let condition = invocation.string("if") {
             guard condition == "0" || Sequencer(condition) != nil else {
-                throw invocation.usage("--if takes a sequencer as get -o json prints it, or 0")
+                throw invocation.usage(
+                    "--if takes a sequencer (the record version shown by get -o json), or 0")
             }
             let sequencer = condition == "0" ? Sequencer.zero.description : condition
             command += [bytes("IF"), bytes(sequencer)]

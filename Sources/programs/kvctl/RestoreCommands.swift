@@ -192,11 +192,11 @@ extension Command {
             if census.lacksProof, census.holdings.isEmpty {
                 lackOfProof
             } else if isRefused {
-                "the findings above forbid it"
+                "the problems listed above prevent a safe restore"
             } else if census.failures.isEmpty {
-                "something is missing, see above; fix it and retry, or use --incomplete"
+                "some data is missing, see above; fix it and retry, or use --incomplete"
             } else {
-                "something is missing, see above; start the unreachable nodes and retry, or use --incomplete"
+                "some data is missing, see above; start the unreachable nodes and retry, or use --incomplete"
             }
         Terminal.say("kvctl: nothing is restored: \(reason)")
         return .refused
@@ -281,12 +281,12 @@ struct RestoreTarget {
         for text in list.split(separator: ",") {
             let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
             guard parts.count == 2, parts[1].contains(":") else {
-                throw invocation.usage("--peers is a list of NAME=HOST:PORT, not '\(text)'")
+                throw invocation.usage("--peers must be a list of NAME=HOST:PORT, not '\(text)'")
             }
             peers.append((parts[0], parts[1]))
         }
         guard peers.contains(where: { $0.name == name }) else {
-            throw invocation.usage("--peers does not name \(name)")
+            throw invocation.usage("--peers does not include \(name)")
         }
     }
 
@@ -319,8 +319,9 @@ struct RestoreTarget {
         }
         guard !isKnown else { return nil }
         return
-            "\(security)/seal does not hold this cluster's CA root secret: put it there before the controller "
-            + "starts, or replace the secret afterwards (kvctl certs rotate --new-seal)"
+            "\(security)/seal does not hold this cluster's CA root secret: put it there "
+            + "before the controller starts, or replace the secret afterwards (kvctl certs "
+            + "rotate --new-root-secret)"
     }
 
     /// Why nothing may be written there: it holds metadata, or the directory of another controller does,
@@ -343,9 +344,9 @@ struct RestoreTarget {
                 case .metadata, .moved:
                     return Failure(
                         .refused,
-                        "there is metadata below \(etcd.prefix) in etcd already: name another "
-                            + "--etcd-prefix; delete it only if no cluster uses it and you have a "
-                            + "snapshot of etcd (\(etcd.transfer.deleteCommand))")
+                        "there is metadata under the prefix \(etcd.prefix) in etcd already: "
+                            + "choose another --etcd-prefix; delete it only if no cluster uses it "
+                            + "and you have a snapshot of etcd (\(etcd.transfer.deleteCommand))")
                 }
             }
         }

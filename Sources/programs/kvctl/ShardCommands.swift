@@ -73,7 +73,7 @@ extension Command {
             try checkKey(key, invocation)
             request.at = key
             if invocation.strings("at").count > 1 {
-                Terminal.say("kvctl: only the last --at counts: one command splits at one key")
+                Terminal.say("kvctl: only the last --at is used: one command splits at one key")
             }
         }
         if let shard = invocation.string("shard") {

@@ -107,7 +107,7 @@ extension Command {
                 "unknown",
                 "cluster health is known to the active controller: specify it with --controllers"
             )
-            : ("uncontrolled", "no node reaches an active controller")
+            : ("uncontrolled", "no node can reach an active controller")
         guard let nodes = NodesStatus(census, verdict, reason: reason) else {
             let reasons = census.failures.map(\.reason).joined(separator: "; ")
             throw Failure(.unreachable, "no node responds: \(reasons)")

@@ -45,7 +45,7 @@ extension Command {
             ],
             run: story),
         Command(
-            path: ["why"], summary: "decisions and refusals, with their reasons",
+            path: ["why"], summary: "show the controller's decisions and refusals, with reasons",
             positionals: subjects,
             flags: [
                 .option("limit", "N", "show the last N entries; default: 50, or all with --since"),
@@ -71,7 +71,7 @@ extension Command {
             steps: invocation.has("steps") ? true : nil)
         return try show(withSubject(request, invocation), invocation) { story, palette in
             if request.words != nil, story.words == nil {
-                Terminal.say("the controller is too old for --words: showing all entries")
+                Terminal.say("the controller is too old for --search: showing all entries")
             }
             if story.omitted > 0 {
                 Terminal.say(

@@ -26,7 +26,7 @@ extension Command {
                     "lsm (default; write heavy) or btree (read heavy)"),
                 .option(
                     "replicas", "N", "replication factor; default: the cluster's"),
-                .option("vranges", "N", "virtual ranges of a hash table"),
+                .option("vranges", "N", "number of virtual ranges (hash buckets) of a hash table"),
                 .option(
                     "acks", "WHO", choices: ["leader", "majority", "all"],
                     "replicas that must persist a write before it succeeds; default: majority"),
@@ -40,7 +40,8 @@ extension Command {
                     "quorum: last write wins (last, default), or keep concurrent versions (keep)"
                 ),
                 .toggle("sloppy", "quorum: use hinted handoff for unreachable replicas"),
-                .toggle("weak", "quorum: reads may miss acknowledged writes"),
+                .toggle(
+                    "weak", "quorum: allow settings with which reads may miss acknowledged writes"),
                 .option(
                     "split", "KEY", "pre-split a range table at this key; may be repeated"),
                 .toggle("if-missing", "succeed if the table already exists"),
@@ -84,7 +85,7 @@ extension Command {
         }
         let quorumFlags = ["conflicts", "read", "sloppy", "weak", "write"]
         if !isQuorum, let flag = quorumFlags.first(where: invocation.has) {
-            throw invocation.usage("--\(flag) is for --consistency quorum")
+            throw invocation.usage("--\(flag) requires --consistency quorum")
         }
         let acks = invocation.string("acks")
         let request = API.CreateTable(
@@ -103,16 +104,16 @@ extension Command {
         if request.acks != nil, result.table.acks.isEmpty {
             throw Failure(
                 .refused,
-                "the controller runs an earlier version and made '\(name)' without --acks: drop it, "
-                    + "and upgrade the controllers first")
+                "the controller runs an earlier version and created '\(name)' without "
+                    + "--acks: drop it, and upgrade the controllers first")
         }
         if isQuorum, result.table.quorum == nil {
             throw Failure(
                 .refused,
                 invocation.has("if-missing")
                     ? "'\(name)' is not a quorum table: it already existed, or the controller runs an earlier version"
-                    : "the controller runs an earlier version and made '\(name)' with a leader: drop it, and "
-                        + "upgrade the controllers first")
+                    : "the controller runs an earlier version and created '\(name)' as a "
+                        + "leader-based table: drop it, and upgrade the controllers first")
         }
         print(result, invocation) { StatusReport.tables([$0.table], $1) }
         return .ok

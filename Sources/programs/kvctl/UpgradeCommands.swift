@@ -39,7 +39,7 @@ extension Command {
         Command(
             path: ["upgrade", "hold"],
             summary: "postpone finalizing an upgrade, to keep rollback possible",
-            flags: [.toggle("end", "release the hold")],
+            flags: [.toggle("end", "release the hold, so that the upgrade can be finalized")],
             examples: ["upgrade hold --dir /tmp/rk", "upgrade hold --end --dir /tmp/rk"],
             run: holdUpgrade),
     ]

@@ -47,7 +47,8 @@ extension Command {
             summary: "change a user's role or permissions, effective immediately",
             positionals: [userName],
             flags: [
-                role, allow, .option("deny", "PATTERN", "remove the rule with this pattern"),
+                role, allow,
+                .option("deny", "PATTERN", "remove the permission rule with this pattern"),
                 .toggle("off", "disable the user"), .toggle("on", "enable the user"),
             ],
             examples: [
@@ -58,8 +59,8 @@ extension Command {
         Command(
             path: ["user", "password"], summary: "change or rotate a user's password",
             details: """
-                The old password stops working immediately. To rotate without downtime, use --beside,
-                give clients the new password, then use --end-old.
+                The old password stops working immediately. To rotate without downtime, use --keep-old,
+                give clients the new password, then use --revoke-old.
                 """,
             positionals: [userName],
             flags: [
@@ -68,7 +69,7 @@ extension Command {
                 .toggle("none", "remove all passwords"),
             ],
             examples: [
-                "user password anna --dir /tmp/rk", "user password shop --beside --dir /tmp/rk",
+                "user password anna --dir /tmp/rk", "user password shop --keep-old --dir /tmp/rk",
             ],
             run: setPassword),
         Command(

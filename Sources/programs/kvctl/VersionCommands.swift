@@ -35,7 +35,7 @@ extension Command {
             run: { (invocation) throws(Failure) in
                 let shell = invocation.positionals[0]
                 guard let script = Completion.script(for: shell) else {
-                    throw invocation.usage("completion is for bash, zsh or fish, not '\(shell)'")
+                    throw invocation.usage("the shell must be bash, zsh or fish, not '\(shell)'")
                 }
                 Terminal.data(script)
                 return .ok

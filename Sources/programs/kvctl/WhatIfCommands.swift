@@ -23,17 +23,20 @@ extension Command {
                 to check it against the real outcome later with --compare FILE.
                 """,
             flags: [
-                .option("lose", "NAME,...", "nodes, zones or controllers that fail"),
+                .option(
+                    "lose", "NAME,...", "simulate the failure of these nodes, zones or controllers"),
                 .option("for", "TIME", "with --lose: recover after this time, with data intact"),
-                .option("fill", "NAME,...", "nodes or zones whose disks fill up"),
-                .option("add", "N", "empty nodes that join"),
+                .option("fill", "NAME,...", "simulate full disks on these nodes or zones"),
+                .option("add", "N", "simulate adding this many empty nodes"),
                 .option(
-                    "load", "[TABLE=]TIMES", "requests: 2x, 0.5x, +30%; of one table or of all"),
-                .option("data", "[TABLE=]TIMES", "data size, in the same form as --load"),
-                .option("set", "NAME=VALUE", "change a setting, as with kvctl config set"),
-                .option("until", "TIME", "look ahead until then: march, 2027-03-01, tomorrow, 90d"),
+                    "load", "[TABLE=]TIMES",
+                    "scale the request rate of one table or all: 2x, 0.5x, +30%"),
+                .option("data", "[TABLE=]TIMES", "scale the data size, in the same form as --load"),
+                .option("set", "NAME=VALUE", "simulate a changed setting (see kvctl config set)"),
                 .option(
-                    "plan", "FILE", "write a plan of what can be done now, for: kvctl apply FILE"),
+                    "until", "TIME", "simulate until this time: march, 2027-03-01, tomorrow, 90d"),
+                .option(
+                    "plan", "FILE", "save the recommended actions as a plan for: kvctl apply FILE"),
                 .option("compare", "FILE", "compare a saved forecast with what has happened since"),
             ],
             examples: [
@@ -159,7 +162,11 @@ extension Command {
         guard let packed = Base64.decode(Bytes(answer.copy.utf8)),
             (0...copyBytesMax).contains(answer.bytes),
             let bytes = Zstd.decompress(packed, byteCount: answer.bytes)
-        else { throw Failure(.failure, "the controller's copy of the cluster is damaged") }
+        else {
+            throw Failure(
+                .failure,
+                "cannot simulate: the cluster state received from the controller is corrupt")
+        }
         let copy = try answering { () throws(DatabaseError) in try ClusterCopy(bytes) }
         let quorumGroups = try failing { () throws(ClientError) in
             try answer.leaderless?.decoded(as: [LeaderlessGroup].self)
@@ -218,7 +225,7 @@ extension Command {
             tooLong: Failure(.usage, "\(name) is too large for a forecast"))
         guard let forecast = try? JSONDecoder().decode(Forecast.self, from: Data(bytes)) else {
             throw Failure(
-                .usage, "\(name) holds no forecast; make one with: kvctl whatif ... -o json")
+                .usage, "\(name) holds no forecast; create one with: kvctl whatif ... -o json")
         }
         let (copy, _) = try clusterCopy(Cluster(invocation))
         let (course, nodes) = try answering { () throws(DatabaseError) in

@@ -85,7 +85,7 @@ extension Command {
             timeout: min(cluster.timeout, 2))
         for daemon in silent { Terminal.say("skipped \(daemon.name): \(daemon.reason)") }
         guard daemons.isEmpty || !pages.isEmpty else {
-            throw Failure(.unreachable, "none of the \(kind) answers")
+            throw Failure(.unreachable, "none of the \(kind) responds")
         }
         return pages
     }

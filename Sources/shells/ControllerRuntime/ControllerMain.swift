@@ -62,10 +62,12 @@ public enum ControllerMain {
             "etcd.cert", .path, help: "PEM file of this controller's certificate for etcd."),
         Setting(
             "etcd.key", .path, credential: true, help: "PEM file of the key of etcd.cert."),
-        Setting("etcd.user", .string, help: "User of etcd, with etcd.password.file."),
+        Setting(
+            "etcd.user", .string,
+            help: "User name for etcd authentication; requires etcd.password.file."),
         Setting(
             "etcd.password.file", .path, credential: true,
-            help: "File with the password of etcd.user, nothing else in it."),
+            help: "File that contains only the password of etcd.user."),
         Setting(
             "etcd.session", .duration(.seconds(2)...(.seconds(60))), default: "3s",
             help:
@@ -74,17 +76,18 @@ public enum ControllerMain {
         Setting(
             "groups.initial", .integer(1...1_000), default: "2",
             help:
-                "Number of groups created once enough nodes have joined, and for each further kind of group."
+                "Number of replication groups created once enough nodes have joined, and again for each further kind of group."
         ),
         Setting(
             "replicas.default", .choice(["1", "3", "5"]), default: "3",
             help: "Default replication factor of tables."),
         Setting(
             "node.suspect.after", .duration(.milliseconds(100)...(.seconds(600))),
-            default: "600ms", help: "A node without a heartbeat for this long loses its leaders."),
+            default: "600ms",
+            help: "Leaders are moved off a node that sends no heartbeat for this long."),
         Setting(
             "node.down.after", .duration(.milliseconds(500)...(.seconds(86_400))),
-            default: "5s", help: "A node without a heartbeat for this long is down."),
+            default: "5s", help: "A node without a heartbeat for this long is marked as down."),
         Setting(
             "repair", .choice(["off", "auto"]), default: "auto",
             help: "auto: replicas of nodes that stay down are replaced. `kvctl config set repair`"
@@ -180,7 +183,8 @@ public enum ControllerMain {
             built += part
             guard mkdir(built, 0o750) == 0 || errno == EEXIST else {
                 throw DatabaseError(
-                    .storageFailed, "create directory \(built): \(String(cString: strerror(errno)))"
+                    .storageFailed,
+                    "cannot create directory \(built): \(String(cString: strerror(errno)))"
                 )
             }
             built += "/"
@@ -256,7 +260,7 @@ extension ControllerServerSettings {
                 .invalidRequest, "node.suspect.after must be shorter than node.down.after")
         }
         guard let listening = try settings.address("listen.rpc") else {
-            throw DatabaseError(.invalidRequest, "listen.rpc is empty")
+            throw DatabaseError(.invalidRequest, "listen.rpc is empty; set it to HOST:PORT")
         }
         rpcAddress = listening
         adminAddress = try settings.adminAddress()
@@ -366,7 +370,7 @@ extension ControllerServerSettings {
             let parts = text.filter { !$0.isWhitespace }.split(separator: "=").map(String.init)
             guard parts.count == 2 else {
                 throw refusePeers(
-                    settings, "is a list of NAME=HOST:PORT separated by commas, not '\(text)'")
+                    settings, "must be a list of NAME=HOST:PORT separated by commas, not '\(text)'")
             }
             let peer = MetadataRaftNode.Peer(
                 name: parts[0], address: try SocketAddress.parse(parts[1]).description)
@@ -378,7 +382,7 @@ extension ControllerServerSettings {
         }
         guard peers.count <= ControllerRoster.membersMax, peers.isEmpty || peers.count % 2 == 1
         else {
-            throw refusePeers(settings, "names 1, 3 or 5 controllers, not \(peers.count)")
+            throw refusePeers(settings, "must list 1, 3 or 5 controllers, not \(peers.count)")
         }
         return peers
     }

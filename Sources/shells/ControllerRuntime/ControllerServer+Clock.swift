@@ -40,7 +40,8 @@ final class ClockLink: RPCConnectionDelegate {
     func connection(
         _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
-        throw DatabaseError(.malformed, "\(kind) on a connection for clocks")
+        throw DatabaseError(
+            .malformed, "protocol error: unexpected \(kind) message on a clock check connection")
     }
 
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {}
@@ -93,8 +94,8 @@ extension ControllerServer {
                     + (offset > 0 ? "ahead of" : "behind")
                     + " that of the active controller, \(settings.core.name)",
                 advice: isOwnSuspect
-                    ? "most differ: check the clock of \(settings.core.name) first (timedatectl)"
-                    : "set it: check the time service on that machine (timedatectl, chronyc tracking)"
+                    ? "most clocks differ: check the clock of \(settings.core.name) first (timedatectl)"
+                    : "correct the clock: check the time service on that machine (timedatectl, chronyc tracking)"
             )
         }
     }

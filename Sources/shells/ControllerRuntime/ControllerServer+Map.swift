@@ -110,7 +110,9 @@ extension ControllerServer {
         for session in sessions.values where session.followsMap {
             if session.connection.pendingBytes > Self.followerBytesMax + session.wholeMapBytes {
                 session.connection.close(
-                    DatabaseError(.overloaded, "the map is not read fast enough"))
+                    DatabaseError(
+                        .overloaded,
+                        "closing the connection: the peer is too slow to read shard map updates"))
                 continue
             }
             let scope = session.mapScope

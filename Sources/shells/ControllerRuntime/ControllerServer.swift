@@ -124,7 +124,10 @@ final class ControllerServer: LoopService {
         warm = WarmShards(loop)
         passwords = PasswordQueue(loop)
         securityMetrics = SecurityMetrics(registry)
-        var hello: () -> Hello = { preconditionFailure("no connection is made before the start") }
+        var hello: () -> Hello = {
+            preconditionFailure(
+                "internal error: a connection was opened before the controller started")
+        }
         takeOverDuration = quorumMetrics.takeOver
         if let wanted = settings.etcd {
             quorum = nil
@@ -191,12 +194,12 @@ final class ControllerServer: LoopService {
     /// Says goodbye, hands the metadata group over and ends the loop.
     func stop() {
         guard !isStopping else { return }
-        standDown(DatabaseError(.unavailable, "the controller stops"))
+        standDown(DatabaseError(.unavailable, "the controller is shutting down"))
         stopBackup()
         isStopping = true
         listener?.close()
         for session in sessions.values {
-            session.connection.close(DatabaseError(.unavailable, "the controller stops"))
+            session.connection.close(DatabaseError(.unavailable, "the controller is shutting down"))
         }
         let isHandingOver = home.handOver()
         // A moment for the goodbyes to leave and for the successor to win.
@@ -242,7 +245,8 @@ final class ControllerServer: LoopService {
         }
         guard attemptTerm != leadership else { return }
         if attemptTerm != nil {
-            standDown(DatabaseError(.notLeader, "the metadata group has a new term"))
+            standDown(
+                DatabaseError(.notLeader, "a new leader election started among the controllers"))
         }
         attemptTerm = leadership
         leadsSince = loop.now
@@ -392,7 +396,7 @@ final class ControllerServer: LoopService {
             startBackup()
             sayNotMoved()
         case .standBy(let holder):
-            resigned(DatabaseError(.fenced, "\(holder) holds the lease to act"))
+            resigned(DatabaseError(.fenced, "\(holder) holds the active controller's lease"))
         case .resign(let error): resigned(error)
         case .admit(let connection, let admission):
             sessions[connection]?.connection.send(.registered) { admission.encode(into: &$0) }
@@ -431,7 +435,8 @@ final class ControllerServer: LoopService {
         guard !isStopping, !hasFailed else { return }
         hasFailed = true
         metrics.standDown()
-        log.error("can act no more", [LogField("reason", error.message)])
+        log.error(
+            "fatal error: the controller cannot continue", [LogField("reason", error.message)])
         guard error.fault?.isPassing == true else { return onFailure(error) }
         loop.schedule(after: Self.lackInterval) { [reexecute] in reexecute(error.message) }
     }

@@ -72,7 +72,8 @@ final class ControllerSession: RPCConnectionDelegate {
             if case .member(let identity) = connection.speaker, identity.name != registration.name {
                 throw DatabaseError(
                     .refused,
-                    "the certificate of \(identity) does not speak for \(registration.name)")
+                    "the certificate of \(identity) is not valid for the name "
+                        + "\(registration.name)")
             }
             self.registration = registration
             server.register(self)
@@ -103,11 +104,12 @@ final class ControllerSession: RPCConnectionDelegate {
             server.adminRequest(Bytes(try reader.readRaw(reader.remaining)), token, of: self)
         case .admission:
             guard connection.speaker != .nobody else {
-                throw DatabaseError(.refused, "certificates are given by TLS only")
+                throw DatabaseError(.refused, "certificate requests are accepted by TLS only")
             }
             server.admission(try AdmissionRequest(from: &reader), of: self)
         default:
-            throw DatabaseError(.malformed, "\(kind) to a controller")
+            throw DatabaseError(
+                .malformed, "protocol error: unexpected \(kind) message sent to a controller")
         }
     }
 
@@ -117,7 +119,9 @@ final class ControllerSession: RPCConnectionDelegate {
     ) throws(DatabaseError) {
         guard let quorum = server.quorum else {
             throw DatabaseError(
-                .refused, "this controller keeps its metadata in etcd and is in no metadata group")
+                .refused,
+                "this controller keeps its metadata in etcd and is not a member of an "
+                    + "embedded metadata group")
         }
         if kind == .introduction {
             member = try quorum.receive(
@@ -130,7 +134,9 @@ final class ControllerSession: RPCConnectionDelegate {
         case .snapshotChunk:
             try quorum.receive(try MetadataChunk(from: &reader), from: member)
         case .snapshotAck: quorum.receive(try MetadataChunkAck(from: &reader), from: member)
-        default: throw DatabaseError(.malformed, "\(kind) from a controller")
+        default:
+            throw DatabaseError(
+                .malformed, "protocol error: unexpected \(kind) message from a controller")
         }
     }
 

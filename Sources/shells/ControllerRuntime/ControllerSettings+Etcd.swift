@@ -18,13 +18,14 @@ extension ControllerServerSettings {
         if settings.string("metadata") != "etcd" {
             guard endpoints.isEmpty else {
                 throw DatabaseError(
-                    .invalidRequest, "etcd.endpoints is set, but not: metadata = etcd")
+                    .invalidRequest, "etcd.endpoints is set, but requires metadata = etcd")
             }
         } else {
             guard settings.list("peers").isEmpty else {
                 throw DatabaseError(
                     .invalidRequest,
-                    "peers is for metadata = embedded; controllers of one etcd.prefix find each other"
+                    "peers requires metadata = embedded; with etcd, controllers that share "
+                        + "an etcd.prefix discover each other"
                 )
             }
             guard !endpoints.isEmpty else {
@@ -46,17 +47,17 @@ extension ControllerServerSettings {
             if access(data + "/etcd", F_OK) == 0, access(data + "/quorum/identity", F_OK) != 0 {
                 throw DatabaseError(
                     .refused,
-                    "this controller kept its metadata in etcd (\(data)/etcd is there): set metadata = "
-                        + "etcd, or move that directory aside to begin a new cluster")
+                    "this controller kept its metadata in etcd (\(data)/etcd exists): set "
+                        + "metadata = etcd, or move that directory aside to begin a new cluster")
             }
             return nil
         }
         for file in ["/quorum/identity", "/metadata"] where access(data + file, F_OK) == 0 {
             throw DatabaseError(
                 .refused,
-                "\(data)\(file) is the embedded metadata of a cluster, and etcd would begin another one: "
-                    + "set metadata = embedded, or name another data directory; to move the metadata: "
-                    + "kvctl metadata migrate")
+                "\(data)\(file) is the embedded metadata of a cluster, and using etcd would "
+                    + "create a second cluster: set metadata = embedded, or name another data "
+                    + "directory; to move the metadata: kvctl metadata migrate")
         }
         return try etcd(
             settings, endpoints, etcdPrefix(settings, data).value, data, address, adminAddress)
@@ -79,12 +80,12 @@ extension ControllerServerSettings {
                 try endpoint(text, isSecure: authority != nil || certificate != nil)
             }, prefix: prefix)
         guard !etcd.prefix.isEmpty, etcd.prefix.utf8.count <= 256 else {
-            throw DatabaseError(.invalidRequest, "etcd.prefix has 1 to 256 bytes")
+            throw DatabaseError(.invalidRequest, "etcd.prefix must have 1 to 256 bytes")
         }
         guard (certificate == nil) == (key == nil) else {
             throw DatabaseError(
                 key == nil ? .unauthenticated : .invalidRequest,
-                "etcd.cert and etcd.key go together")
+                "etcd.cert and etcd.key must be set together")
         }
         for file in [authority, certificate, key] {
             if let file, access(file, R_OK) != 0 {
@@ -98,7 +99,7 @@ extension ControllerServerSettings {
         guard (etcd.user == nil) == (passwordFile == nil) else {
             throw DatabaseError(
                 passwordFile == nil ? .unauthenticated : .invalidRequest,
-                "etcd.user and etcd.password.file go together")
+                "etcd.user and etcd.password.file must be set together")
         }
         if let passwordFile { etcd.password = try password(in: passwordFile) }
         return EtcdNode.Settings(
@@ -124,12 +125,13 @@ extension ControllerServerSettings {
         }
         throw DatabaseError(
             .invalidRequest,
-            "etcd.endpoints is a list of http://HOST:PORT or https://HOST:PORT, not '\(text)'")
+            "etcd.endpoints must be a list of http://HOST:PORT or https://HOST:PORT, not "
+                + "'\(text)'")
     }
 
     private static func password(in path: String) throws(DatabaseError) -> String {
         guard let bytes = try DurableFile.read(path, bytesMax: 4_096) else {
-            throw DatabaseError(.invalidRequest, "etcd.password.file: there is no \(path)")
+            throw DatabaseError(.invalidRequest, "etcd.password.file: \(path) does not exist")
         }
         let text = String(decoding: bytes, as: UTF8.self)
         let password = text.hasSuffix("\n") ? String(text.dropLast()) : text

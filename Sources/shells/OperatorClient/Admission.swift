@@ -55,7 +55,9 @@ extension ControllerConnection {
         try socket.send(writer.take(), deadline: deadline)
         let (kind, body) = try ClientHandshake.readFrame(socket, &received, deadline)
         guard kind == .admitted else {
-            throw ClientError(.malformed, "\(address) answered with \(kind)")
+            throw ClientError(
+                .malformed,
+                "protocol error: \(address) responded with an unexpected \(kind) message")
         }
         return try ClientError.of { () throws(DatabaseError) in
             try ByteReader.decode(body) { (reader) throws(DatabaseError) in

@@ -31,7 +31,7 @@ final class BlockingSocket {
                 .unreachable, "cannot resolve \(address): \(String(cString: gai_strerror(status)))")
         }
         defer { freeaddrinfo(list) }
-        var failure = ClientError(.unreachable, "\(address) has no address")
+        var failure = ClientError(.unreachable, "\(address) does not resolve to an address")
         var entry = list
         var connected: Int32?
         while connected == nil, let candidate = entry?.pointee {

@@ -17,7 +17,9 @@ public enum ClientHandshake {
         try socket.send(writer.take(), deadline: deadline)
         let (kind, levels, body) = try readWhole(socket, &received, deadline)
         guard kind == .hello else {
-            throw ClientError(.malformed, "\(socket.address) answered hello with \(kind)")
+            throw ClientError(
+                .malformed,
+                "protocol error: \(socket.address) responded to the handshake with \(kind)")
         }
         let hello: Hello
         do throws(DatabaseError) {
@@ -33,7 +35,7 @@ public enum ClientHandshake {
         {
             throw ClientError(
                 .answered(.unauthenticated),
-                "\(socket.address) calls itself \(hello.role) \(hello.name), and its certificate is that of "
+                "\(socket.address) identifies as \(hello.role) \(hello.name), but its certificate belongs to "
                     + (certificate.identity.map { "\($0)" } ?? "an unknown identity"))
         }
         return hello
@@ -81,7 +83,7 @@ public enum ClientHandshake {
             }
         } catch {
             throw ClientError(
-                .malformed, "\(address) does not speak the protocol: \(error.message)")
+                .malformed, "\(address) does not speak the Rangekeeper protocol: \(error.message)")
         }
     }
 

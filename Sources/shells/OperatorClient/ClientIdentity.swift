@@ -77,8 +77,9 @@ public struct ClientIdentity: Sendable {
         }
         guard content.seal != nil else {
             return
-                "\(place) has no certificate: kvctl login makes one, and each controller has one in DATA/security; "
-                + "with an external CA, put key.pem and certificate.pem there"
+                "\(place) has no certificate: kvctl login creates one, and each controller "
+                + "has one in DATA/security; with an external CA, put key.pem and "
+                + "certificate.pem there"
         }
         return content.state?.signing == nil
             ? "\(place) has a CA root secret, but no 'state' file that names a CA: copy it from DATA/security of any node"

@@ -40,7 +40,8 @@ public final class ControllerConnection {
         guard body.count < Limits.frameBytesMax - 16 else {
             throw ClientError(
                 .answered(.tooLarge),
-                "a request of \(body.count) bytes: controllers take \(Limits.frameBytesMax - 17)")
+                "the request is too large: \(body.count) bytes, but controllers accept at most \(Limits.frameBytesMax - 17)"
+            )
         }
         var writer = ByteWriter()
         Frame.append(.adminRequest, to: &writer) {
@@ -52,7 +53,10 @@ public final class ControllerConnection {
         while true {
             let (kind, body) = try ClientHandshake.readFrame(socket, &received, deadline)
             guard kind == .adminResponse || kind == .adminPiece, body.count >= 4 else {
-                throw ClientError(.malformed, "\(socket.address) answered with \(kind)")
+                throw ClientError(
+                    .malformed,
+                    "protocol error: \(socket.address) responded with an unexpected \(kind) "
+                        + "message")
             }
             let answered = body.withUnsafeBytes { $0.loadUnaligned(as: UInt32.self).littleEndian }
             // Of a request that was given up.
@@ -65,7 +69,8 @@ public final class ControllerConnection {
     private static func result(_ bytes: Bytes, of address: String) throws(ClientError) -> JSONValue
     {
         guard let document = JSONValue(parsing: bytes), let ok = document["ok"].bool else {
-            throw ClientError(.malformed, "the answer of \(address) is not the JSON expected")
+            throw ClientError(
+                .malformed, "protocol error: unexpected JSON in the response from \(address)")
         }
         if ok { return document["result"] }
         let name = document["code"].string ?? ""

@@ -673,7 +673,7 @@ def metadata_that_etcd_lost_is_made_anew():
     page.run("kvctl status", says="healthy: 3 nodes")
     page.run("kvctl doctor")
     page.run("kvctl metadata show", says="etcd")
-    page.run("kvctl backup now", says="is in /mnt/backup, read back")
+    page.run("kvctl backup now", says="was stored in /mnt/backup and verified")
     page.end()
 
 

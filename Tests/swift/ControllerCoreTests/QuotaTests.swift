@@ -71,7 +71,7 @@ private let quota = Quota(shop, QuotaAmounts(requests: 1_000))
             (1..<Quotas.countMax).map { Quota(QuotaSubject(.table, "t\($0)"), quota.limits) })
         _ = try quotas.accept(.set(shop, requests: 1, bytes: nil))
         _ = try quotas.accept(.set(shop, requests: 2, bytes: nil))
-        #expect(throws: DatabaseError(.refused, "a cluster has at most 1000 quotas")) {
+        #expect(throws: DatabaseError(.refused, "a cluster can have at most 1000 quotas")) {
             try quotas.accept(.set(QuotaSubject(.user, "other"), requests: 1, bytes: nil))
         }
     }

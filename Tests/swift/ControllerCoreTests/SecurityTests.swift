@@ -255,7 +255,7 @@ private let node2 = Identity(.node, "node-2")
                 bench.objection(first, "b", .renewal(issuedAt: 5)), "renewal after takeover") == nil
         )
         bench.settle([first, second])
-        #expect(bench.refusal(.revoke(second))?.contains("--new-seal") == true)
+        #expect(bench.refusal(.revoke(second))?.contains("--new-root-secret") == true)
 
         bench.know(controllers: ["controller-1"])
         bench.settle([first])

@@ -178,7 +178,7 @@ private final class Controller: RPCConnectionDelegate {
         try withController(as: Identity(.node, "n1")) { address in
             #expect {
                 try ask(address, as: identity)
-            } throws: { "\($0)".contains("its certificate is that of node n1") }
+            } throws: { "\($0)".contains("its certificate belongs to node n1") }
         }
     }
 

@@ -64,7 +64,8 @@ public struct APITokens: Sendable {
         guard Identity.isValidName(token.name) else {
             throw DatabaseError(
                 .invalidRequest,
-                "an API token name has 1 to \(Limits.daemonNameBytesMax) letters, digits or -_.@~")
+                "an API token name must have 1 to \(Limits.daemonNameBytesMax) letters, "
+                    + "digits or -_.@~")
         }
         if let other = accepted.first(where: {
             $0.name == token.name || $0.secretHash == token.secretHash
@@ -79,7 +80,8 @@ public struct APITokens: Sendable {
         guard accepted.count < Self.countMax else {
             throw DatabaseError(
                 .refused,
-                "a cluster has at most \(Self.countMax) API tokens; revoke unused or expired ones")
+                "a cluster can have at most \(Self.countMax) API tokens; revoke unused or "
+                    + "expired ones")
         }
         accepted.insert(token, at: accepted.count { $0.name < token.name })
     }

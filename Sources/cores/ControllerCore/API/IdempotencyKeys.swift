@@ -57,7 +57,8 @@ public struct IdempotencyKeys: Sendable {
         guard records.count - expired.count < Self.countMax else {
             throw DatabaseError(
                 .overloaded,
-                "\(Self.countMax) idempotency keys were used within 24 hours; retry later, or without a key"
+                "limit reached: \(Self.countMax) idempotency keys were used within 24 hours; "
+                    + "retry later, or without a key"
             )
         }
         for old in expired { release(old, in: &transaction) }
@@ -74,7 +75,9 @@ public struct IdempotencyKeys: Sendable {
         }
         guard response.count <= Self.responseBytesMax else {
             throw DatabaseError(
-                .tooLarge, "responses above \(Self.responseBytesMax) bytes are not stored")
+                .tooLarge,
+                "responses above \(Self.responseBytesMax) bytes are not stored for "
+                    + "idempotent retries")
         }
         records[index].response = response
         let record = records[index]

@@ -102,7 +102,7 @@ extension Controller {
                 .map { "\($0.record.id)" }
             throw DatabaseError(
                 .refused,
-                "group \(id) has the \(group.wanted) replicas that its tables ask for; "
+                "group \(id) has the \(group.wanted) replicas that its tables require; "
                     + (lacking.isEmpty
                         ? "no group is under-replicated"
                         : "under-replicated: \(lacking.joined(separator: ", "))"))

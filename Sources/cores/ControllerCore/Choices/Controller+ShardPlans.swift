@@ -119,8 +119,8 @@ extension Controller {
             if isHash, wanted.count != 2 {
                 throw DatabaseError(
                     .refused,
-                    "table \(table.name) is a HASH table and is split between virtual ranges only; "
-                        + "shard \(shard.id) has \(rangeText(shard, table))"
+                    "table \(table.name) is a HASH table and can be split between virtual "
+                        + "ranges only; shard \(shard.id) has \(rangeText(shard, table))"
                         + (cuts.middleVirtualRange.map {
                             ", split it with: \(splitAdvice($0, of: table.id))"
                         } ?? "; move it as it is with: kvctl move \(shard.id)"))
@@ -135,10 +135,10 @@ extension Controller {
                 throw DatabaseError(
                     .refused,
                     wanted.isEmpty
-                        ? "cannot split at the empty key, where the table begins; give a key "
-                            + "inside shard \(shard.id), or none"
-                        : "\(text) is a boundary already: shard \(shard.id) begins there; give a key "
-                            + "inside it, or none")
+                        ? "cannot split at the empty key, where the table begins; specify a "
+                            + "key inside shard \(shard.id), or omit the key"
+                        : "\(text) is a boundary already: shard \(shard.id) begins there; "
+                            + "specify a key inside it, or omit the key")
             }
             return (
                 wanted, "the operator chose the key \(text); " + whatLies(above: wanted, in: shard)
@@ -165,7 +165,7 @@ extension Controller {
                     "shard \(shard.id) is one virtual range of HASH table \(table.name) and cannot "
                         + "be split; move it as it is with: kvctl move \(shard.id)")
             }
-            return (key, "the virtual range \(keyText(key, of: table.id)) is the middle one")
+            return (key, "virtual range \(keyText(key, of: table.id)) is the midpoint of the shard")
         }
         if let load, load.hottestPercent >= 50, let hottest = load.hottest {
             throw DatabaseError(
@@ -191,7 +191,7 @@ extension Controller {
             percent(loads.requestsBelow(cut, in: shard.id), of: "requests"),
         ].compactMap { $0 }
         return known.isEmpty
-            ? "the share above it is unknown"
+            ? "the share above the split key is unknown"
             : known.joined(separator: " and ") + " lie above it"
     }
 

@@ -56,8 +56,8 @@ extension Controller {
                     && objection(to: $0, bytes: bytes, in: places) == nil
             }.map { "\($0.record.id)" }
             return fitting.isEmpty
-                ? "no other group fits; form one with: --to new"
-                : "groups that fit: \(fitting.prefix(20).joined(separator: ", ")), or --to new"
+                ? "no other group is eligible; create one with: --to new"
+                : "eligible groups: \(fitting.prefix(20).joined(separator: ", ")), or --to new"
         }
         guard let group = groups[id] else {
             throw DatabaseError(.refused, "there is no group \(id); \(advice)")
@@ -68,9 +68,8 @@ extension Controller {
         guard group.kind == GroupKind(table) else {
             throw DatabaseError(
                 .refused,
-                "group \(id) is a \(group.record.engine) group of "
-                    + "\(group.wanted) replicas, table \(table.name) lives on "
-                    + "\(kind(table)); \(advice)")
+                "group \(id) is a \(group.record.engine) group of \(group.wanted) replicas, "
+                    + "but table \(table.name) requires \(kind(table)); \(advice)")
         }
         guard group.record.state == .active else {
             throw DatabaseError(.unavailable, "group \(id) is still being formed; retry")

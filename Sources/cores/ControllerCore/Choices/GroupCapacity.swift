@@ -33,8 +33,8 @@ public struct GroupCapacity: Sendable {
 
     /// To follow the name of the group.
     public var predicate: String {
-        "holds \(quantity(bytes)), and above \(quantity(bytesMax)) a new replica does not fit on a "
-            + "disk like its own"
+        "holds \(quantity(bytes)); above \(quantity(bytesMax)), a replacement replica would "
+            + "not fit on a disk of the same size"
     }
 }
 

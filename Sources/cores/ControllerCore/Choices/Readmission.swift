@@ -32,7 +32,7 @@ struct Readmission {
         // forgotten machine must not take the name whenever its successor reboots.
         guard isHolderIndispensable || !isSameAddress else { return nil }
         return refusal(
-            "keep these data directories, and start \(other) on its own: it holds the current replicas"
+            "keep these data directories, and start \(other) with its own directories: it holds the current replicas"
         )
     }
 

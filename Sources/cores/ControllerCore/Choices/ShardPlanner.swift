@@ -55,7 +55,9 @@ enum ShardPlanner {
                     UInt64(sorted[index].rawValue) << 32 | UInt64(range) &+ 0x9E37_79B9)
                 if best == nil || weight > best!.weight { best = (weight, index) }
             }
-            guard let best else { preconditionFailure("shares do not add up") }
+            guard let best else {
+                preconditionFailure("internal error: the planned shard counts do not add up")
+            }
             room[best.index] -= 1
             return sorted[best.index]
         }

@@ -38,8 +38,8 @@ enum TableRules {
         if isOfNames, level < .second {
             return DatabaseError(
                 .refused,
-                "plain keys need format version 2, but the cluster is at \(level.rawValue): see "
-                    + "kvctl upgrade status")
+                "Redis string keys (SET, GET) need cluster format version 2, but the cluster "
+                    + "is at \(level.rawValue): see kvctl upgrade status")
         }
         guard !isOfNames || partitioning == .range else {
             return DatabaseError(
@@ -49,27 +49,29 @@ enum TableRules {
         guard isOfNames || isValid(name) else {
             return DatabaseError(
                 .invalidRequest,
-                "a table name is 1 to \(Limits.tableNameBytesMax) printable ASCII characters "
-                    + "without space and does not start with '_'")
+                "a table name must be 1 to \(Limits.tableNameBytesMax) printable ASCII "
+                    + "characters without spaces, and must not start with '_'")
         }
         if quorum != nil, let replicas, !(1...5 ~= replicas) {
             return DatabaseError(
                 .invalidRequest,
-                "a quorum table has 1 to 5 replicas, not \(replicas)")
+                "a quorum table must have 1 to 5 replicas, not \(replicas)")
         }
         if quorum == nil, let replicas, ![1, 3, 5].contains(replicas) {
-            return DatabaseError(.invalidRequest, "a table has 1, 3 or 5 replicas, not \(replicas)")
+            return DatabaseError(
+                .invalidRequest, "a table must have 1, 3 or 5 replicas, not \(replicas)")
         }
         switch partitioning {
         case .hash(let count):
             guard splits.isEmpty else {
-                return DatabaseError(.invalidRequest, "a HASH table takes no split points")
+                return DatabaseError(.invalidRequest, "a HASH table does not accept split points")
             }
             guard Partitioning.virtualRangeBounds.contains(count) else {
                 return DatabaseError(
                     .invalidRequest,
-                    "a HASH table has \(Partitioning.virtualRangeBounds.lowerBound) to "
-                        + "\(Partitioning.virtualRangeBounds.upperBound) virtual ranges, not \(count)"
+                    "a HASH table must have \(Partitioning.virtualRangeBounds.lowerBound) to "
+                        + "\(Partitioning.virtualRangeBounds.upperBound) virtual ranges, not "
+                        + "\(count)"
                 )
             }
             return nil
@@ -107,7 +109,7 @@ enum TableRules {
     private static func objection(to splits: [Bytes], bytesMax: Int) -> DatabaseError? {
         guard splits.count < Limits.initialShardsMax else {
             return DatabaseError(
-                .tooLarge, "a table starts with at most \(Limits.initialShardsMax) shards")
+                .tooLarge, "a table can be created with at most \(Limits.initialShardsMax) shards")
         }
         var previous: Bytes = []
         var total = 0
@@ -115,7 +117,8 @@ enum TableRules {
             guard split.count <= Limits.keyBytesMax else {
                 return DatabaseError(
                     .tooLarge,
-                    "a split point has at most \(Limits.keyBytesMax) bytes, not \(split.count)")
+                    "a split point can have at most \(Limits.keyBytesMax) bytes, not "
+                        + "\(split.count)")
             }
             guard compareBytes(previous, split) < 0 else {
                 return DatabaseError(
@@ -126,7 +129,8 @@ enum TableRules {
         }
         guard total <= bytesMax else {
             return DatabaseError(
-                .tooLarge, "the split points have \(total) bytes, at most \(bytesMax) are allowed")
+                .tooLarge,
+                "the split points total \(total) bytes, but at most \(bytesMax) are allowed")
         }
         return nil
     }

@@ -146,7 +146,9 @@ public struct EventRecord: Hashable, Sendable {
     private subscript(name: String) -> Value? { fields.first { $0.name == name }?.value }
 
     private func invalid(_ name: String) -> DatabaseError {
-        DatabaseError(.malformed, "field \(name) of event \(type) is missing or invalid")
+        DatabaseError(
+            .malformed, "corrupt event record: field \(name) of event \(type) is missing or invalid"
+        )
     }
 
     private func string(_ name: String) throws(DatabaseError) -> String {

@@ -139,13 +139,13 @@ struct PeerComparison: Sendable {
         }
         return Symptoms(
             stall: excess(history.stall, .stall) { $0.stall?.pessimistic }.map {
-                "its process is stalled \($0.own / 10) % of the time, its peers \($0.usual / 10) %"
+                "its process is stalled \($0.own / 10) % of the time, compared with \($0.usual / 10) % for its peers"
             },
             disks: zip(disks, history.logWrites).map { disk, series in
                 // An idle node repeats its last measurement, so one stall shows longer there than on its peers.
                 excess(series, .logWrite) { $0.logWrites.map(\.peak).max() }.map {
-                    "its disk \(disk.path) takes \($0.own) ms for a log write, "
-                        + "those of its peers \($0.usual) ms"
+                    "its disk \(disk.path) takes \($0.own) ms for a log write, compared with "
+                        + "\($0.usual) ms for its peers"
                 }
             })
     }

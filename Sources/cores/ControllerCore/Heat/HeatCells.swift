@@ -30,7 +30,8 @@ struct HeatCells: Hashable, Sendable {
             let cell = cursor.cell
             let isBehind = last.map { $0.precedes(cell) && !$0.reaches(into: cell) }
             guard !cell.range.isEmpty, isBehind ?? true else {
-                throw DatabaseError(.malformed, "keys of a column without their order")
+                throw DatabaseError(
+                    .malformed, "corrupt load history: key ranges are empty or out of order")
             }
             last = cell
         }
@@ -87,7 +88,8 @@ struct HeatCells: Hashable, Sendable {
         /// False behind the last one.
         mutating func next() -> Bool {
             guard let isThere = try? read() else {
-                preconditionFailure("cells are checked when they come")
+                preconditionFailure(
+                    "internal error: load history data failed to decode after validation")
             }
             return isThere
         }
@@ -96,7 +98,7 @@ struct HeatCells: Hashable, Sendable {
             guard place < bytes.count else { return false }
             let step = try readShort()
             guard step <= UInt32.max - table.rawValue else {
-                throw DatabaseError(.malformed, "a table behind the last one")
+                throw DatabaseError(.malformed, "corrupt load history: table ID out of range")
             }
             table = TableID(table.rawValue + UInt32(step))
             swap(&start, &end)
@@ -128,7 +130,7 @@ struct HeatCells: Hashable, Sendable {
                 if byte < 0x80 { return number }
                 shift += 7
             }
-            throw DatabaseError(.malformed, "unterminated number")
+            throw DatabaseError(.malformed, "corrupt load history: unterminated number")
         }
 
         /// How much it has of a former key of `count` bytes, and where the rest stands.
@@ -138,7 +140,12 @@ struct HeatCells: Hashable, Sendable {
             let (shared, rest) = (try readShort(), try readShort())
             guard shared <= count, rest <= bytes.count - place,
                 shared + rest <= HeatCell.keyBytesMax
-            else { throw DatabaseError(.malformed, "a key of \(shared) and \(rest) bytes") }
+            else {
+                throw DatabaseError(
+                    .malformed,
+                    "corrupt load history: invalid key length (prefix \(shared), suffix \(rest) "
+                        + "bytes)")
+            }
             place += Int(rest)
             return (Int(shared), place - Int(rest)..<place)
         }

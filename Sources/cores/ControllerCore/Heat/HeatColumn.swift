@@ -61,6 +61,10 @@ public struct HeatColumn: Hashable, Sendable {
         body = try HeatCells(checking: try reader.readBytes())
         guard start < .max / 2, seconds <= minutes &* 60,
             minutes == 1 || minutes == Self.quarter && start % Self.quarter == 0
-        else { throw DatabaseError(.malformed, "a column of \(minutes) minutes from \(start) on") }
+        else {
+            throw DatabaseError(
+                .malformed,
+                "corrupt load history: invalid interval of \(minutes) minutes starting at \(start)")
+        }
     }
 }

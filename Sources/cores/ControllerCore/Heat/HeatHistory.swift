@@ -56,7 +56,8 @@ public enum HeatRecord: Hashable, Sendable {
         case 2: self = .column(try HeatColumn(from: &reader))
         case let other:
             guard let kind = HeatPart.Kind(rawValue: other) else {
-                throw DatabaseError(.malformed, "record \(other) of the load history")
+                throw DatabaseError(
+                    .malformed, "corrupt load history: unknown record type \(other)")
             }
             self = .parts(try PartsColumn(kind, from: &reader))
         }

@@ -88,7 +88,8 @@ public struct PartsColumn: Hashable, Sendable {
         do throws(DatabaseError) {
             try read { if $0.elementsEqual(wanted) { found = Bytes($1) } }
         } catch {
-            preconditionFailure("a column is checked when it comes")
+            preconditionFailure(
+                "internal error: a load history interval failed to decode after validation")
         }
         return found.map { HeatCells(known: $0) }
     }
@@ -115,7 +116,10 @@ public struct PartsColumn: Hashable, Sendable {
         isWhole = try reader.readBool()
         body = try reader.readBytes()
         guard start < .max / 2, seconds <= 60 else {
-            throw DatabaseError(.malformed, "\(seconds) seconds of \(kind) from \(start) on")
+            throw DatabaseError(
+                .malformed,
+                "corrupt load history: invalid interval of \(seconds) seconds for \(kind), "
+                    + "starting at \(start)")
         }
         var parts: [Bytes] = []
         try read { parts.append(Bytes($1)) }

@@ -104,7 +104,7 @@ extension Controller {
         let reached = marks.count - missing
         missing += groupsLackingStreams.count
         let note =
-            missing == 0 ? "" : "changes of \(plural(missing, "group")) are still to be stored"
+            missing == 0 ? "" : "changes of \(plural(missing, "group")) are not backed up yet"
         operations.update(id) { status in
             status.marks = marks
             status.note = note

@@ -64,7 +64,8 @@ extension Controller {
         guard let table = tables[work.records.table], tables.isActive(table.id) else {
             return finish(
                 OperationChange(record: status.record), as: .failed,
-                "table \(work.source) was dropped meanwhile", now: now, into: &effects)
+                "table \(work.source) was dropped during the restore drill", now: now,
+                into: &effects)
         }
         if status.restore?.isDone ?? true {
             let live = shards.elements.filter { $0.table == table.id }
@@ -91,7 +92,8 @@ extension Controller {
             }
             // While it is copied digests take in tombstones, which no backup has.
             if let running = operations.working(on: shard.id) {
-                operations.note("operation \(running.record.id) works on shard \(shard.id)", of: id)
+                operations.note(
+                    "operation \(running.record.id) is in progress on shard \(shard.id)", of: id)
                 continue
             }
             guard part.verified.map({ $0.epoch == shard.epoch }) ?? true else {

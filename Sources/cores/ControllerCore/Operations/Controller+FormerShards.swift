@@ -130,7 +130,7 @@ extension Controller {
         }
         let shard = owners[status.provenCount]
         if let running = operations.working(on: shard.id), running.hasBegun {
-            note("operation \(running.record.id) works on shard \(shard.id)", ofFormer: id)
+            note("operation \(running.record.id) is in progress on shard \(shard.id)", ofFormer: id)
             return false
         }
         guard status.isConfirmed else {

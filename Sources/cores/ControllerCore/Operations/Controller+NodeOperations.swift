@@ -171,7 +171,7 @@ extension Controller {
         let node = try find(node: name)
         try checkUnoccupied(node)
         guard node.isHeld else {
-            throw DatabaseError(.refused, "\(name) is not drained: it may hold replicas already")
+            throw DatabaseError(.refused, "\(name) is not drained: it already accepts replicas")
         }
         let id = node.record.id
         let last = operations.elements.last {
@@ -244,7 +244,7 @@ extension Controller {
             guard operations.working(on: group) == nil, let known = groups[group],
                 let index = known.placementIndex(node: record.old.node)
             else {
-                obstacle = "another operation works on group \(group)"
+                obstacle = "another operation is in progress on group \(group)"
                 continue
             }
             guard
@@ -252,7 +252,7 @@ extension Controller {
                     $0.group == group && $0.node != record.old.node
                 })
             else {
-                obstacle = "group \(group) is repaired first"
+                obstacle = "group \(group) must be repaired first"
                 continue
             }
             guard serves(known) else {

@@ -129,7 +129,8 @@ extension Controller {
         if operations.isHeldBack(running.record) { throw isWorkedOn("group \(group)", running) }
         throw DatabaseError(
             .refused,
-            "operation \(running.record.id) works on group \(group) (\(running.record.step.words)); wait "
-                + "for it, or stop it with: kvctl ops cancel \(running.record.id)")
+            "operation \(running.record.id) is in progress on group \(group) "
+                + "(\(running.record.step.words)); wait for it, or stop it with: kvctl ops cancel "
+                + "\(running.record.id)")
     }
 }

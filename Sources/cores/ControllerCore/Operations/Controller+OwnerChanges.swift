@@ -114,6 +114,6 @@ extension Controller {
         let lost = group.record.placements.filter { nodes[$0.node]?.isLive != true }
         return "too few replicas are left to copy from: start "
             + lost.map { name($0.node) }.joined(separator: ", ")
-            + "; if their disks are permanently lost: kvctl group revive \(group.record.id)"
+            + "; if their disks are permanently lost: kvctl group unsafe-recover \(group.record.id)"
     }
 }

@@ -49,9 +49,11 @@ extension Controller {
     private func objection(
         to record: OperationRecord, of rule: RuleName, now: Instant
     ) -> String? {
-        if mode(of: rule) == .off { return "the rule is off" }
+        if mode(of: rule) == .off { return "the rule that proposed it is disabled" }
         if let work = record.work {
-            guard let shard = shards[work.shard] else { return "shard \(work.shard) is gone" }
+            guard let shard = shards[work.shard] else {
+                return "shard \(work.shard) no longer exists"
+            }
             guard shard.epoch == work.epoch else { return "shard \(work.shard) has changed" }
             let enforcesRate =
                 rule == .hotShard && runtime.explicit(.splitRate) != nil
@@ -59,7 +61,7 @@ extension Controller {
             let policy = enforcesRate || rule == .largeShard ? keyspace : balancingKeyspace
             if let reason = policy.objection(to: work) { return reason }
             if let running = operations.working(on: work.shard) {
-                return "operation \(running.record.id) works on shard \(work.shard)"
+                return "operation \(running.record.id) is in progress on shard \(work.shard)"
             }
         }
         if record.kind.bringsReplica, let reason = objection(toReplacement: record) {

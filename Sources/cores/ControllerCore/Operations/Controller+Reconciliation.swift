@@ -117,7 +117,7 @@ extension Controller {
         let unclaimed = claimNames(&progress, for: record.id, now: now)
         guard
             let wait = plan.wait
-                ?? unclaimed.map({ "the name of table \($0.name) is being claimed" })
+                ?? unclaimed.map({ "the name of table \($0.name) is being reserved" })
         else {
             return finish(
                 OperationChange(record: record), as: .done,
@@ -249,8 +249,9 @@ extension Controller {
                 (part.range, part.group, part.epoch) = (piece.range, piece.group, epoch)
                 change.shards.append(part)
                 decide(
-                    "operation \(record.id): the keys from '\(keyText(part.range.start, of: part.table))' on are "
-                        + "shard \(part.id) in group \(part.group), which has the newest records of them",
+                    "operation \(record.id): the keys from "
+                        + "'\(keyText(part.range.start, of: part.table))' on are shard \(part.id) "
+                        + "in group \(part.group), which has their newest records",
                     event: .plain(.operationProgress),
                     group: part.group, operation: record.id, shard: part.id, now: now,
                     into: &effects)

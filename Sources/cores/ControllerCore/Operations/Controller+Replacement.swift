@@ -36,7 +36,9 @@ extension Controller {
     /// The node's record as one that holds replicas. From now on nobody else counts it as a spare.
     mutating func takeFromPool(_ id: NodeID) -> Node {
         nodes.update(id) { $0.record.isSpare = false }
-        guard let node = nodes[id] else { preconditionFailure("chosen nodes exist") }
+        guard let node = nodes[id] else {
+            preconditionFailure("internal error: the chosen replacement node does not exist")
+        }
         return node.record
     }
 
@@ -304,7 +306,8 @@ extension Controller {
         let live = next.count { nodes[$0.node]?.isLive == true }
         guard live > next.count / 2 else {
             operations.update(record.id) {
-                $0.note = "only \(live) of the \(next.count) next voters are live"
+                $0.note =
+                    "only \(live) of the \(next.count) voters in the new configuration are live"
             }
             return
         }

@@ -71,7 +71,7 @@ extension Controller {
         if record.step == .creating { return retracted(record, now: now, into: &effects) }
         record.step = .retracting
         decide(
-            "operation \(record.id) looks for another node: \(reason)",
+            "operation \(record.id) is looking for another node: \(reason)",
             event: .plain(.operationProgress), nodes: [record.new.node],
             group: record.group, operation: record.id, now: now, into: &effects)
         save(OperationChange(record: record), now: now, into: &effects)

@@ -50,7 +50,7 @@ extension Controller {
             replica: IDAllocators.take(&ids.replica), node: plan.node, disk: plan.disk)
         operations.update(id) { $0.requests.append(request) }
         decide(
-            "operation \(id) is applied by the operator: \(describe(plan))",
+            "operation \(id) was applied by the operator: \(describe(plan))",
             event: .plain(.operationStarted),
             nodes: [plan.old.node, plan.node].filter { $0 != .none }, group: plan.group,
             operation: id, now: now, into: &effects)
@@ -65,7 +65,7 @@ extension Controller {
             return lackOfGrounds(record)
         }
         if let running = operations.working(on: record.group) {
-            return "operation \(running.record.id) works on group \(record.group)"
+            return "operation \(running.record.id) is in progress on group \(record.group)"
         }
         return nil
     }
@@ -78,7 +78,7 @@ extension Controller {
 
     private func lackOfGrounds(_ record: OperationRecord) -> String {
         record.kind == .addReplica
-            ? "group \(record.group) lacks no replica any more"
+            ? "group \(record.group) is no longer under-replicated"
             : "group \(record.group) has no replica on \(name(record.old.node)) any more"
     }
 }

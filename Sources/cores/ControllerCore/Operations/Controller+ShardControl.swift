@@ -14,7 +14,7 @@ extension Controller {
                 .refused,
                 "operation \(record.id) may already have recovered group \(record.group); if "
                     + "\(name(record.new.node)) is lost too, recover from another node: kvctl "
-                    + "group revive \(record.group) --from NODE")
+                    + "group unsafe-recover \(record.group) --from NODE")
         }
         if record.kind == .reconcile {
             return DatabaseError(
@@ -26,7 +26,7 @@ extension Controller {
             return DatabaseError(
                 .refused,
                 "the new replica on \(name(record.new.node)) already serves reads: operation "
-                    + "\(record.id) can only be finished")
+                    + "\(record.id) can no longer be cancelled")
         }
         guard record.work != nil, !record.isCancelled else { return nil }
         switch record.step {
@@ -170,7 +170,7 @@ extension Controller {
         guard shards[work.moving]?.group == work.target else {
             throw DatabaseError(
                 .refused,
-                "shard \(work.moving) is not where operation \(id) put it"
+                "shard \(work.moving) is no longer where operation \(id) put it"
                     + (shards[work.moving].map {
                         ": it is in group \($0.group); move it with: kvctl move \(work.moving) "
                             + "--to \(work.source)"

@@ -20,8 +20,8 @@ extension Controller {
         }
         return DatabaseError(
             .refused,
-            "operation \(id) (\(running.record.kind.words), \(running.record.step.words)) works on \(what); wait "
-                + "for it, or stop it with: kvctl ops cancel \(id)")
+            "operation \(id) (\(running.record.kind.words), \(running.record.step.words)) is "
+                + "in progress on \(what); wait for it, or stop it with: kvctl ops cancel \(id)")
     }
 
     // MARK: Starting
@@ -100,8 +100,9 @@ extension Controller {
             }
             guard present == planned else {
                 throw worldMoved(
-                    "shard \(planned.id) is in group \(present.group) with epoch \(present.epoch), "
-                        + "the plan is for group \(planned.group) and epoch \(planned.epoch)")
+                    "shard \(planned.id) is in group \(present.group) with epoch "
+                        + "\(present.epoch), but the plan is for group \(planned.group) and epoch "
+                        + "\(planned.epoch)")
             }
             if let running = operations.working(on: planned.id) {
                 throw isWorkedOn("shard \(planned.id)", running)
@@ -165,7 +166,7 @@ extension Controller {
         }
         operations.update(id) { $0.requests.append(request) }
         decide(
-            "operation \(id) is applied by the operator", event: .plain(.operationStarted),
+            "operation \(id) was applied by the operator", event: .plain(.operationStarted),
             group: record.group, operation: id,
             shard: work.shard, now: now, into: &effects)
         save(change, now: now, into: &effects)
@@ -180,7 +181,7 @@ extension Controller {
         where id != .none {
             guard let shard = shards[id] else { return "there is no shard \(id) any more" }
             guard shard.epoch == epoch else {
-                return "shard \(id) has epoch \(shard.epoch), the plan is for epoch \(epoch)"
+                return "shard \(id) has epoch \(shard.epoch), but the plan is for epoch \(epoch)"
             }
         }
         let owner = work.neighbour == .none ? work.shard : work.neighbour

@@ -38,7 +38,8 @@ extension Controller {
         }
         let ranges = TableRules.ranges(of: table.partitioning, splits: wanted.cuts)
         guard wanted.moments.isEmpty || wanted.moments.count == ranges.count else {
-            throw DatabaseError(.invalidRequest, "not every shard has a recovery point")
+            throw DatabaseError(
+                .invalidRequest, "cannot restore the table: not every shard has a recovery point")
         }
         // Users who may write to the new name never owned the hash.
         if table.name != wanted.name { table.isConvertedHash = false }
@@ -99,7 +100,7 @@ extension Controller {
         guard tables.total < settings.tablesMax else {
             throw DatabaseError(
                 .tooLarge,
-                "a cluster holds at most \(settings.tablesMax) tables; drop one first")
+                "a cluster can hold at most \(settings.tablesMax) tables; drop one first")
         }
         var table = table
         table.state = .restoring
@@ -353,10 +354,11 @@ extension Controller {
             if isDrill, let proof = part.proof {
                 guard proof.digest == digest.digest, proof.records == digest.records else {
                     return .isWrong(
-                        "the backup has \(digest.records) records with the digest "
-                            + "\(hex(digest.digest)) for the keys from "
-                            + "\(keyText(shard.range.start, of: work.table)) of table \(work.source), the "
-                            + "live table had \(proof.records) with \(hex(proof.digest))")
+                        "backup mismatch: the backup has \(digest.records) records with the "
+                            + "digest \(hex(digest.digest)) for the keys from "
+                            + "\(keyText(shard.range.start, of: work.table)) of table "
+                            + "\(work.source), the live table had \(proof.records) with "
+                            + "\(hex(proof.digest))")
                 }
                 return .isWhole(shard)
             }

@@ -120,7 +120,7 @@ extension Controller {
         record.step = .moving
         operations.update(record.id) { $0.requests.append(request) }
         decide(
-            "operation \(record.id) is applied by the operator", event: .plain(.operationStarted),
+            "operation \(record.id) was applied by the operator", event: .plain(.operationStarted),
             nodes: [record.old.node, record.new.node], group: record.group, operation: record.id,
             now: now, into: &effects)
         save(OperationChange(record: record), now: now, into: &effects)

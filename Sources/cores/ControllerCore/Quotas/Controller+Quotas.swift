@@ -15,7 +15,8 @@ extension QuotaResource {
                 ? "whole number with an optional unit, such as 10MiB or 1536KiB" : "whole number"
             throw DatabaseError(
                 .invalidRequest,
-                "the limit on \(rawValue) is a positive \(form), or none; not '\(text.prefix(64))'")
+                "the limit on \(rawValue) must be a positive \(form), or none; not "
+                    + "'\(text.prefix(64))'")
         }
         return limit
     }

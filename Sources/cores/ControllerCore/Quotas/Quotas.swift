@@ -50,7 +50,7 @@ public struct Quotas: Sendable {
             let maximum = "\(QuotaAmounts.max)" + (resource == .bytes ? " (1TiB)" : "")
             throw DatabaseError(
                 .invalidRequest,
-                "the limit on \(resource.rawValue) is at most \(maximum) per second")
+                "the limit on \(resource.rawValue) must be at most \(maximum) per second")
         }
         let quota = Quota(subject, limits)
         if let index {
@@ -58,7 +58,7 @@ public struct Quotas: Sendable {
         } else if accepted.count < Self.countMax {
             accepted.insert(quota, at: accepted.count { $0.subject < subject })
         } else {
-            throw DatabaseError(.refused, "a cluster has at most \(Self.countMax) quotas")
+            throw DatabaseError(.refused, "a cluster can have at most \(Self.countMax) quotas")
         }
         return quota
     }

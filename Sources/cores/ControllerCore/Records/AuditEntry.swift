@@ -102,7 +102,8 @@ public struct AuditEntry: Hashable, Sendable {
             event = .answered(
                 request: try reader.readUInt64(), isDone: try reader.readBool(),
                 text: try reader.readString())
-        case let other: throw DatabaseError(.malformed, "audit entry of kind \(other)")
+        case let other:
+            throw DatabaseError(.malformed, "corrupt audit log: unknown entry type \(other)")
         }
         previous = try reader.readBytes()
         seal = try reader.readBytes()
@@ -143,7 +144,8 @@ public struct AuditHead: Hashable, Sendable {
         next = try reader.readUInt64()
         seal = try reader.readBytes()
         guard first <= next, first > 0 else {
-            throw DatabaseError(.malformed, "audit log from \(first) to \(next)")
+            throw DatabaseError(
+                .malformed, "corrupt audit log: invalid entry range \(first) to \(next)")
         }
     }
 }

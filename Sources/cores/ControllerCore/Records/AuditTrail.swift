@@ -20,7 +20,7 @@ public struct AuditTrail: Sendable {
                         try AuditEntry(from: &reader)
                     })
             } catch {
-                unreadable = unreadable ?? "a record cannot be read: \(error.message)"
+                unreadable = unreadable ?? "an audit record cannot be read: \(error.message)"
             }
         }
         self.entries = entries
@@ -56,7 +56,9 @@ public struct AuditTrail: Sendable {
             next += 1
         }
         guard next == head.next else { return "entry \(next) is missing" }
-        guard seal == head.seal else { return "the newest entry is not the one that was written" }
+        guard seal == head.seal else {
+            return "the newest entry does not match the stored head hash"
+        }
         if let anchor, anchor.number >= next {
             return "entry \(anchor.number) is missing: the log ends with \(next - 1)"
         }

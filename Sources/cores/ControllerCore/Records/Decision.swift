@@ -105,7 +105,8 @@ public struct Decision: Hashable, Sendable {
         guard !reader.isAtEnd else { return }
         let tag = try reader.readUInt8()
         guard let kind = Kind(rawValue: tag & ~Self.eventFlag) else {
-            throw DatabaseError(.malformed, "decision \(number) has the unknown kind \(tag)")
+            throw DatabaseError(
+                .malformed, "corrupt metadata record: decision \(number) has unknown type \(tag)")
         }
         self.kind = kind
         groups = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in

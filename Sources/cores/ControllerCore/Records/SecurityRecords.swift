@@ -52,7 +52,7 @@ public struct JoinGrant: Hashable, Sendable {
         secretHash = try reader.readBytes()
         let word = try reader.readString()
         guard let kind = Identity.Kind(rawValue: word) else {
-            throw DatabaseError(.malformed, "a token for a \(word)")
+            throw DatabaseError(.malformed, "corrupt join token record: invalid role \(word)")
         }
         self.kind = kind
         name = try reader.readOptionalBytes().map { String(decoding: $0, as: UTF8.self) }

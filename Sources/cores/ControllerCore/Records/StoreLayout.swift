@@ -219,7 +219,8 @@ struct GroupRecord: Hashable, Sendable {
     init(from reader: inout ByteReader) throws(DatabaseError) {
         group = try Group(from: &reader)
         guard group.placements.count <= 7 else {
-            throw DatabaseError(.malformed, "group of \(group.placements.count) replicas")
+            throw DatabaseError(
+                .malformed, "corrupt group record: too many replicas (\(group.placements.count))")
         }
         createdMask = try reader.readUInt8()
         // Groups of earlier versions are whole.
@@ -229,7 +230,8 @@ struct GroupRecord: Hashable, Sendable {
             try Placement(from: &reader)
         }
         guard places.count <= 8 else {
-            throw DatabaseError(.malformed, "group of \(places.count) replicas")
+            throw DatabaseError(
+                .malformed, "corrupt group record: too many replicas (\(places.count))")
         }
     }
 }
@@ -459,7 +461,8 @@ struct DurableState {
             }
             probations.append((NodeID(StoreKey.number(of: key)), probation))
         } else {
-            throw DatabaseError(.malformed, "not a record of this version")
+            throw DatabaseError(
+                .malformed, "unknown record type: it is corrupt or was written by a newer version")
         }
     }
 }

@@ -273,7 +273,7 @@ extension MetadataRecovery {
     mutating func noteRestore() {
         var record = OperationRecord(
             id: IDAllocators.take(&nextOperation), kind: .restore, step: .done,
-            reason: "no controller was left", group: .none, old: .nowhere, new: .nowhere)
+            reason: "all controllers were lost", group: .none, old: .nowhere, new: .nowhere)
         record.outcome = summary
         record.startedAt = clock
         record.changedAt = clock

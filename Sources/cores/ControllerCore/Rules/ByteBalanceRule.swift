@@ -48,7 +48,7 @@ struct ByteBalanceRule: Rule {
 
     private func obstacle(to group: GroupStatus, in cluster: any ClusterView) -> String? {
         if cluster.operations.isBusy(group.record.id) {
-            return "group \(group.record.id) takes part in another operation"
+            return "group \(group.record.id) is busy with another operation"
         }
         return cluster.obstacle(in: group)
             ?? cluster.unrest(in: group, within: cluster.runtime.time(.rebalanceQuiet))

@@ -55,7 +55,7 @@ extension ClusterView {
         else { return nil }
         if isGood(index, in: group) { return "\(name(record.old.node)) is back with its replica" }
         return isHeardByLeader(record.old, in: group)
-            ? "the leader of group \(record.group) reaches \(name(record.old.node))" : nil
+            ? "the leader of group \(record.group) can still reach \(name(record.old.node))" : nil
     }
 
     /// Whether the group's replicas share zones and hosts less with the one of `old` on another node.

@@ -123,9 +123,10 @@ struct ColdShardRule: Rule {
         guard let lower = cluster.shards[seam.lower] else { return nil }
         let sustain = RuntimeSetting.mergeSustain
         let text =
-            "\(cluster.title(of: lower)) and its right neighbour \(seam.upper), which a split made, have "
-            + "\(Controller.counted(numbers.rate)) requests/s and \(quantity(numbers.bytes)) together, and "
-            + "were cold for \(sustain.write(cluster.runtime[sustain]))"
+            "\(cluster.title(of: lower)) and its right neighbour \(seam.upper), created by a "
+            + "split, have \(Controller.counted(numbers.rate)) requests/s and "
+            + "\(quantity(numbers.bytes)) together, and were cold for "
+            + "\(sustain.write(cluster.runtime[sustain]))"
         do throws(DatabaseError) {
             if let veto = cluster.veto(.merge(lower: seam.lower, upper: seam.upper)) {
                 throw DatabaseError(.refused, veto)

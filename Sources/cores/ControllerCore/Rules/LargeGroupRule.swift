@@ -65,7 +65,8 @@ struct LargeGroupRule: Rule {
         guard let (shard, size) = best, let table = cluster.tables[shard.table] else {
             throw DatabaseError(
                 .refused,
-                "its large shards are not measured yet, or must stay (split.quiet, split.keys)")
+                "its large shards are not measured yet, or may not be moved (split.quiet, "
+                    + "split.keys)")
         }
         guard size.bytes > large.bytes / 2 else {
             return try cluster.plan(moveOf: shard.id, to: .any, now: cluster.now)

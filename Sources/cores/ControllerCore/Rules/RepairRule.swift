@@ -43,7 +43,7 @@ struct RepairRule: Rule {
                 if cluster.mode(of: .repair) == .auto { triedAt[plan.group] = nil }
                 propose(.replica(plan), reason)
             case .rollBack(let record, let reason):
-                propose(.abandon(record), "repair goes first: \(reason)")
+                propose(.abandon(record), "repair takes priority: \(reason)")
             case .refuse(let damage, let reason):
                 triedAt[damage.group] = now
                 propose(

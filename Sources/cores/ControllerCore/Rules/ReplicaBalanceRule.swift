@@ -33,7 +33,7 @@ struct ReplicaBalanceRule: Rule {
         else { return nil }
         guard let from = cluster.nodes[proposed.old.node],
             let to = cluster.nodes[proposed.new.node], ReplicaSearch.improves(from, to)
-        else { return "nothing would be gained any more" }
+        else { return "the move would no longer improve the balance" }
         return nil
     }
 }

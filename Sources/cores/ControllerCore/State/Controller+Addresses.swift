@@ -52,9 +52,9 @@ extension Controller {
         guard let elsewhere else { return nil }
         return DatabaseError(
             .invalidRequest,
-            "node \(registration.name) is at \(address), which only its own machine reaches, and "
-                + "\(elsewhere.record.name) is on another one; listen on an external address: "
-                + "listen.rpc = :\(address.port)")
+            "node \(registration.name) is at \(address), which is reachable only from its "
+                + "own machine, and \(elsewhere.record.name) is on another one; listen on an "
+                + "external address: listen.rpc = :\(address.port)")
     }
 
     /// Why a node cannot be placed, as it registers: it listens in one family, and is seen in the other.

@@ -71,8 +71,8 @@ extension Controller {
         guard !otherDaemons.isEmpty else {
             throw DatabaseError(
                 .unavailable,
-                "this controller has just taken over and does not know all daemons yet; retry in "
-                    + "a second"
+                "this controller has just taken over and has not heard from all daemons yet; "
+                    + "retry in a second"
             )
         }
         let next = try rise.finish(
@@ -121,7 +121,7 @@ extension Controller {
                 "format version \(level) is being finalized: older daemons are no longer admitted"
         }
         if rise.closing != nil {
-            return "format version \(level) is not finalized: the upgrade is held"
+            return "format version \(level) is not finalized: the upgrade is on hold"
         }
         if next.since != nil { return "every daemon supports format version \(level)" }
         guard !isRiseHeld else { return nil }

@@ -181,7 +181,8 @@ extension Controller {
         if let id = tables.id(named: name) { return join(waiter, id) }
         guard TableRules.isValid(name) else {
             return refuse(
-                waiter, .refused, "the key is not a valid table name, so the hash stays inline")
+                waiter, .refused,
+                "the key is not a valid table name, so the hash cannot be converted to a table")
         }
         guard tables.total < settings.tablesMax / 2 else {
             return refuse(

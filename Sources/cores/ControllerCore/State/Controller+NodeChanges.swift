@@ -24,8 +24,8 @@ extension Controller {
         guard weight <= NodeStatus.weightMax else {
             throw DatabaseError(
                 .refused,
-                "a weight is a number from 0 to \(NodeStatus.weightMax), "
-                    + "\(NodeStatus.defaultWeight) by default, not \(weight)")
+                "a node weight must be a number from 0 to \(NodeStatus.weightMax) (default: "
+                    + "\(NodeStatus.defaultWeight)), not \(weight)")
         }
         let id = node.record.id
         var transaction = MetadataTransaction()
@@ -125,7 +125,7 @@ extension Controller {
             !nodes.admissions.contains(where: { $0.record.id == id || $0.renamed?.id == id })
         else {
             throw DatabaseError(
-                .refused, "\(name) still runs; stop it first, or it would have to join again")
+                .refused, "\(name) is still running; stop it first, or it would have to join again")
         }
         try checkUnoccupied(node)
         var transaction = transaction(saving: Probation(), of: id)

@@ -157,8 +157,8 @@ extension Controller {
         guard (1...Limits.daemonNameBytesMax).contains(name.utf8.count), !name.contains("~") else {
             return DatabaseError(
                 .invalidRequest,
-                "a node name has 1 to \(Limits.daemonNameBytesMax) bytes and no '~', not "
-                    + "'\(name.prefix(Limits.daemonNameBytesMax))'")
+                "a node name must have 1 to \(Limits.daemonNameBytesMax) bytes and no '~', "
+                    + "not '\(name.prefix(Limits.daemonNameBytesMax))'")
         }
         guard !registration.rpcAddress.isEmpty,
             (1...Limits.dataDirectoriesMax).contains(registration.diskPaths.count)
@@ -172,8 +172,8 @@ extension Controller {
         where text.utf8.count > Limits.nodeTextBytesMax {
             return DatabaseError(
                 .invalidRequest,
-                "the zone and the addresses of a node have at most \(Limits.nodeTextBytesMax) bytes, not "
-                    + "\(text.utf8.count)")
+                "the zone and the addresses of a node can have at most "
+                    + "\(Limits.nodeTextBytesMax) bytes, not \(text.utf8.count)")
         }
         guard registration.levels.highest >= rise.admitted.rawValue else {
             return DatabaseError(
@@ -229,7 +229,8 @@ extension Controller {
             else {
                 return DatabaseError(
                     .fenced,
-                    "node \(registration.node) is known as \(known.configuredName), not \(name); start it under that name"
+                    "node \(registration.node) is registered as \(known.configuredName), not "
+                        + "\(name); start it under that name"
                 )
             }
             let readmission = holder.map {

@@ -54,7 +54,8 @@ extension Controller {
             tables.end(procedure)
             effects.append(.decided("dropped table \(procedure.table.name) (\(id))"))
         case (_, .commanding), (_, .naming):
-            preconditionFailure("nothing is stored while commands are out")
+            preconditionFailure(
+                "internal error: a table change was stored while its shard commands were pending")
         }
         guard !procedure.isDrop, !procedure.dropWaiters.isEmpty else { return }
         if procedure.phase == .storing {
@@ -84,8 +85,8 @@ extension Controller {
             }
             if error.code != .notLeader, error.code != .unavailable {
                 problem =
-                    "\(procedure.isDrop ? "dropShard" : "createShard") of shard \(shard) at node "
-                    + "\(procedure.pending[index].sentTo): \(error)"
+                    "\(procedure.isDrop ? "dropShard" : "createShard") of shard \(shard) "
+                    + "failed at node \(procedure.pending[index].sentTo): \(error)"
             }
             procedure.pending[index].command = 0
             procedure.pending[index].sendAgainAt = retryAt

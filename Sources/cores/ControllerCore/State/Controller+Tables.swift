@@ -41,7 +41,7 @@ extension Controller {
         if let id = tables.id(named: name) {
             return ifMissing
                 ? join(waiter, id)
-                : refuse(waiter, .tableExists, "there is a table named \(name)")
+                : refuse(waiter, .tableExists, "a table named \(name) already exists")
         }
         guard tables.lingering.table(named: name) == nil else {
             return followLingering(waiter, request)
@@ -49,7 +49,7 @@ extension Controller {
         guard tables.total < settings.tablesMax else {
             return refuse(
                 waiter, .tooLarge,
-                "a cluster holds at most \(settings.tablesMax) tables; drop one first")
+                "a cluster can hold at most \(settings.tablesMax) tables; drop one first")
         }
         let count = Int(replicas ?? UInt8(settings.replicasDefault))
         var table = Table(
@@ -184,17 +184,18 @@ extension Controller {
             if count > Limits.groupShardsMax {
                 return DatabaseError(
                     .tooLarge,
-                    "group \(group) would hold \(count) shards, at most \(Limits.groupShardsMax) "
-                        + "fit; ask for fewer, drop tables, or move some to a new group (kvctl move)"
+                    "group \(group) would hold \(count) shards, but the limit is "
+                        + "\(Limits.groupShardsMax); request fewer shards, drop tables, or move "
+                        + "shards to a new group (kvctl move)"
                 )
             }
             if keyBytes[group] ?? 0 > Limits.groupStateBytesMax {
                 return DatabaseError(
                     .tooLarge,
-                    "the bounds of the shards in group \(group) would have "
-                        + "\(keyBytes[group] ?? 0) bytes, at most \(Limits.groupStateBytesMax) "
-                        + "fit; ask for shorter ones, drop tables, or move some to a new group "
-                        + "(kvctl move)")
+                    "the shard boundary keys in group \(group) would total "
+                        + "\(keyBytes[group] ?? 0) bytes, but the limit is "
+                        + "\(Limits.groupStateBytesMax); use shorter split keys, drop tables, or "
+                        + "move shards to a new group (kvctl move)")
             }
         }
         return nil
@@ -239,7 +240,8 @@ extension Controller {
             refused[index].refusal =
                 reason
                 ?? DatabaseError(
-                    .tableNotFound, "table \(procedure.table.name) was dropped meanwhile")
+                    .tableNotFound,
+                    "table \(procedure.table.name) was dropped during the restore drill")
         }
         beginDrop(
             procedure.table, shards: procedure.shards, refused + procedure.dropWaiters,
@@ -273,7 +275,9 @@ extension Controller {
     private mutating func followLingering(_ waiter: TableProcedure.Waiter, _ request: TableRequest)
     {
         guard tables.lingering.followerCount < settings.requestsWaitingMax else {
-            return refuse(waiter, .overloaded, "too many requests wait for a table to be dropped")
+            return refuse(
+                waiter, .overloaded,
+                "too many requests are waiting for a table to be dropped; retry later")
         }
         tables.lingering.follow(waiter, request)
     }

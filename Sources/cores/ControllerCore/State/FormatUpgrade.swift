@@ -194,7 +194,7 @@ public struct FormatUpgrade: Hashable, Sendable {
                     + "controller supports")
         }
         guard !isHeld else {
-            throw DatabaseError(.refused, "the upgrade is held; first: kvctl upgrade hold --end")
+            throw DatabaseError(.refused, "the upgrade is on hold; first: kvctl upgrade hold --end")
         }
         for name in without {
             guard daemons.contains(where: { $0.name == name }) else {

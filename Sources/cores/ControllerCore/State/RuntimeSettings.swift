@@ -210,14 +210,14 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
             "how long a group may be empty before it is dissolved; at least groups.initial groups "
                 + "are kept"
         case .splitRate:
-            "if set, the request rate per second above which a group is relieved; otherwise only "
-                + "nodes are balanced"
+            "if set, the request rate per second above which a group's shards are split or "
+                + "moved; otherwise only nodes are balanced"
         case .splitSustain:
             "how long a group must be above split.rate on average; if set, also how long a node must be busy"
         case .splitBytes: "shard size above which a shard is split"
         case .splitQuiet: "cooldown after a move or merge before a shard is moved automatically"
         case .splitKeys:
-            "let rules split _keys and spread it over groups; transactions, RENAME and MSETNX fail across groups"
+            "allow automatic splitting of the Redis keyspace (table _keys) across groups; transactions, RENAME and MSETNX fail across groups"
         case .mergeBytes: "maximum combined size of two shards for an automatic merge"
         case .mergeQuiet:
             "cooldown after a split, move or merge before a shard is merged automatically"
@@ -227,7 +227,7 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
         case .movesPerDiskMax: "maximum number of concurrent shard moves per disk"
         case .releaseAfter: "how long a group keeps its copy of a shard that has moved away"
         case .sparesReserved:
-            "spares that are kept for repair: no new group takes them, even on request"
+            "number of spare nodes reserved for repair; new groups never use them, even on request"
         case .disksReserved:
             "percentage of each disk that placement keeps free, unless an operator names the "
                 + "target node or group"
@@ -281,14 +281,15 @@ enum RuntimeSetting: Int, CaseIterable, Sendable {
             if UInt64(text) != nil {
                 throw DatabaseError(
                     .refused,
-                    "\(name) is \(allowed); '\(text)' has no unit: use \(text)s for seconds")
+                    "\(name) must be \(allowed); '\(text)' has no unit: use \(text)s for "
+                        + "seconds")
             }
             value = Self.scaled(text, Self.timeUnits).flatMap {
                 range.contains(Nanoseconds($0)) ? $0 : nil
             }
         }
         guard let value else {
-            throw DatabaseError(.refused, "\(name) is \(allowed), not '\(text)'")
+            throw DatabaseError(.refused, "\(name) must be \(allowed), not '\(text)'")
         }
         return value
     }
@@ -399,8 +400,9 @@ struct RuntimeSettings: Sendable {
             let (merge, split) = (RuntimeSetting.mergeBytes, RuntimeSetting.splitBytes)
             throw DatabaseError(
                 .refused,
-                "merge.bytes (\(merge.write(next[merge]))) must be at most half of split.bytes "
-                    + "(\(split.write(next[split]))), or shards would be split and merged in turn")
+                "merge.bytes (\(merge.write(next[merge]))) must be at most half of "
+                    + "split.bytes (\(split.write(next[split]))), or shards would be split and "
+                    + "merged repeatedly")
         }
         self = next
     }

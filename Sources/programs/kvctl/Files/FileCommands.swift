@@ -34,7 +34,7 @@ extension Command {
                 Positional(name: "FILE", isRequired: false),
             ],
             flags: formFlags + [
-                .option("from", "KEY", "first key; default: the table's first"),
+                .option("from", "KEY", "first key to export; default: the start of the table"),
                 .option("to", "KEY", "end of the key range (exclusive)"),
                 .toggle("replace", "overwrite FILE once the export is complete"),
                 .toggle("bom", "write a byte order mark, so that Excel detects UTF-8"),
@@ -109,7 +109,7 @@ extension Invocation {
         columns.deadline = string("deadline")
         let names = [columns.key, columns.value] + [columns.deadline].compactMap { $0 }
         guard Set(names).count == names.count, !names.contains("") else {
-            throw usage("--key, --value and --deadline must name different columns")
+            throw usage("--key, --value and --ttl must name different columns")
         }
         return columns
     }
@@ -137,7 +137,7 @@ extension Invocation {
         let bytes = Bytes(text.utf8)
         let isGood = bytes.count == 1 && (0x21..<0x7F).contains(bytes[0]) && bytes[0] != 0x22
         guard isGood || bytes == [0x09] else {
-            throw usage("--separator takes one character of ASCII or tab, not '\(text)'")
+            throw usage("--separator takes one ASCII character or tab, not '\(text)'")
         }
         return bytes[0]
     }

@@ -58,7 +58,7 @@ final class InputFile {
             if place == piece.count, !unpacker.hasMore {
                 guard let next = try nextPiece() else {
                     guard unpacker.isComplete else {
-                        throw Failure(.failure, "\(name) ends too early: it was cut off")
+                        throw Failure(.failure, "\(name) is truncated: it ends too early")
                     }
                     return nil
                 }

@@ -55,7 +55,7 @@ final class OutputFile {
         var (opened, named) = (stat(), stat())
         guard flock(descriptor, LOCK_EX | LOCK_NB) == 0, fstat(descriptor, &opened) == 0,
             stat(partial, &named) == 0, opened.st_ino == named.st_ino
-        else { throw Failure(.refused, "another export writes \(target)") }
+        else { throw Failure(.refused, "another export is writing to \(target)") }
         guard opened.st_size >= kept else {
             throw Failure(.refused, "\(partial) is incomplete: retry without --continue")
         }

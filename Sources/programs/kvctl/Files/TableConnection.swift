@@ -75,7 +75,7 @@ final class TableConnection {
         if !hasReportedQuota { Terminal.say("slowing down: \(refusal.message)") }
         hasReportedQuota = true
         if signals.waitForStop(milliseconds: Self.pauseMilliseconds) {
-            throw Failure(.interrupted, "stopped while waiting for a quota")
+            throw Failure(.interrupted, "interrupted while throttled by a quota")
         }
     }
 
@@ -102,7 +102,7 @@ final class TableConnection {
                 .flatMap { fields[$0 + 1].text }
         }
         guard let found = field("id") else {
-            throw Failure(.failure, "the router's answer is not understood: \(reply)")
+            throw Failure(.failure, "protocol error: unexpected response from the router: \(reply)")
         }
         guard number.isEmpty || number == found else {
             throw Failure(.refused, "the table was dropped and recreated")
@@ -121,7 +121,7 @@ final class TableConnection {
         case "string": return "'\(name)' is a string, not a table: read it with GET"
         case "hash": return "'\(name)' is an inline hash, not a table: read it with HGETALL"
         default:
-            return "there is no table '\(name)'; to make one: " + Shell.kvctl("table create", name)
+            return "there is no table '\(name)'; to create it: " + Shell.kvctl("table create", name)
         }
     }
 }

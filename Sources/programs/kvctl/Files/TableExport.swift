@@ -71,12 +71,13 @@ struct TableExport {
         note?.remove()
         if hasLostDeadline {
             Terminal.say(
-                "some records have a TTL, which is not exported: --deadline NAME adds a column for it"
+                "some records have a TTL, which is not exported: --ttl NAME adds a column for it"
             )
         }
         if connection.keepsConflicts {
             Terminal.say(
-                "the table keeps conflicts: only the newest value of each key is exported")
+                "the table keeps conflicting versions: only the newest value of each key is exported"
+            )
         }
         if note != nil {
             let json: JSONValue = [

@@ -163,8 +163,8 @@ struct TableImport {
             found.table == connection.number
         else { return ReadCheckpoint() }
         Terminal.say(
-            "an earlier run has written \(Quantity.grouped(found.mark.records)) records: resuming "
-                + "after them; --anew writes all")
+            "an earlier run has written \(Quantity.grouped(found.mark.records)) records: "
+                + "resuming after them; use --restart to start over")
         return found.mark
     }
 
@@ -177,7 +177,7 @@ struct TableImport {
             guard record.deadline == nil || connection.hasLeader else {
                 throw Failure(
                     .refused,
-                    "\(source.file.name), line \(record.line): quorum tables do not support TTLs; leave --deadline out"
+                    "\(source.file.name), line \(record.line): quorum tables do not support TTLs; omit --ttl"
                 )
             }
             bytes += record.key.count + record.value.count
@@ -226,8 +226,8 @@ struct TableImport {
         guard source.mark.records == earlier.records, source.mark.digest == earlier.digest else {
             throw Failure(
                 .refused,
-                "\(source.file.name) does not begin with the records that an earlier run has written: --anew "
-                    + "writes all")
+                "\(source.file.name) does not begin with the records that an earlier run has "
+                    + "written: use --restart to start over")
         }
         written = source.mark
     }
@@ -290,7 +290,9 @@ struct TableImport {
             }
             if let problem { throw problem }
         }
-        guard let following else { preconditionFailure("a batch that was not sent") }
+        guard let following else {
+            preconditionFailure("internal error: an import batch was not sent")
+        }
         return following
     }
 

@@ -78,8 +78,8 @@ struct Playground {
         guard state.plan.nodesNow + count <= PlaygroundPlan.nodesMax else {
             throw Failure(
                 .refused,
-                "a playground has \(PlaygroundPlan.nodesMax) nodes at most, and this one has "
-                    + "\(state.plan.nodesNow)")
+                "a playground can have at most \(PlaygroundPlan.nodesMax) nodes, and this "
+                    + "one has \(state.plan.nodesNow)")
         }
         state.plan.added = (state.plan.added ?? []) + Array(repeating: isSpare, count: count)
         return daemons.map(\.name).filter { !former.contains($0) }
@@ -104,8 +104,8 @@ struct Playground {
                 let hint = free.map { ", such as --port-base \($0)" } ?? ""
                 throw Failure(
                     .refused,
-                    "port \(port) (\(use) of \(daemon.name)) is taken: stop what listens there,"
-                        + " or make the playground with another --port-base\(hint)")
+                    "port \(port) (\(use) of \(daemon.name)) is taken: stop what listens "
+                        + "there, or create the playground with another --port-base\(hint)")
             }
         }
     }

@@ -18,7 +18,7 @@ extension Command {
                 shows the cluster's status until Ctrl-C stops it.
                 """,
             flags: [
-                .option("nodes", "N", "nodes, spares included; default: 4"),
+                .option("nodes", "N", "number of nodes, including spares; default: 4"),
                 .option(
                     "spares", "N",
                     "number of spare nodes; default: 1, or 0 if the replicas need every node"),
@@ -67,7 +67,7 @@ extension Command {
             path: ["playground", "add"], summary: "add nodes to a running playground",
             details: "New nodes are empty; run kvctl rebalance to move data to them.",
             flags: [
-                .option("count", "N", "how many; default: 1"),
+                .option("count", "N", "number of nodes to add; default: 1"),
                 .toggle("spare", "add the nodes as spares"),
                 .option("timeout", "TIME", "startup timeout per daemon; default: 60s"),
             ],
@@ -128,7 +128,7 @@ extension Command {
             try playground.awaitEnding()
             let missing = playground.daemons.filter { !playground.isRunning($0) }
             if missing.isEmpty {
-                Terminal.say("the playground in \(directory.path) already runs")
+                Terminal.say("the playground in \(directory.path) is already running")
                 guard invocation.has("detach") else {
                     throw Failure(
                         .refused,
@@ -143,7 +143,7 @@ extension Command {
             } catch {
                 let wasStarted = !playground.state.processes.isEmpty
                 let stopped = try playground.stop(missing)
-                if !stopped.isEmpty { Terminal.say("stopped what was started") }
+                if !stopped.isEmpty { Terminal.say("stopped the daemons that had been started") }
                 // Nothing was ever started here: the next attempt may choose other numbers.
                 if old == nil, !wasStarted { try directory.wipe(playground.state) }
                 throw error
@@ -195,7 +195,7 @@ extension Command {
         }
         if let metadata = invocation.string("metadata") {
             guard PlaygroundPlan.metadataForms.contains(metadata) else {
-                throw invocation.usage("--metadata is embedded or etcd, not \(metadata)")
+                throw invocation.usage("--metadata must be embedded or etcd, not \(metadata)")
             }
             guard metadata != "etcd" || EtcdProgram.isInstalled else {
                 throw Failure(
@@ -216,7 +216,7 @@ extension Command {
         let portMax = 65_535 - PlaygroundPlan.portSpan
         if let base = try invocation.int("port-base", in: 1024...portMax) { plan.portBase = base }
         guard plan.replicas % 2 == 1 else {
-            throw invocation.usage("--replicas is 1, 3 or 5, not \(plan.replicas)")
+            throw invocation.usage("--replicas must be 1, 3 or 5, not \(plan.replicas)")
         }
         if !invocation.has("spares") {
             plan.spares = min(plan.spares, max(0, plan.nodes - plan.replicas))
@@ -229,11 +229,11 @@ extension Command {
         }
         guard plan.controllers % 2 == 1 else {
             throw invocation.usage(
-                "--controllers is 1, 3 or 5, not \(plan.controllers): an even number adds no fault tolerance"
+                "--controllers must be 1, 3 or 5, not \(plan.controllers): an even number adds no fault tolerance"
             )
         }
         guard !invocation.has("secure") || !invocation.has("open") else {
-            throw invocation.usage("--secure and --open contradict each other")
+            throw invocation.usage("--secure and --open cannot be used together")
         }
         plan.security =
             invocation.has("open") ? nil : invocation.has("secure") ? .require : .accept
@@ -318,7 +318,7 @@ extension Command {
         let stopped = try playground.stop(playground.daemons)
         Terminal.say(
             stopped.isEmpty
-                ? "nothing runs in \(directory.path)"
+                ? "no playground is running in \(directory.path)"
                 : "stopped \(stopped.joined(separator: ", "))")
         if wipe {
             try directory.wipe(playground.state)
@@ -433,8 +433,8 @@ extension Command {
     private static func missing(_ directory: PlaygroundDirectory) -> Failure {
         Failure(
             .refused,
-            "there is no playground in \(directory.path)"
-                + "\nto make one: kvctl playground up --dir \(Shell.quote(directory.path))")
+            "there is no playground in \(directory.path)\nto create one: kvctl playground up "
+                + "--dir \(Shell.quote(directory.path))")
     }
 }
 

@@ -210,7 +210,8 @@ struct DaemonPlan {
         case .router:
             arguments += ["--listen-resp", address, "--controllers", controllers]
         case .prometheus:
-            preconditionFailure("it is given its arguments where it is made")
+            preconditionFailure(
+                "internal error: this daemon's arguments must be set when it is created")
         }
     }
 }

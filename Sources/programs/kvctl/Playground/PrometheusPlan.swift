@@ -31,7 +31,8 @@ struct PrometheusPlan: Codable, Hashable {
         guard let rules = directory ?? shipped else {
             throw Failure(
                 .failure,
-                "--with-prometheus: no rules beside \(binaries): name them with --rules DIR")
+                "--with-prometheus: no alert rules found next to \(binaries): specify them with --rules DIR"
+            )
         }
         guard let absolute = realpath(rules, nil) else {
             throw Failure(.failure, "--rules \(rules): \(String(cString: strerror(errno)))")

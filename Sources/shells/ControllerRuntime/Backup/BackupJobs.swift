@@ -20,7 +20,7 @@ final class JobProgress: Sendable {
     func goOn(done: Int, total: Int) throws(DatabaseError) {
         set(done: done, total: total)
         guard !state.withLock({ $0.isStopped }) else {
-            throw DatabaseError(.notLeader, "the job was cancelled")
+            throw DatabaseError(.notLeader, "the backup job was cancelled")
         }
     }
 

@@ -372,12 +372,13 @@ final class BackupService: Sendable {
     private func note(lossIn work: inout Work) {
         let loss = DatabaseError(
             .storageFailed,
-            "what was stored in \(destination.description) is not there any more: it was deleted, or "
-                + "something else is mounted there; a new snapshot is stored")
+            "the backup objects in \(destination.description) are missing: they were "
+                + "deleted, or a different volume is mounted there; storing a new snapshot")
         metrics.failed(loss)
         work.failures += 1
         work.loss = loss.message
-        log.warning("the backup lost objects", [LogField("reason", loss.message)])
+        log.warning(
+            "objects are missing from the metadata backup", [LogField("reason", loss.message)])
     }
 
     private func post(_ wish: Wish) {

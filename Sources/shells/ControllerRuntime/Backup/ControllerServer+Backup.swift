@@ -89,8 +89,8 @@ extension ControllerServer {
                     .backupEnded(
                         id,
                         .success(
-                            "a metadata snapshot of revision \(written.snapshot) "
-                                + "is in \(backup.service.destination.description), read back")))
+                            "a metadata snapshot of revision \(written.snapshot) was stored "
+                                + "in \(backup.service.destination.description) and verified")))
             }
         }
     }
@@ -260,7 +260,9 @@ extension ControllerServer {
         let text = call.request.at ?? BackupPoint.newest.text
         guard let moment = BackupPoint(text) else {
             throw DatabaseError(
-                .invalidRequest, "at is newest, revision:N or time:MILLISECONDS, not '\(text)'")
+                .invalidRequest,
+                "the argument 'at' must be newest, revision:N or time:MILLISECONDS, not "
+                    + "'\(text)'")
         }
         try start(call) { (archive, progress) throws(DatabaseError) in
             let state = try archive.state(

@@ -94,7 +94,7 @@ extension ControllerServer {
                     "\(keeper.place.store.description) was emptied after \(Sequencer(endOf: time * 1_000_000).utc): no earlier point "
                     + "in time can be restored",
                 advice:
-                    "check for a missing mount, or find out what deletes objects there. New copies are being taken"
+                    "check for a missing mount, or find out what deletes objects there. A new full backup is in progress"
             )
         }
         let failure = keeper.problem ?? keeper.summary?.placeProblem
@@ -207,7 +207,8 @@ extension ControllerServer {
         if let from = arguments.from { keys.start = try key(from) }
         if let to = arguments.to { keys.end = try key(to) }
         guard !keys.isEmpty else {
-            throw DatabaseError(.invalidRequest, "there is no key between --from and --to")
+            throw DatabaseError(
+                .invalidRequest, "the key range is empty: --from must sort before --to")
         }
         let inquiry = RestoreInquiry(
             table: arguments.table, moment: moment,
@@ -278,7 +279,7 @@ extension ControllerServer {
         let wanted = try call.request.cluster.map { (text) throws(DatabaseError) in
             guard let cluster = UInt64(hex: text) else {
                 throw DatabaseError(
-                    .invalidRequest, "cluster is 16 hexadecimal digits, not '\(text)'")
+                    .invalidRequest, "the cluster ID must be 16 hexadecimal digits, not '\(text)'")
             }
             return cluster
         }
@@ -320,7 +321,7 @@ extension ControllerServer {
                 others.isEmpty
                     ? "\(place.store.description) holds no backup of another cluster: set data-backup.to to "
                         + "the backup destination of the lost cluster"
-                    : "\(place.store.description) has data of the clusters \(found): choose one with --cluster"
+                    : "\(place.store.description) holds backups of the clusters \(found): choose one with --cluster"
             )
         }
         return only
@@ -370,7 +371,8 @@ extension ControllerServer {
         guard let moment = Sequencer(text) else {
             throw DatabaseError(
                 .invalidRequest,
-                "at is time:MILLISECONDS, ago:MILLISECONDS or a sequencer, not '\(text)'")
+                "the argument 'at' must be time:MILLISECONDS, ago:MILLISECONDS or a "
+                    + "sequencer, not '\(text)'")
         }
         return moment
     }

@@ -210,13 +210,14 @@ final class DataBackupManager {
         let lacking = Set((summary?.holes ?? []).map(\.table))
         guard let table = tables.first(where: { lacking.contains($0.id) }) else {
             return .success(
-                "everything is in \(place.store.description): \(summary?.objects ?? 0) objects")
+                "all earlier writes are backed up in \(place.store.description): \(summary?.objects ?? 0) objects"
+            )
         }
         return .failure(
             DatabaseError(
                 .refused,
-                "table \(table.name) has no current recovery point until its copies "
-                    + "are taken: see kvctl data-backup status"))
+                "table \(table.name) has no current recovery point until its full backup "
+                    + "completes: see kvctl data-backup status"))
     }
 
     /// Operators are told for a day, unless the earlier moments are back: a mount may have been missing.
@@ -307,15 +308,15 @@ final class DataBackupManager {
             let refused = try archive.deleteSurplus(&known, before: min(horizon, inUse ?? .highest))
             if refused > 0 {
                 summary.retentionProblem =
-                    "the destination refused to delete \(refused) expired objects"
+                    "the backup destination refused to delete \(refused) expired objects"
             } else if let inUse, inUse < horizon {
                 summary.retentionProblem =
                     "objects stored since \(inUse.utc) are retained for a planned or running restore: see kvctl ops list"
             }
         } else {
             summary.retentionProblem =
-                "nothing is deleted: the clocks of controller, nodes and object store differ by more than a "
-                + "minute"
+                "expired backups are not deleted: the clocks of controller, nodes and object "
+                + "store differ by more than a minute"
         }
         try archive.store(catalogue: known)
         if let obstacle { throw obstacle }

@@ -97,7 +97,7 @@ extension ControllerServer {
             path, of: daemons, identity: identity, timeout: pageTimeout)
         if pages.isEmpty, let first = silent.first {
             throw DatabaseError(
-                .unavailable, "no daemon answers; \(first.name): \(first.reason)")
+                .unavailable, "no daemon responds; \(first.name): \(first.reason)")
         }
         return (pages, silent)
     }

@@ -32,7 +32,7 @@ final class ConsoleState {
             loop, instead: "kvctl who and kvctl slow query the daemons directly")
         forecasts = ConsoleJobs(loop, instead: "kvctl whatif runs the simulation locally")
         heat = ConsoleJobs(loop, instead: "retry, or choose a measure other than slow requests")
-        runbooks = ConsoleJobs(loop, instead: "the pages are at /runbooks/")
+        runbooks = ConsoleJobs(loop, instead: "the runbooks are served at /runbooks/")
     }
 }
 
@@ -109,7 +109,9 @@ extension ControllerServer {
         }
         guard let speaker = speaker(request.request, of: cluster) else {
             return request.reply.send(
-                .failure(DatabaseError(.unauthenticated, "log in first"), status: 401))
+                .failure(
+                    DatabaseError(.unauthenticated, "authentication required: log in first"),
+                    status: 401))
         }
         dispatch(request.request.body, from: .peer(speaker), tool: "console", request.request) {
             request.reply.send(AdminResponse(contentType: "application/json", body: $0))

@@ -37,7 +37,8 @@ enum ForecastProcess {
         var child = rangekeeper_child()
         let error = rangekeeper_start_child("kvcontrollerd", ForecastChild.argument, &child)
         guard error == 0 else {
-            throw failure("its process does not start: \(String(cString: strerror(error)))")
+            throw failure(
+                "cannot start the simulation process: \(String(cString: strerror(error)))")
         }
         defer { for end in [child.input, child.output, child.error] { close(end) } }
         let said: (output: Bytes, complaint: Bytes)
@@ -70,14 +71,15 @@ enum ForecastProcess {
                 .refused, "the forecast was superseded by a newer request from the same page")
         }
         guard EventLoop.monotonicNow() < deadline else {
-            throw failure("it was not ready after \(patience.count / 1_000_000_000) s")
+            throw failure("the simulation timed out after \(patience.count / 1_000_000_000) s")
         }
     }
 
     private static func failure(_ reason: String) -> DatabaseError {
         DatabaseError(
             .unavailable,
-            "the forecast failed: \(reason). The cluster is not affected; kvctl whatif makes one on your machine"
+            "the forecast failed: \(reason). The cluster is not affected; to run the "
+                + "simulation locally, use kvctl whatif"
         )
     }
 
@@ -104,7 +106,8 @@ enum ForecastProcess {
             try check(wish, deadline)
             guard poll(&pipes, 3, Int32(lookInterval.millisecondsRoundedUp)) >= 0 else {
                 if isPassing(errno) { continue }
-                throw failure("cannot wait for its process: \(String(cString: strerror(errno)))")
+                throw failure(
+                    "cannot wait for the simulation process: \(String(cString: strerror(errno)))")
             }
             if pipes[0].revents != 0 {
                 let count = rest.withUnsafeBytes { write(child.input, $0.baseAddress, $0.count) }
@@ -116,7 +119,7 @@ enum ForecastProcess {
             let room = complaintBytesMax - complaint.count
             complaint += take(&pipes[2]).prefix(room)
             guard output.count <= Limits.answerBytesMax else {
-                throw failure("it has more than \(Limits.answerBytesMax) bytes")
+                throw failure("the simulation output exceeds \(Limits.answerBytesMax) bytes")
             }
         }
         return (output, complaint)

@@ -27,7 +27,7 @@ struct StandbySnapshot: Sendable {
                 .code("listen.admin"), " in its settings.")
         } else {
             page = PlainPage("\(name) knows no active controller")
-            page.paragraph("It has known none \(PlainPage.since(actingKnownAt)).")
+            page.paragraph("No active controller has been seen \(PlainPage.since(actingKnownAt)).")
             if let reason { page.paragraph(.text(reason + ".")) }
             page.addAdvice(node: nil, controllers: controllers.map(\.rpc), runbooks: "../runbooks/")
         }
@@ -43,7 +43,7 @@ struct StandbySnapshot: Sendable {
             })
         guard !nodes.isEmpty else { return page }
         page.heading("Nodes")
-        page.paragraph("Each of them shows its groups, and whether these serve clients.")
+        page.paragraph("Each node's page shows its groups and whether they are serving clients.")
         page.table(
             ["node", "zone"], nodes.map { [link($0.name, $0.address), .text($0.zone)] })
         return page

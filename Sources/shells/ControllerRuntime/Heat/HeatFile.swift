@@ -40,7 +40,7 @@ struct HeatFile: Sendable {
 
     private func decode(_ bytes: Bytes) throws(DatabaseError) -> [HeatRecord] {
         try bytes.withRawBytes { (raw) throws(DatabaseError) in
-            guard raw.count >= 20 else { throw DatabaseError(.malformed, "it is too short") }
+            guard raw.count >= 20 else { throw DatabaseError(.malformed, "the file is truncated") }
             let sealed = UnsafeRawBufferPointer(rebasing: raw[..<(raw.count - 4)])
             let sum = raw.loadUnaligned(fromByteOffset: sealed.count, as: UInt32.self)
             guard crc32c(sealed) == UInt32(littleEndian: sum) else {

@@ -69,7 +69,9 @@ extension ControllerServer {
         switch name {
         case "etcd": return .etcd
         case "embedded": return .embedded
-        default: throw DatabaseError(.invalidRequest, "to is etcd or embedded")
+        default:
+            throw DatabaseError(
+                .invalidRequest, "the migration target ('to') must be etcd or embedded")
         }
     }
 
@@ -89,7 +91,9 @@ extension ControllerServer {
             FindingView(
                 code: "RK061", severity: "notice",
                 text: "settings of controller \(settings.core.name): \($0)",
-                advice: "change them on every controller; kvctl metadata show says which")
+                advice:
+                    "update the settings on every controller; kvctl metadata show lists the changes"
+            )
         }
     }
 
@@ -172,7 +176,9 @@ extension ControllerServer {
             let isWritable = access(data, W_OK) == 0
             return completion(
                 isWritable
-                    ? .success(()) : .failure(DatabaseError(.refused, "\(data) cannot be written")))
+                    ? .success(())
+                    : .failure(
+                        DatabaseError(.refused, "the data directory \(data) is not writable")))
         }
         if let objection = MetadataStartAction.objection(
             toMoveTo: endpoints, prefix, configured: settings.configured,
@@ -217,7 +223,9 @@ extension ControllerServer {
             guard state.revision.next() == move.revision, state.leases.isEmpty else {
                 guard loop.now - began < Self.preparePatience else {
                     throw DatabaseError(
-                        .refused, "the copy of etcd is at revision \(state.revision) and lags")
+                        .refused,
+                        "cannot migrate yet: this controller's copy of the etcd metadata "
+                            + "lags at revision \(state.revision); retry")
                 }
                 loop.schedule(after: .milliseconds(20)) { [weak self] in
                     self?.prepare(arguments, since: began, completion)
@@ -300,8 +308,8 @@ extension ControllerServer {
             return fail(
                 DatabaseError(
                     .storageFailed,
-                    "the metadata says that it moved to \(move.to) by revision \(move.revision), and this "
-                        + "controller knows of a later move"))
+                    "stale metadata: it records a migration to \(move.to) at revision "
+                        + "\(move.revision), but this controller has seen a later migration"))
         }
         freeze(DatabaseError(.unavailable, "the metadata was moved to \(move.to)"))
         do throws(DatabaseError) {

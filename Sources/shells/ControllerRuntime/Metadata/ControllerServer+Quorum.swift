@@ -76,7 +76,7 @@ extension ControllerServer {
             case "member":
                 (text, advice) = (
                     "controller \(name) does not answer",
-                    "start it; if it is gone for good: " + Shell.kvctl("controller remove", name)
+                    "start it; if it is permanently lost: " + Shell.kvctl("controller remove", name)
                 )
             case "empty":
                 (text, advice) = (
@@ -133,7 +133,8 @@ extension ControllerServer {
         }
         guard (1...Limits.daemonNameBytesMax).contains(name.utf8.count) else {
             throw DatabaseError(
-                .invalidRequest, "a name has from 1 to \(Limits.daemonNameBytesMax) bytes")
+                .invalidRequest,
+                "a controller name must have 1 to \(Limits.daemonNameBytesMax) bytes")
         }
         store.submit(try command(name)) { [unowned self] result in
             var refusal: DatabaseError?

@@ -67,17 +67,18 @@ final class EtcdMemory {
     /// Why what etcd holds cannot follow what was seen; nil when it can.
     func objection(cluster: UInt64, revision: Revision) -> String? {
         guard let note, note.cluster != 0 else { return nil }
-        let before = "cluster \(hex(note.cluster)) at revision \(note.revision.rawValue) was there"
+        let before =
+            "it previously held cluster \(hex(note.cluster)) at revision \(note.revision.rawValue)"
         if revision == .none || cluster == 0 {
-            return "the metadata in etcd below \(prefix) is gone: \(before)"
+            return "the metadata in etcd under the prefix \(prefix) is gone: \(before)"
         }
         if cluster != note.cluster {
-            return "etcd holds cluster \(hex(cluster)) below \(prefix): \(before)"
+            return "etcd holds cluster \(hex(cluster)) under the prefix \(prefix): \(before)"
         }
         guard revision < note.revision else { return nil }
         return
-            "the metadata in etcd below \(prefix) is at revision \(revision.rawValue): \(before); was an "
-            + "older backup of etcd restored?"
+            "the metadata in etcd under the prefix \(prefix) is at revision "
+            + "\(revision.rawValue): \(before); was an older backup of etcd restored?"
     }
 
     /// Notes what is there now.
@@ -95,7 +96,8 @@ final class EtcdMemory {
             case .success: note = new
             case .failure(let error):
                 log.warning(
-                    "cannot record the last seen etcd revision", [LogField("reason", error.message)]
+                    "cannot save the last seen etcd revision to the data directory",
+                    [LogField("reason", error.message)]
                 )
             }
         }

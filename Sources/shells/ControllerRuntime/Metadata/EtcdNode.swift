@@ -329,7 +329,7 @@ final class EtcdNode: MetadataBackend {
                 return
             }
             store.abandon(
-                "the metadata was moved to \(move.prefix) in etcd, and there is nothing: was it deleted?"
+                "the metadata was moved to \(move.prefix) in etcd, but that prefix is empty: was it deleted?"
             )
             storeChanged()
         case .incoming:
@@ -339,7 +339,7 @@ final class EtcdNode: MetadataBackend {
         case .moved(let move?):
             isValid = false
             if let known = settings.move, known.revision > move.revision {
-                invalidity = "the metadata that was moved to \(settings.etcd.prefix) is not there"
+                invalidity = "the metadata that was moved to \(settings.etcd.prefix) is missing"
             } else {
                 onMove(move)
             }
@@ -389,7 +389,9 @@ final class EtcdNode: MetadataBackend {
             try DurableFile.replace(sessionFile, with: Bytes(String(leaseWritten).utf8))
         } catch {
             // A restart waits for the session to end, nothing more.
-            log.warning("cannot record the etcd session", [LogField("reason", error.message)])
+            log.warning(
+                "cannot save the etcd lease ID to disk; a restart will wait for the lease to expire",
+                [LogField("reason", error.message)])
         }
     }
 

@@ -134,8 +134,8 @@ final class MetadataMigration {
         present.sort { $0.name < $1.name }
         if to == .embedded, controllers.count > ControllerRoster.membersMax {
             objections.append(
-                "a group has at most \(ControllerRoster.membersMax) controllers, and \(controllers.count) "
-                    + "run: stop some first")
+                "the embedded metadata store supports at most \(ControllerRoster.membersMax) "
+                    + "controllers, but \(controllers.count) are running: stop some first")
         }
         let completion = checked
         checked = { _ in }
@@ -165,19 +165,21 @@ final class MetadataMigration {
         guard phase != .check, failure == nil, server.home.leadership != leadership else { return }
         fail(
             DatabaseError(
-                .unavailable, "another controller may be active: nothing was moved by this one")
+                .unavailable, "migration aborted: another controller may be active")
         )
     }
 
     private func endLeases() {
         guard let store = server.home.metadata else {
-            return fail(DatabaseError(.unavailable, "the metadata cannot be read"))
+            return fail(
+                DatabaseError(.unavailable, "migration failed: the metadata cannot be read"))
         }
         // Behind everything that was submitted before.
         store.range(prefix: Bytes("controller/".utf8)) { [weak self] result in
             guard let self, self.failure == nil else { return }
             guard case .success = result, let state = server.home.state else {
-                return fail(DatabaseError(.unavailable, "the metadata cannot be read"))
+                return fail(
+                    DatabaseError(.unavailable, "migration failed: the metadata cannot be read"))
             }
             for lease in state.leases { store.revoke(lease.id) { _ in } }
             guard !state.leases.isEmpty else { return copy(state) }
@@ -205,7 +207,7 @@ final class MetadataMigration {
         do throws(DatabaseError) {
             transaction = try MigrationMarker.transaction(
                 state.get, move: move.encode(), request: request,
-                said: "moved to \(to) by revision \(move.revision)", at: now, hash: SHA256.digest)
+                said: "moved to \(to) at revision \(move.revision)", at: now, hash: SHA256.digest)
         } catch {
             return fail(error)
         }
@@ -242,14 +244,17 @@ final class MetadataMigration {
 
     private func commit(_ transaction: MetadataTransaction, _ move: MetadataMove) {
         guard let store = server.home.metadata else {
-            return fail(DatabaseError(.unavailable, "the metadata cannot be read"))
+            return fail(
+                DatabaseError(.unavailable, "migration failed: the metadata cannot be read"))
         }
         phase = .mark
         store.commit(transaction) { [weak self] result in
             guard let self, self.failure == nil else { return }
             switch result {
             case .success(let revision):
-                precondition(revision == move.revision, "nothing came in between")
+                precondition(
+                    revision == move.revision,
+                    "internal error: the metadata changed during the migration")
                 server.moved(move)
             case .failure(.failed(let error)): fail(error)
             case .failure(let error): fail(DatabaseError(.fenced, error.description))
@@ -263,7 +268,7 @@ final class MetadataMigration {
     ) {
         let changes: [[String]] = transaction.changes.map {
             guard case .put(let key, let value, _) = $0 else {
-                preconditionFailure("a mark puts records")
+                preconditionFailure("internal error: a migration marker may only write records")
             }
             return [HexText.encode(key), HexText.encode(value)]
         }
@@ -298,13 +303,15 @@ final class MetadataMigration {
         guard failure == nil else { return }
         switch result {
         case .failure(let error):
-            return fail(DatabaseError(.refused, "\(name) has no copy: \(error.message)"))
+            return fail(
+                DatabaseError(.refused, "\(name) has no copy of the metadata: \(error.message)"))
         case .success(let prepared):
             guard prepared.digest == digest else {
                 return fail(
                     DatabaseError(
                         .storageFailed,
-                        "the copy of \(name) differs: \(prepared.records) records, not \(records)"))
+                        "the metadata copy on \(name) differs: \(prepared.records) records, "
+                            + "expected \(records)"))
             }
         }
         waiting -= 1
@@ -316,7 +323,8 @@ final class MetadataMigration {
 
     private func close(with marked: [MetadataRecord], _ move: MetadataMove) {
         guard let election = (server.home as? EtcdNode)?.election, election != 0 else {
-            return fail(DatabaseError(.unavailable, "this controller is not elected any more"))
+            return fail(
+                DatabaseError(.unavailable, "this controller is no longer the elected leader"))
         }
         phase = .mark
         jobs.run("meta-mark") { [transfer] () throws(DatabaseError) in

@@ -62,7 +62,9 @@ final class MetadataRaftLink: RPCConnectionDelegate {
             links.introduced(self)
         // What a standby tells whoever connects.
         case .standing: break
-        default: throw DatabaseError(.malformed, "\(kind) on a connection between controllers")
+        default:
+            throw DatabaseError(
+                .malformed, "protocol error: unexpected \(kind) message from another controller")
         }
     }
 

@@ -84,7 +84,9 @@ extension MetadataRaftNode {
                     "a metadata snapshot cannot be read", [LogField("reason", error.message)])
             // The leader sends all of it again as long as this controller lacks it.
             case .failure(let error) where error.fault?.isPassing == true:
-                log.warning("no metadata snapshot", [LogField("reason", error.message)])
+                log.warning(
+                    "cannot write a metadata snapshot; will retry",
+                    [LogField("reason", error.message)])
                 isInstalling = true
                 loop.schedule(after: Self.lackPause) { [unowned self] in isInstalling = false }
             case .failure(let error): store?.fail(error)

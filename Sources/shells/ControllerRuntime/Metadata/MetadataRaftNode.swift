@@ -263,8 +263,8 @@ final class MetadataRaftNode {
             }
             guard hello.node != .none || hello.cluster == 0 else {
                 return sayOnce(
-                    "\(peer.name) keeps the metadata of a cluster in etcd: to join it, set metadata = etcd "
-                        + "and etcd.endpoints as there, and no peers")
+                    "\(peer.name) keeps the metadata of a cluster in etcd: to join it, set "
+                        + "metadata = etcd and etcd.endpoints to the same value, and no peers")
             }
             guard hello.node == .none else {
                 return sayOnce(
@@ -362,7 +362,9 @@ final class MetadataRaftNode {
             switch result {
             case .failure(let error) where error.fault?.isPassing == true:
                 // The log has everything: the next one is due when as much has come again.
-                log.warning("no metadata snapshot", [LogField("reason", error.message)])
+                log.warning(
+                    "cannot write a metadata snapshot; will retry",
+                    [LogField("reason", error.message)])
             case .failure(let error): store?.fail(error)
             case .success(let bytes):
                 metrics.snapshotBytes.set(Int64(bytes))
@@ -519,8 +521,8 @@ final class MetadataRaftNode {
         guard introduction.target.replica == identity.replica else {
             throw DatabaseError(
                 .fenced,
-                "\(settings.name) is replica \(identity.replica) of the metadata group, not "
-                    + "\(introduction.target.replica)")
+                "identity mismatch: \(settings.name) is replica \(identity.replica) of the "
+                    + "metadata group, not \(introduction.target.replica)")
         }
         if isUnknown {
             throw DatabaseError(
@@ -559,12 +561,13 @@ final class MetadataRaftNode {
         let target = introduction.target
         guard target.name == settings.name else {
             throw DatabaseError(
-                .refused, "this is controller \(settings.name), not \(target.name)")
+                .refused,
+                "wrong peer address: this is controller \(settings.name), not \(target.name)")
         }
         guard introduction.mayAdopt else {
             return sayOnce(
-                "the group knows \(settings.name) as replica \(target.replica), which is not in this "
-                    + "directory: waiting to be admitted; after a lost disk: "
+                "\(settings.name) is registered as metadata replica \(target.replica), whose "
+                    + "data is not in this directory: waiting to be admitted; after a lost disk: "
                     + Shell.kvctl("controller remove", settings.name)
                     + ", then kvctl controller add")
         }

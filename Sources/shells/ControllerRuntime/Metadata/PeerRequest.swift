@@ -46,7 +46,11 @@ final class PeerRequest: RPCConnectionDelegate {
             case .success(let bytes):
                 guard let answer: Answer<Call.Response> = try? AdminJSON.decode(bytes) else {
                     return completion(
-                        .failure(DatabaseError(.malformed, "an answer that cannot be read")))
+                        .failure(
+                            DatabaseError(
+                                .malformed,
+                                "protocol error: cannot decode the response of another controller"))
+                    )
                 }
                 if answer.ok, let value = answer.result { return completion(.success(value)) }
                 let code = ErrorCode.allCases.first { "\($0)" == answer.code } ?? .refused
@@ -70,7 +74,10 @@ final class PeerRequest: RPCConnectionDelegate {
         kept = self
         client = RPCClient(transport: transport, address: place, hello: { hello }, delegate: self)
         timer = transport.loop.schedule(after: timeout) { [weak self] in
-            self?.end(.failure(DatabaseError(.deadlineExceeded, "no answer in time")))
+            self?.end(
+                .failure(
+                    DatabaseError(.deadlineExceeded, "the request to another controller timed out"))
+            )
         }
     }
 

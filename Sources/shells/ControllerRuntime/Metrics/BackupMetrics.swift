@@ -42,11 +42,13 @@ struct BackupMetrics: Sendable {
             "When the backup was last verified by this controller, in seconds since 1970; 0: not since the start.",
             shownBy: keeping)
         verifiedObjects = registry.gauge(
-            "kvcontroller_backup_verified_objects", "Objects that the last verification read.",
+            "kvcontroller_backup_verified_objects",
+            "Objects read by the last metadata backup verification.",
             shownBy: keeping)
         findings = registry.gauge(
             "kvcontroller_backup_verify_findings",
-            "Damage and gaps that the last verification found.", shownBy: keeping)
+            "Corrupt objects and gaps found by the last metadata backup verification.",
+            shownBy: keeping)
         failures = Self.reasons.map {
             registry.counter(
                 "kvcontroller_backup_failures_total", "Failed accesses to the backup.",

@@ -27,7 +27,8 @@ final class BalanceMetrics: Sendable {
 
     init(_ registry: MetricsRegistry, shownBy acting: MetricsSwitch) {
         overloaded = registry.gauge(
-            "kvcontroller_nodes_overloaded", "Busy nodes that balancing cannot relieve.",
+            "kvcontroller_nodes_overloaded",
+            "Overloaded nodes whose load cannot be reduced by rebalancing.",
             shownBy: acting)
         budget = registry.gauge(
             "kvcontroller_balance_budget_bytes", "Bytes that balancing may copy per hour.",
@@ -38,16 +39,16 @@ final class BalanceMetrics: Sendable {
         checks = Self.verdicts.map {
             registry.counter(
                 "kvcontroller_decision_checks_total",
-                "Predictions of balancing that were compared with the result.",
+                "Load balancing predictions that were checked against the measured load.",
                 MetricLabel("verdict", "\($0)"))
         }
         registry.collector(
             "kvcontroller_node_cost_cores", .gauge,
-            "Estimated CPU that the requests of a node cost, as leader and as follower."
+            "Estimated CPU cost of a node's requests, as leader and as follower."
         ) { [self] in acting.isOn ? state.withLock { $0.costs } : [] }
         registry.collector(
             "kvcontroller_imbalance_ratio", .gauge,
-            "Cost per weight of the busiest node, divided by that of the cluster."
+            "Load imbalance: the busiest node's CPU cost per unit of weight, divided by the cluster average."
         ) { [self] in acting.isOn ? state.withLock { $0.imbalance } : [] }
         registry.collector(
             "kvcontroller_groups_domain_majority", .gauge,

@@ -60,9 +60,10 @@ struct ControllerMetrics: Sendable {
         revision = registry.gauge(
             "kvcontroller_metadata_revision", "The newest revision of the metadata store.")
         heartbeats = registry.counter(
-            "kvcontroller_heartbeats_total", "Heartbeats of nodes.", MetricLabel("result", "taken"))
+            "kvcontroller_heartbeats_total", "Heartbeats received from nodes.",
+            MetricLabel("result", "taken"))
         heartbeatsIgnored = registry.counter(
-            "kvcontroller_heartbeats_total", "Heartbeats of nodes.",
+            "kvcontroller_heartbeats_total", "Heartbeats received from nodes.",
             MetricLabel("result", "ignored"))
         leaderChanges = registry.counter(
             "kvcontroller_leader_changes_total", "Group leader changes observed.")
@@ -71,12 +72,12 @@ struct ControllerMetrics: Sendable {
         tableRequests = registry.counter(
             "kvcontroller_table_requests_total", "Requests to create or drop a table.")
         proceduresInFlight = registry.gauge(
-            "kvcontroller_operations_in_flight", "Operations under way.",
+            "kvcontroller_operations_in_flight", "Operations in progress.",
             MetricLabel("kind", "table"), shownBy: acting)
         fsyncDuration = registry.histogram(
             "kvcontroller_metadata_fsync_duration_seconds", "Syncs of the metadata log.")
         tickDuration = registry.histogram(
-            "kvcontroller_reconcile_duration_seconds", "Checks of the whole cluster.")
+            "kvcontroller_reconcile_duration_seconds", "Cluster health checks performed.")
         lastTick = registry.gauge(
             "kvcontroller_reconcile_last_success_timestamp_seconds",
             "When the cluster was last checked, in seconds since 1970.", shownBy: acting)
@@ -84,17 +85,18 @@ struct ControllerMetrics: Sendable {
         owners = OwnerMetrics(registry, shownBy: acting)
         balance = BalanceMetrics(registry, shownBy: acting)
         retiredReplicas = registry.gauge(
-            "kvcontroller_retired_replicas", "Replaced replicas that wait for their deletion.",
+            "kvcontroller_retired_replicas", "Replaced replicas pending deletion.",
             shownBy: acting)
         level = registry.gauge(
             "kv_cluster_level", "Cluster format version, as this controller knows it.")
         irreplaceable = registry.gauge(
             "kvcontroller_replicas_irreplaceable",
-            "Replicas that no other node could take over now if theirs failed.", shownBy: acting)
+            "Replicas for which no replacement node is available if their node fails.",
+            shownBy: acting)
         storeRecords = registry.gauge(
             "kvcontroller_metadata_records", "Records in the metadata store.")
         storeBytes = registry.gauge(
-            "kvcontroller_metadata_memory_bytes", "Memory that the metadata store takes.")
+            "kvcontroller_metadata_memory_bytes", "Memory used by the metadata store.")
         restored = registry.gauge(
             "kvcontroller_metadata_restored_timestamp_seconds",
             "When the metadata was last restored from a backup or from the nodes, in seconds since 1970; 0: never.",

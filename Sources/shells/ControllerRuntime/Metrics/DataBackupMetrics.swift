@@ -29,7 +29,8 @@ struct DataBackupMetrics: Sendable {
             "kv_data_backup_groups_late",
             "Groups whose data backup is more than two seconds behind.", shownBy: keeping)
         pagesDue = registry.gauge(
-            "kv_data_backup_ranges_lacking", "Ranges of keys that the backup lacks a copy of.",
+            "kv_data_backup_ranges_lacking",
+            "Key ranges that have no full copy in the data backup.",
             shownBy: keeping)
         gap = registry.gauge(
             "kv_data_backup_gap_seconds",

@@ -15,7 +15,7 @@ struct EtcdMetrics: Sendable {
 
     init(_ registry: MetricsRegistry) {
         isUp = registry.gauge(
-            "kvcontroller_etcd_up", "1 while etcd answers and has room, 0 while it does not.")
+            "kvcontroller_etcd_up", "1 while etcd is reachable and has free space, otherwise 0.")
         isElected = registry.gauge(
             "kvcontroller_etcd_elected", "1 while this controller holds the election key.")
         isHistoryLost = registry.gauge(
@@ -31,10 +31,10 @@ struct EtcdMetrics: Sendable {
             "Full reads of the metadata: at startup, and after a compaction during an outage."
         )
         interruptions = registry.counter(
-            "kvcontroller_etcd_watch_interruptions_total", "Watches that broke.")
+            "kvcontroller_etcd_watch_interruptions_total", "Interrupted etcd watches.")
         conflicts = registry.counter(
             "kvcontroller_etcd_conflicts_total",
-            "Transactions that lost to another controller's.")
+            "etcd transactions that failed because of a conflict with another controller.")
     }
 
     func update(

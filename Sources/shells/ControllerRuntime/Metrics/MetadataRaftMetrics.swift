@@ -21,7 +21,8 @@ struct MetadataRaftMetrics: Sendable {
     init(_ registry: MetricsRegistry) {
         role = Self.roles.map {
             registry.gauge(
-                "kvcontroller_metadata_role", "1 for the role in the metadata group.",
+                "kvcontroller_metadata_role",
+                "1 for this controller's current Raft role in the metadata group.",
                 MetricLabel("role", $0))
         }
         term = registry.gauge(
@@ -31,14 +32,15 @@ struct MetadataRaftMetrics: Sendable {
         commit = registry.gauge(
             "kvcontroller_metadata_commit_index", "Committed entries of the metadata log.")
         applied = registry.gauge(
-            "kvcontroller_metadata_applied_index", "Entries applied to the copy in memory.")
+            "kvcontroller_metadata_applied_index",
+            "Metadata log entries applied to the in-memory state.")
         members = registry.gauge(
             "kvcontroller_metadata_members", "Controllers in the metadata group.")
         reachable = registry.gauge(
             "kvcontroller_metadata_members_reachable",
-            "Controllers that answer, this one included.")
+            "Reachable controllers, including this one.")
         snapshotBytes = registry.gauge(
-            "kvcontroller_metadata_snapshot_bytes", "Length of the newest metadata snapshot.")
+            "kvcontroller_metadata_snapshot_bytes", "Size of the newest metadata snapshot.")
         snapshots = registry.counter(
             "kvcontroller_metadata_snapshots_total", "Metadata snapshots written.")
         takeOver = registry.histogram(

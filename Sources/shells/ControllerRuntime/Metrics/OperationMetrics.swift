@@ -47,7 +47,7 @@ struct OperationMetrics: Sendable {
     init(_ registry: MetricsRegistry, shownBy acting: MetricsSwitch) {
         inFlight = Self.kinds.map { kind in
             registry.gauge(
-                "kvcontroller_operations_in_flight", "Operations under way.",
+                "kvcontroller_operations_in_flight", "Operations in progress.",
                 MetricLabel("kind", "\(kind)"), shownBy: acting)
         }
         percents = Self.kinds.map { kind in

@@ -60,7 +60,8 @@ extension ControllerServer {
         let role = role(of: speaker)
         if let role, role >= endpoint.role { return nil }
         guard case .member(let identity) = speaker, identity.kind == .user else {
-            return DatabaseError(.refused, "\(endpoint.verb) is for operators only")
+            return DatabaseError(
+                .refused, "permission denied: \(endpoint.verb) is for operators only")
         }
         let name = identity.name
         guard let user = keyring.state.user(named: name), user.isEnabled else {

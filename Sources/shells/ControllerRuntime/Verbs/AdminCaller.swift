@@ -58,7 +58,8 @@ extension ControllerSession: AdminCaller {
                 token,
                 DatabaseError(
                     .tooLarge,
-                    "the answer has \(json.count) bytes, at most \(most) are sent; ask for one table"
+                    "the response is too large (\(json.count) bytes, limit \(most)); request "
+                        + "a single table"
                 ))
         }
         var rest = json[...]

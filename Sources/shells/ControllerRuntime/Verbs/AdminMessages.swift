@@ -31,7 +31,7 @@ enum AdminJSON {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         guard let data = try? encoder.encode(value) else {
-            preconditionFailure("a view holds nothing that JSON cannot")
+            preconditionFailure("internal error: cannot encode the response as JSON")
         }
         return [UInt8](data)
     }

@@ -107,7 +107,9 @@ extension ControllerServer {
                 .first(where: { $0.name == table && $0.state != "dropping" })
         else {
             return caller.adminFailure(
-                token, DatabaseError(.tableNotFound, "table \(table) was dropped meanwhile"))
+                token,
+                DatabaseError(.tableNotFound, "table \(table) was dropped during the restore drill")
+            )
         }
         caller.adminSuccess(token, CreatedView(table: view))
     }

@@ -69,7 +69,8 @@ extension ControllerServer {
         else {
             let known = (HeatMeasure.allCases.map(\.rawValue) + [HeatQuestion.slow]).joined(
                 separator: ", ")
-            throw DatabaseError(.invalidRequest, "by is one of \(known), not '\(word)'")
+            throw DatabaseError(
+                .invalidRequest, "the argument 'by' must be one of \(known), not '\(word)'")
         }
         let hour: UInt64 = 3_600_000
         let until = min(request.until ?? views.wallClock, views.wallClock)

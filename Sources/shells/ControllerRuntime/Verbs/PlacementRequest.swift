@@ -75,7 +75,7 @@ private func moveTarget(_ text: String?, chosen: Bool?) throws(DatabaseError) ->
     case let text:
         guard let number = UInt32(text), number > 0 else {
             throw DatabaseError(
-                .invalidRequest, "the argument to must be a group ID or new, not '\(text)'")
+                .invalidRequest, "the argument 'to' must be a group ID or new, not '\(text)'")
         }
         return chosen == true ? .found(GroupID(number)) : .group(GroupID(number))
     }

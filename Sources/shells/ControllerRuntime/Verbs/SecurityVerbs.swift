@@ -79,8 +79,8 @@ extension ControllerServer {
     private var hasNoSeal: DatabaseError {
         DatabaseError(
             .refused,
-            "\(settings.core.name) lacks the CA root secret: start a controller that has it or, if it is lost, run "
-                + "kvctl certs rotate --new-seal")
+            "\(settings.core.name) lacks the CA root secret: start a controller that has it "
+                + "or, if it is lost, run kvctl certs rotate --new-root-secret")
     }
 
     // MARK: Certificates
@@ -161,7 +161,9 @@ extension ControllerServer {
         guard let kind = Identity.Kind(rawValue: word) else {
             throw DatabaseError(
                 .invalidRequest,
-                "kind is one of \(Identity.Kind.allCases.map(\.rawValue).joined(separator: ", ")), not '\(word)'"
+                "kind must be one of "
+                    + "\(Identity.Kind.allCases.map(\.rawValue).joined(separator: ", ")), not "
+                    + "'\(word)'"
             )
         }
         return kind
@@ -203,7 +205,8 @@ extension ControllerServer {
         if word == "none" { return nil }
         guard let role = OperatorRole(named: word) else {
             let known = OperatorRole.allCases.map(\.name).joined(separator: ", ")
-            throw DatabaseError(.invalidRequest, "a role is one of \(known) or none, not '\(word)'")
+            throw DatabaseError(
+                .invalidRequest, "a role must be one of \(known) or none, not '\(word)'")
         }
         return role
     }
@@ -228,7 +231,9 @@ extension ControllerServer {
         default:
             throw DatabaseError(
                 .invalidRequest,
-                "password must be 'only' or 'beside' with a secret, or 'newest' or 'none' without one"
+                "the argument 'password' must be 'only' (replace) or 'beside' (add) if "
+                    + "'secret' is given, otherwise 'newest' (revoke older ones) or 'none' (remove "
+                    + "all)"
             )
         }
     }

@@ -31,7 +31,7 @@ final class AlertInbox: Sendable {
 
     func receive(_ body: Bytes) -> AdminResponse {
         guard let notification: Notification = try? AdminJSON.decode(body) else {
-            return .text("this is no notification of Alertmanager\n", status: 400)
+            return .text("the request body is not an Alertmanager notification\n", status: 400)
         }
         let now = EventLoop.monotonicNow()
         let hasRoom = waiting.withLock { waiting in
@@ -40,7 +40,8 @@ final class AlertInbox: Sendable {
             for alert in notification.alerts.map(Self.alert) { waiting[alert.name] = (alert, now) }
             return true
         }
-        return hasRoom ? .text("noted\n") : .text("too many alerts wait\n", status: 503)
+        return hasRoom
+            ? .text("noted\n") : .text("too many alerts are queued; retry later\n", status: 503)
     }
 
     func takeAll() -> [Alert] {

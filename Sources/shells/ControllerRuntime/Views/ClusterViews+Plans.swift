@@ -56,7 +56,7 @@ extension ClusterViews {
             return document(try controller.plan(moveOf: shard, to: target, now: now), to: target)
         case .merge(let shard):
             return document(try controller.plan(mergeOf: shard, now: now), to: nil)
-        default: preconditionFailure("no plan for \(request)")
+        default: preconditionFailure("internal error: cannot plan \(request)")
         }
     }
 
@@ -174,7 +174,7 @@ extension ClusterViews {
             request: call, basis: basis,
             madeAt: wallClock,
             summary: "moves the leader of group \(id) from \(nodeName(leader.node)) to \(node)",
-            steps: ["\(nodeName(leader.node)) hands the leadership over once \(node) has its log"],
+            steps: ["\(nodeName(leader.node)) transfers leadership once \(node) has caught up"],
             pause: "about 10 ms", bytes: 0, seconds: 0, groups: [], nodes: nodes, skipped: [])
         document.warning = controller.nodes[next.node]?.leadershipWarning(disk: next.disk)
         return document
@@ -244,7 +244,7 @@ extension ClusterViews {
                 "make sure that \(lost) are stopped: a partitioned node may keep serving the group, and "
                     + "the writes that it accepts will be lost",
                 plan.tables.isEmpty
-                    ? "no acknowledged write is lost: each is on more disks than are gone"
+                    ? "no acknowledged write is lost: each has a surviving replica"
                     : "writes that only \(lost) had are lost in the tables "
                         + plan.tables.map(\.name).joined(separator: ", "),
                 "a lost replica that returns is kept and shown by doctor, as it may have writes that the "

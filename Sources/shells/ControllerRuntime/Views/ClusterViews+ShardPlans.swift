@@ -87,8 +87,8 @@ extension ClusterViews {
             let target = plan.formsOn.isEmpty ? "group \(work.target)" : "the new group"
             steps += [
                 "group \(work.source) hands reads and writes over to \(target)",
-                "the records are copied; reads ask both groups meanwhile",
-                "the replicas of \(target) compare what they hold",
+                "the records are copied; reads query both groups meanwhile",
+                "the replicas of \(target) verify that their data matches",
                 "group \(work.source) deletes its copy",
             ]
         }

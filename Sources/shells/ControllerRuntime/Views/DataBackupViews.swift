@@ -134,7 +134,7 @@ extension ClusterViews {
             text: gap.since == 0
                 ? "the data backup has no full copy yet of: \(names)"
                 : "no recovery point since \(time(gap.since)) for: \(names); changes did not reach the data backup",
-            advice: "no action needed: new copies should finish by \(time(gap.until))")
+            advice: "no action needed: a new full backup should finish by \(time(gap.until))")
     }
 
     private func lastTrial(_ kind: OperationRecord.Kind) -> TrialView? {

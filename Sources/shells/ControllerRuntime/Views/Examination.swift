@@ -64,7 +64,7 @@ extension ClusterViews {
         let targets = (away + wiped).map { controller.nodes[$0]?.startTarget ?? nodeName($0) }
             .joined(separator: ", ")
         let start = targets.isEmpty ? "" : "start \(targets); "
-        let revive = "kvctl group revive \(group.record.id)"
+        let revive = "kvctl group unsafe-recover \(group.record.id)"
         if !lacking.isEmpty {
             return
                 "writes are missing on \(names(lacking)), possibly because a disk was restored from an older copy: "
@@ -80,7 +80,7 @@ extension ClusterViews {
                 : "it is being created: retry in a second"
         }
         return "start \(names(away))"
-            + (group.record.isLed ? "" : "; if their disks are lost for good: \(revive)")
+            + (group.record.isLed ? "" : "; if their disks are permanently lost: \(revive)")
     }
 
     /// Everything that wants an operator's eye, the worst first, each with what to do.
@@ -177,7 +177,7 @@ extension ClusterViews {
             let address = try? SocketAddress.parse(node.rpcAddress)
             add(
                 "RK026", "warning",
-                "\(other ?? "a router") does not reach \(node.name) at \(node.rpcAddress)",
+                "\(other ?? "a router") cannot reach \(node.name) at \(node.rpcAddress)",
                 address?.isLoopback == true
                     ? "that is a loopback address: set listen.rpc = :\(address?.port ?? 0) in the "
                         + "settings of \(node.name)"
@@ -200,7 +200,7 @@ extension ClusterViews {
             let missed = node.groups.count(where: { misses(node, in: $0) })
             add(
                 "RK025", "notice",
-                "\(node.record.name) is in maintenance, \(timeLeft(node)): it leads nothing and is not replaced"
+                "\(node.record.name) is in maintenance, \(timeLeft(node)): it leads no groups and is not replaced"
                     + (missed == 0
                         ? ""
                         : "; \(count(missed, "group")) can tolerate one failure fewer meanwhile"),
@@ -232,7 +232,7 @@ extension ClusterViews {
                     "RK022", "warning",
                     "disk \(disk.path) of \(node.record.name) is "
                         + (disk.state == .full
-                            ? "full: clients may only delete there"
+                            ? "full: only deletes are accepted"
                             : "\(100 - disk.freeBytes * 100 / disk.totalBytes) % full"),
                     node.replicas == 0
                         ? "free space there: it holds no replicas"

@@ -51,7 +51,7 @@ extension Obstacle {
             )
         case .keyspace(let shard):
             (
-                "shard \(shard) belongs to _keys, which is kept together",
+                "shard \(shard) belongs to _keys, which is not split automatically",
                 "see what splitting it would cost: kvctl runbook RK054"
             )
         case .transactions(let shard):
@@ -78,22 +78,25 @@ extension Obstacle {
             )
         case .budget:
             (
-                "the hourly budget for moving data does not cover the next step",
+                "the hourly budget for moving data is too small for the next rebalancing step",
                 "raise balance.budget, or: kvctl rebalance"
             )
         case .backoff(let until):
             (
-                "earlier steps missed their prediction, so balancing pauses for another "
+                "earlier steps helped less than predicted, so balancing pauses for another "
                     + "\((max(until, now) - now).count / 1_000_000_000) s",
                 "see the measurements in kvctl why; to try again now: kvctl rebalance"
             )
         case .modeOff:
             (
-                "the rule that would relieve it is off",
+                "the automatic rule that would reduce its load is off",
                 "set split.hot and rebalance to auto"
             )
         case .awaitingApproval:
-            ("a proposal waits for an operator", "kvctl ops list, then: kvctl apply OPERATION")
+            (
+                "a proposed operation is waiting for operator approval",
+                "kvctl ops list, then: kvctl apply OPERATION"
+            )
         case .refused(let message):
             ("the next step was refused: \(message)", "see: " + Shell.kvctl("why node", node))
         case .noEligibleNode:

@@ -12,7 +12,8 @@ enum RunbookPages {
     /// The page of a finding or an alert, by its code in capitals or not. Off the loop: it reads files.
     static func runbook(_ asked: String) throws(DatabaseError) -> Runbook {
         guard let folder = ShippedFiles.binaries.flatMap(ShippedFiles.runbooks) else {
-            throw DatabaseError(.refused, "the runbooks are not installed beside this controller")
+            throw DatabaseError(
+                .refused, "the runbooks are not installed on this controller's machine")
         }
         func text(_ name: String) -> String? {
             FileManager.default.contents(atPath: "\(folder)/\(name).md").map {
@@ -26,7 +27,8 @@ enum RunbookPages {
         guard let code = file.map({ String($0.dropLast(3)) }), let page = text(code) else {
             throw DatabaseError(
                 .refused,
-                "there is no such runbook; name a finding, as RK020, or an alert, as KVNodeDown")
+                "there is no such runbook; name a finding, such as RK020, or an alert, such "
+                    + "as KVNodeDown")
         }
         return Runbook(code, page: page, index: text("README") ?? "")
     }

@@ -133,7 +133,7 @@ extension ClusterViews {
         for (identity, address) in controller.rivals(now: now) {
             add(
                 "RK071", "warning",
-                "\(address) asks for a certificate of \(identity), which another machine has",
+                "\(address) requests a certificate for \(identity), which another machine already holds",
                 "if \(address) is the right one: kvctl join-token --role \(identity.kind.rawValue) --name "
                     + "\(Shell.quote(identity.name)); else find out what runs there")
         }
@@ -152,7 +152,7 @@ extension ClusterViews {
             add(
                 "RK073", "warning",
                 "the active controller lacks the CA root secret and cannot issue certificates",
-                "start a controller that has it; if it is lost: kvctl certs rotate --new-seal"
+                "start a controller that has it; if it is lost: kvctl certs rotate --new-root-secret"
             )
         }
         let missing = security.missing(controller.securityMembers, at: wallClock)

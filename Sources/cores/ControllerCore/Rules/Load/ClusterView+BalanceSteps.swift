@@ -57,7 +57,7 @@ extension ClusterView {
         planned.grounds =
             planned.moves
             ? "this shifts about \(Controller.counted(UInt64(clamping: step.load.requests))) requests/s"
-            : "this prepares a move, and copies nothing"
+            : "this step prepares a move and copies no data"
         return .shard(planned, reason: reason)
     }
 

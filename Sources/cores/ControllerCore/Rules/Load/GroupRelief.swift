@@ -180,8 +180,9 @@ struct GroupRelief {
         guard let least = leastBusyGroup() else { return new }
         guard least.rate + moved <= limit || least.rate + moved + margin <= rate else {
             _ = ruleOut(
-                "the least busy other group, \(least.group), has \(Controller.counted(least.rate)) "
-                    + "requests/s: nothing would be gained there")
+                "the least busy other group, \(least.group), has "
+                    + "\(Controller.counted(least.rate)) requests/s: moving load there would not "
+                    + "help")
             return new
         }
         return hasRoom(least.rate, for: moved)

@@ -96,7 +96,8 @@ struct LoadBalanceRule: Rule {
         return [
             Proposal(
                 action: .note(nodes: last.nodes),
-                reason: "load balancing cannot check its prediction: the controller has changed",
+                reason:
+                    "load balancing cannot measure the effect of its last step: the active controller has changed",
                 check: check)
         ]
     }

@@ -142,7 +142,8 @@ extension Security {
             // have it by a seal that was stolen.
             guard let issuedAt, identity.kind != .controller else {
                 throw DatabaseError(
-                    .unauthenticated, "\(identity) is not known here: \(Self.wayBack(identity))")
+                    .unauthenticated,
+                    "\(identity) is not known to this cluster: \(Self.wayBack(identity))")
             }
             guard !state.isRevoked(identity, issuedAt: issuedAt) else {
                 throw Self.revoked(identity)

@@ -133,7 +133,7 @@ extension Security {
             state.hasOperatorsAuthority
                 ? "\(identity) is still a member. \(steps)"
                 : "\(identity) holds the CA root secret and can sign any certificate. "
-                    + "\(steps), then rotate the secret: kvctl certs rotate --new-seal")
+                    + "\(steps), then rotate the secret: kvctl certs rotate --new-root-secret")
     }
 
     /// All its certificates are void from now on, and nothing is renewed.
@@ -220,8 +220,8 @@ extension Security {
             guard Identity.isValidName(name) else {
                 throw DatabaseError(
                     .refused,
-                    "a user name has at most \(Limits.daemonNameBytesMax) characters: letters, "
-                        + "digits, '-', '_', '.', '@' and '~'")
+                    "a user name can have at most \(Limits.daemonNameBytesMax) characters: "
+                        + "letters, digits, '-', '_', '.', '@' and '~'")
             }
         }
         guard var user = known ?? (change.isNew ? User(name: name) : nil) else {
@@ -238,12 +238,14 @@ extension Security {
             case (nil, true):
                 throw DatabaseError(
                     .refused,
-                    "\(name) has no rule for '\(String(decoding: rule.pattern.bytes, as: UTF8.self))'"
+                    "\(name) has no permission rule for "
+                        + "'\(String(decoding: rule.pattern.bytes, as: UTF8.self))'"
                 )
             }
         }
         guard user.rules.count <= User.rulesMax else {
-            throw DatabaseError(.refused, "a user has \(User.rulesMax) rules at most")
+            throw DatabaseError(
+                .refused, "a user can have at most \(User.rulesMax) permission rules")
         }
         switch change.password {
         case .kept: break

@@ -54,7 +54,7 @@ extension Security {
                     holder.identity.kind == .user
                     ? "has a login from the previous CA, which expires within 12 h"
                     : present.contains(holder.identity)
-                        ? "renews its certificate"
+                        ? "is renewing its certificate"
                         : "is not connected: start it; if it is permanently lost: "
                             + Shell.kvctl(
                                 "certs revoke", holder.identity.kind.rawValue, holder.identity.name)

@@ -86,8 +86,9 @@ public struct Security: Sendable {
         guard count <= Self.bytesMax || count <= Self.byteCount(state) else {
             throw DatabaseError(
                 .tooLarge,
-                "users, their rules and revocations would take \(count) bytes, above the limit of "
-                    + "\(Self.bytesMax): remove some, or combine several users into one"
+                "users, their permissions and revocations would take \(count) bytes, above "
+                    + "the limit of \(Self.bytesMax): remove some, or combine several users into "
+                    + "one"
             )
         }
         state = next
