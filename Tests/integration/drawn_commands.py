@@ -117,7 +117,7 @@ class Command:
     @property
     def is_refused(self) -> bool:
         """It is there for its error."""
-        return self.summary.startswith(b"refused")
+        return self.summary.startswith(b"not supported")
 
     def draw(self, source: random.Random, wanted: bytes | None = None, times: int | None = None) -> list[bytes]:
         words, times = [*self.path], times or source.randint(1, 3)

@@ -306,7 +306,7 @@ def test_an_object_store_that_is_locked_busy_or_wants_new_keys(tmp_path):
         home = {"HOME": str(tmp_path), "AWS_PROFILE": "backups"}
         assert tables_in(double.place(), env=home) == {"one", "two"}
         _, result = read("list", place=double.place(), env=home | {"AWS_PROFILE": "others"})
-        assert result.returncode == 2 and "no keys for S3" in result.stderr, result.stderr
+        assert result.returncode == 2 and "no S3 credentials found" in result.stderr, result.stderr
         _, result = read("list", place=double.place(), env=double.environment)
         assert result.returncode == 7 and "InvalidAccessKeyId" in result.stderr, result.stderr
         began = time.monotonic()

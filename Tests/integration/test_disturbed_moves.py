@@ -206,7 +206,7 @@ def test_replicas_end_equal_if_one_had_copied_what_the_source_lost(cluster, faul
         wait_for(lambda: shown(cluster, operation)["step"] != "copying", 60, "the end of the copy")
         cluster.kvctl("playground", "start", ahead, "--timeout", "1s")
     if fault == "kills":
-        for event in ("the rest of a shard is copied through the log", "receiving a snapshot"):
+        for event in ("copying the remaining records through the Raft log", "receiving a snapshot"):
             wait_for(lambda event=event: any(logged(cluster, node, event) for node in [ahead, *behind]), 60, event)
             cluster.kill(ahead, *behind)
             for node in [ahead, *behind]:

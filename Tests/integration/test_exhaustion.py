@@ -135,7 +135,7 @@ def test_connections_leave_descriptors_to_a_controller(patient_cluster):
     idle = [socket.create_connection((host, int(port))) for _ in range(2 * limit)]
     try:
         refused = cluster.kvctl("table", "list")
-        assert refused.returncode != 0 and f"{name} may not open more files" in refused.stderr, refused
+        assert refused.returncode != 0 and f"{name} is close to its open file limit" in refused.stderr, refused
         # Who was connected goes on, and the log begins further files.
         for _ in range(10):
             tables.create()

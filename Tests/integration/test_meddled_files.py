@@ -102,7 +102,7 @@ def test_logs_that_are_deleted_on_all_machines_are_put_back(fresh_cluster):
             path.unlink()
         for name in names:
             log = cluster.directory / "logs" / f"{name}.log"
-            wait_for(lambda log=log: "files of the log were put back" in log.read_text(), what=f"the log of {name}")
+            wait_for(lambda log=log: "in use and have been restored" in log.read_text(), what=f"the log of {name}")
         wait_for_progress(inserts)
     assert cluster.kvctl("node", "scrub", NODE).returncode == 0
     cluster.kill(*names)

@@ -207,7 +207,7 @@ def test_files_that_others_would_refuse_are_logged_and_not_used(site, tmp_path):
     (site.renew("controller/c1") / "certificate.pem").write_text("")
     is_refused("empty", "has no certificate that can be read")
     site.renew("controller/c1", usage="clientAuth")
-    is_refused("one-sided", "not for both serverAuth and clientAuth")
+    is_refused("one-sided", "must include both serverAuth and clientAuth")
     site.renew("controller/c1", days=0)
     is_refused("ended", "certificate has expired")
     site.renew("controller/c1", kind=["rsa:512"])

@@ -107,7 +107,7 @@ def test_what_needs_a_leader_is_refused(start):
         pipeline.hset("t", "a", "2")
         pipeline.hget("t", "a")
         pipeline.execute()
-    with pytest.raises(redis.ResponseError, match="CONTEXT is for tables with CONFLICTS KEEP"):
+    with pytest.raises(redis.ResponseError, match="CONTEXT applies only to tables created with CONFLICTS KEEP"):
         client.execute_command("KV.PUT", "t", "a", "2", "CONTEXT", "k" + 16 * "0")
     assert client.hget("t", "a") == b"1"
 
@@ -175,12 +175,12 @@ def test_how_a_table_is_asked_for(start):
         "READ", "1", "CONFLICTS", "KEEP", "SLOPPY", "WEAK")
     assert fake.wishes == {"n": (64, 0, 0, 0, 1, 0, 0), "m": (8, 5, 3, 1, 2, 1, 1)}
     for words, reason in [
-            (("CONSISTENCY", "strong"), "CONSISTENCY is LEADER or QUORUM"),
-            (("CONSISTENCY", "QUORUM", "PARTITION", "RANGE"), "CONSISTENCY QUORUM is for PARTITION HASH"),
-            (("CONSISTENCY", "QUORUM", "ACKS", "ALL"), "ACKS is for CONSISTENCY LEADER"),
-            (("WRITE", "2"), "are for CONSISTENCY QUORUM"), (("SLOPPY",), "are for CONSISTENCY QUORUM"),
-            (("CONSISTENCY", "QUORUM", "WRITE", "none"), "WRITE is a number"),
-            (("CONSISTENCY", "QUORUM", "CONFLICTS", "ALL"), "CONFLICTS is LAST or KEEP"),
+            (("CONSISTENCY", "strong"), "CONSISTENCY must be LEADER or QUORUM"),
+            (("CONSISTENCY", "QUORUM", "PARTITION", "RANGE"), "CONSISTENCY QUORUM requires PARTITION HASH"),
+            (("CONSISTENCY", "QUORUM", "ACKS", "ALL"), "ACKS requires CONSISTENCY LEADER"),
+            (("WRITE", "2"), "require CONSISTENCY QUORUM"), (("SLOPPY",), "require CONSISTENCY QUORUM"),
+            (("CONSISTENCY", "QUORUM", "WRITE", "none"), "WRITE must be a number"),
+            (("CONSISTENCY", "QUORUM", "CONFLICTS", "ALL"), "CONFLICTS must be LAST or KEEP"),
             (("CONSISTENCY", "QUORUM", "REPLICAS", "3", "READ", "1", "WRITE", "3"), "more than half")]:
         with pytest.raises(redis.ResponseError, match=reason):
             execute("KV.CREATE", "x", *words)

@@ -475,7 +475,7 @@ def test_descriptors_are_kept_for_nodes_and_the_admin_server(fake, tmp_path):
             pass
     assert 10 <= len(served) <= 40
     wait_for(lambda: router.metric("kvrouter_clients_refused_total") == 100 - len(served))
-    assert "too few open files" in (tmp_path / "router.log").read_text()
+    assert "the open file limit is reached" in (tmp_path / "router.log").read_text()
     port = fake.nodes[0].port
     fake.call(fake.nodes[0].stop())
     wait_for(lambda: not router.is_ready(), what="the router to notice")

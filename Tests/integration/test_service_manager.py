@@ -355,7 +355,7 @@ def test_a_loop_that_stands_still_asks_for_the_watchdog(
     gate.touch()
     triggered = manager.wait("WATCHDOG=trigger", since=ready)
     log = daemon.log.read_text()
-    assert "a stage makes no progress" in log
+    assert "a processing stage is stalled" in log
     assert '"stage":"loop"' in log and '"thread":"loop"' in log, log
     assert daemon.page("/livez")[0] == 503
     # No ping follows: whoever counts on them ends the process.

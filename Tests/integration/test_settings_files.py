@@ -403,13 +403,13 @@ REFUSED = [
       "controllers is required: set it in the file, by KVROUTER_CONTROLLERS or by --controllers"]),
     ("kvrouter", ROUTER + "[limits]\nopen_files = 4096\n",
      ['4: unknown setting "limits.open_files"; did you mean "limits.open-files"?']),
-    ("kvnode", NODE + "name = node-2\n", ["4: name is given twice; a value takes one line"]),
-    ("kvnode", "{\n  \"name\": \"node-1\"\n}\n", ["1: neither [section] nor key = value"]),
+    ("kvnode", NODE + "name = node-2\n", ["4: name is given twice; set it once, on a single line"]),
+    ("kvnode", "{\n  \"name\": \"node-1\"\n}\n", ["1: syntax error: expected [section] or key = value"]),
     ("kvrouter", ROUTER + "[log\nlevel = debug\n", ["3: the section header has no closing ]"]),
     ("kvnode", NODE + "cache =\n[listen]\nadmin =   # none\n",
-     ['4: cache = "": there is no value', '6: listen.admin = "": there is no value']),
+     ['4: cache = "": a value is required', '6: listen.admin = "": a value is required']),
     ("kvnode", "name = node-1\ndata =\ncontrollers =\n",
-     ["2: data: there is no value", "3: controllers: there is no value"]),
+     ["2: data: a value is required", "3: controllers: a value is required"]),
     ("kvnode", NODE + "cache = 10G\n[log]\ncheckpoint = 1.5GiB\n",
      ['4: cache = "10G": not a number of bytes such as 4096 or 64MiB',
       '6: log.checkpoint = "1.5GiB": not a number of bytes such as 4096 or 64MiB']),
@@ -418,15 +418,15 @@ REFUSED = [
       '6: slow.request = "1M": not a duration such as 250ms or 10s',
       '8: clients.max = "10,000": not a whole number']),
     ("kvnode", "name = node-1\ndata = /srv/disk1\ncontrollers = http://m1:7300\ncontrollers = m2:7300/\n",
-     [f'{line}: controllers = "{text}": an address is host:port, without http:// and without /'
+     [f'{line}: controllers = "{text}": an address must be host:port, without http:// and without /'
       for line, text in ((3, "http://m1:7300"), (4, "m2:7300/"))]),
     ("kvrouter", "controllers = fd00::1:7300\n[listen]\nresp = [::1]\nadmin = 7501\n",
      [('1: controllers = "fd00::1:7300": brackets are required for IPv6 addresses and invalid for others, as in'
        " [::1]:7000"),
-      '3: listen.resp = "[::1]": an address is host:port',
-      '4: listen.admin = "7501": an address is host:port']),
+      '3: listen.resp = "[::1]": an address must be host:port',
+      '4: listen.admin = "7501": an address must be host:port']),
     ("kvrouter", "controllers = m1:7300 and m2:7300\n",
-     [('1: controllers = "m1:7300 and,m2:7300": an address is host:port, without spaces; separate several'
+     [('1: controllers = "m1:7300 and,m2:7300": an address must be host:port, without spaces; separate several'
        " with commas")]),
     ("kvnode", NODE.replace("/srv/disk1", '"/srv/disk1'),
      ["2: data: a quoted value must end with its closing quote"]),
@@ -439,9 +439,9 @@ REFUSED = [
     ("kvcontrollerd", CONTROLLER + "peers = c1=m1:7300 c2=m2:7300 c3=m3:7300\n",
      ["3: peers must be a list of NAME=HOST:PORT separated by commas, not 'c1=m1:7300 c2=m2:7300 c3=m3:7300'"]),
     ("kvcontrollerd", CONTROLLER + "repair = true\n[replicas]\ndefault = three\n",
-     ['3: repair = "true": not one of off, auto', '5: replicas.default = "three": not one of 1, 3, 5']),
+     ['3: repair = "true": must be one of off, auto', '5: replicas.default = "three": must be one of 1, 3, 5']),
     ("kvnode", NODE.replace("node-1", "node 1 (new)"),
-     ["1: name = \"node 1 (new)\": a name has letters, digits, '-', '_' and '.'"]),
+     ["1: name = \"node 1 (new)\": a name may contain only letters, digits, '-', '_' and '.'"]),
     ("kvnode", NODE + "zone = Z\udcfcrich\n", ["4: not UTF-8 text; save the file as UTF-8"]),
 ]
 

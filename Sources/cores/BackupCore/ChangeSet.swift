@@ -66,7 +66,7 @@ public struct ChangePart: Hashable, Sendable {
     public init(name: String, of changes: some BidirectionalCollection<RecordChange>, bytes: UInt64)
     {
         guard let lowest = changes.first, let highest = changes.last else {
-            preconditionFailure("a change set has an empty part")
+            preconditionFailure("corrupt data backup: a change set has an empty section")
         }
         self.init(
             name: name, table: lowest.table,

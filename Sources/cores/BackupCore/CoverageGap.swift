@@ -65,7 +65,7 @@ public struct CoverageGap: Error, Hashable, Sendable {
         case .expired:
             "changes from that time were deleted: they are past the backup's retention period"
         case .unusable(let names):
-            "objects are missing or damaged: \(names.prefix(8).joined(separator: ", "))"
+            "backup objects are missing or damaged: \(names.prefix(8).joined(separator: ", "))"
                 + (names.count > 8 ? " and \(names.count - 8) more" : "")
         }
     }

@@ -103,11 +103,14 @@ extension GroupRun {
         }
         guard before.index < through else {
             throw DatabaseError(
-                .malformed, "a backed-up log range of group \(group) has no entries")
+                .malformed,
+                "corrupt data backup: a backed-up log range of group \(group) has no entries")
         }
         guard terms.allSatisfy({ $0.index != .none }) else {
             throw DatabaseError(
-                .malformed, "a backed-up term of group \(group) has an invalid first entry")
+                .malformed,
+                "corrupt data backup: a backed-up term of group \(group) has an invalid first entry"
+            )
         }
     }
 }

@@ -117,7 +117,8 @@ public struct Balancer: Sendable {
             budget.charge(outcome.bytes, now: now)
             round?.note(outcome, now: now)
             if !outcome.succeeded {
-                refusals.add(outcome.step, reason: "the last step did not complete", now: now)
+                refusals.add(
+                    outcome.step, reason: "the last rebalancing step did not complete", now: now)
             }
         }
     }

@@ -24,7 +24,8 @@ public enum LoggedStep {
             let operation = try ClientOperation(form)
             guard operation.code.isWrite else {
                 throw DatabaseError(
-                    .malformed, "operation \(operation.code) is not valid in a log entry")
+                    .malformed,
+                    "corrupt log entry: operation \(operation.code) is not valid in a log entry")
             }
             self = .write(operation)
         }
@@ -43,7 +44,9 @@ public struct CommandBatch {
         base = try reader.readSequencer()
         count = try reader.readUInt32()
         guard count == 0 || count - 1 <= UInt32.max - base.counter else {
-            throw DatabaseError(.malformed, "invalid sequencer range: \(count) starting at \(base)")
+            throw DatabaseError(
+                .malformed,
+                "corrupt log entry: invalid sequencer range: \(count) starting at \(base)")
         }
     }
 

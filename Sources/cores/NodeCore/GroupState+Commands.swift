@@ -62,13 +62,19 @@ extension GroupState {
         }
         guard held.shard.epoch == epoch, held.phase == .owned else { throw outdated(held, epoch) }
         guard held.shard.range.contains(key), held.shard.range.start != key else {
-            throw DatabaseError(.refused, "the split key is not inside shard \(id)")
+            throw DatabaseError(.refused, "cannot split: the split key is not inside shard \(id)")
         }
         if case .hash = held.partitioning, key.count != 2 {
-            throw DatabaseError(.refused, "shard \(id) can be split between virtual ranges only")
+            throw DatabaseError(
+                .refused,
+                "shard \(id) is hash-partitioned and can be split only at a boundary between"
+                    + " virtual ranges (hash buckets)")
         }
         guard right != id, shards[right] == nil, released[right] == nil else {
-            throw DatabaseError(.fenced, "shard \(right) exists or existed in this group")
+            throw DatabaseError(
+                .fenced,
+                "cannot split: shard id \(right) is already used, or was used before, in this group"
+            )
         }
         try checkRoom(adding: key.count + (held.shard.range.end?.count ?? 0))
         var upper = held.shard
@@ -97,7 +103,10 @@ extension GroupState {
         case .importing(let source, _, _):
             // Half of its records are in the source: it can go nowhere but back.
             guard source == .group(target) else {
-                throw DatabaseError(.refused, "shard \(id) is still being copied here")
+                throw DatabaseError(
+                    .refused,
+                    "shard \(id) is still being copied to this group; retry when the copy has finished"
+                )
             }
         case .owned: break
         }
@@ -190,7 +199,9 @@ extension GroupState {
                 id != .none && (shards[id] == nil || earlier.contains { $0.shard.id == id })
             })
         else {
-            throw DatabaseError(.refused, "shard \(id) conflicts with the shards of this group")
+            throw DatabaseError(
+                .refused,
+                "cannot add shard \(id): it conflicts with the existing shards of this group")
         }
         if taken.count > earlier.count { try checkRoom(adding: new.boundsByteCount) }
         for held in earlier { shards.remove(held.shard.id) }
@@ -208,7 +219,9 @@ extension GroupState {
     private func checkBar(of shard: Shard) throws(DatabaseError) {
         guard let gone = released[shard.id], shard.epoch <= gone.epoch else { return }
         throw DatabaseError(
-            .fenced, "shard \(shard.id) was released by this group through epoch \(gone.epoch)")
+            .fenced,
+            "stale command: shard \(shard.id) was already released by this group at epoch \(gone.epoch)"
+        )
     }
 
     /// Adds a shard that is to start without a record.
@@ -216,7 +229,9 @@ extension GroupState {
         for other in shards.elements
         where other.shard.table == new.shard.table && other.shard.range.overlaps(new.shard.range) {
             throw DatabaseError(
-                .refused, "shard \(other.shard.id) overlaps shard \(new.shard.id) in this group")
+                .refused,
+                "conflicting key ranges: shard \(other.shard.id) overlaps shard \(new.shard.id) in this group"
+            )
         }
         try checkRoom(adding: new.boundsByteCount)
         shards.set(new, for: new.shard.id)
@@ -232,11 +247,16 @@ extension GroupState {
         else { throw outdated(held, epoch) }
         // A chunk that does not begin where the copy stands would leave a gap, or step back.
         guard cursor == from else {
-            throw DatabaseError(.fenced, "the copy of shard \(id) is at a different position")
+            throw DatabaseError(
+                .fenced,
+                "out-of-order chunk rejected: it does not start where the copy of shard \(id) left off"
+            )
         }
         if let to {
             guard compareBytes(from, to) < 0, held.shard.range.contains(to) else {
-                throw DatabaseError(.malformed, "a chunk of shard \(id) ends outside it")
+                throw DatabaseError(
+                    .malformed,
+                    "invalid shard copy: a chunk extends beyond the key range of shard \(id)")
             }
         }
         held.phase = .importing(from: source, floor: floor, cursor: to)
@@ -254,7 +274,7 @@ extension GroupState {
         guard case .importing(let source, _, let cursor) = held.phase, held.shard.epoch == epoch
         else { throw outdated(held, epoch) }
         guard cursor == nil else {
-            throw DatabaseError(.refused, "shard \(id) is not copied whole")
+            throw DatabaseError(.refused, "shard \(id) has not been fully copied yet")
         }
         held.phase = .owned
         held.lowestEpoch = epoch
@@ -274,7 +294,7 @@ extension GroupState {
         switch held.phase {
         case .owned, .importing(_, _, cursor: nil): effect.verified = held
         case .importing:
-            throw DatabaseError(.refused, "shard \(id) is not copied whole")
+            throw DatabaseError(.refused, "shard \(id) has not been fully copied yet")
         case .fenced(let target, _, _):
             throw DatabaseError(.refused, "shard \(id) is moving to group \(target)")
         }
@@ -303,7 +323,8 @@ extension GroupState {
             left.shard.range.end == right.shard.range.start
         else {
             throw DatabaseError(
-                .refused, "shard \(neighbour) is not the right-hand neighbour of shard \(id)")
+                .refused,
+                "cannot merge: shard \(neighbour) is not the right-hand neighbour of shard \(id)")
         }
         left.shard.range.end = right.shard.range.end
         left.shard.epoch = merged
@@ -345,7 +366,9 @@ extension GroupState {
 
     private func inUse(_ held: OwnedShard) -> DatabaseError {
         DatabaseError(
-            .refused, "shard \(held.shard.id) is in use here with epoch \(held.shard.epoch)")
+            .refused,
+            "command rejected: shard \(held.shard.id) is still in use in this group, at epoch \(held.shard.epoch)"
+        )
     }
 
     private func held(_ id: ShardID) throws(DatabaseError) -> OwnedShard {
@@ -358,7 +381,7 @@ extension GroupState {
     private func outdated(_ held: OwnedShard, _ epoch: Epoch) -> DatabaseError {
         DatabaseError(
             .fenced,
-            "shard \(held.shard.id) is here with epoch \(held.shard.epoch), the command is for"
-                + " \(epoch)")
+            "epoch mismatch: shard \(held.shard.id) is at epoch \(held.shard.epoch) in this"
+                + " group, but the command is for epoch \(epoch)")
     }
 }

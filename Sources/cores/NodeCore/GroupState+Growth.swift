@@ -16,15 +16,16 @@ extension GroupState {
         guard hash.deadline == .never else {
             throw DatabaseError(
                 .refused,
-                "the hash has a TTL, which a table cannot have: PERSIST it to make it a table")
+                "cannot convert the hash to a table because it has a TTL: remove the TTL with PERSIST"
+            )
         }
         guard let heir = shards[id], heir.phase == .owned, heir.shard.table == table,
             heir.shard.range == .all
         else {
             throw DatabaseError(
                 .refused,
-                "the hash has left the group of shard \(id), or that shard does not cover all"
-                    + " of table \(table): try again")
+                "cannot convert the hash to a table: it has moved out of the group of shard"
+                    + " \(id), or that shard does not cover all of table \(table); try again")
         }
         return heir
     }

@@ -75,7 +75,7 @@ public struct GroupState: Sendable {
         case .sourceRevived(let id, let epoch):
             guard shards.importing(id, epoch)?.cursor ?? .end != .end else {
                 throw DatabaseError(
-                    .staleEpoch, "shard \(id) is not being copied at epoch \(epoch)")
+                    .staleEpoch, "stale command: shard \(id) is not being copied at epoch \(epoch)")
             }
         }
         return effect
@@ -84,18 +84,24 @@ public struct GroupState: Sendable {
     private mutating func create(_ owned: OwnedShard) throws(DatabaseError) {
         let id = owned.shard.id
         guard owned.phase == .owned else {
-            throw DatabaseError(.malformed, "shard \(id) cannot be created in phase \(owned.phase)")
+            throw DatabaseError(
+                .malformed, "invalid command: shard \(id) cannot be created in phase \(owned.phase)"
+            )
         }
         if let present = shards[id] {
             guard present.shard.epoch == owned.shard.epoch else {
                 throw DatabaseError(
-                    .fenced, "shard \(id) is here with epoch \(present.shard.epoch)")
+                    .fenced,
+                    "epoch mismatch: this group already has shard \(id) at epoch \(present.shard.epoch)"
+                )
             }
             return
         }
         if let gone = released[id], owned.shard.epoch <= gone.epoch {
             throw DatabaseError(
-                .fenced, "shard \(id) was released by this group through epoch \(gone.epoch)")
+                .fenced,
+                "stale command: shard \(id) was already released by this group at epoch \(gone.epoch)"
+            )
         }
         try checkRoom(adding: owned.shard.range.byteCount)
         shards.set(owned, for: id)
@@ -106,7 +112,9 @@ public struct GroupState: Sendable {
         guard let present = shards[shard.id] else { return nil }
         guard present.shard.epoch <= shard.epoch else {
             throw DatabaseError(
-                .fenced, "shard \(shard.id) is here with epoch \(present.shard.epoch)")
+                .fenced,
+                "epoch mismatch: this group already has shard \(shard.id) at epoch \(present.shard.epoch)"
+            )
         }
         // A repeated command of the split, move or restore that brought it here may still be on its way.
         if present.shard.epoch > Epoch(1) || present.isImporting {
@@ -137,7 +145,8 @@ public struct GroupState: Sendable {
         guard held + own > Limits.groupStateBytesMax else { return nil }
         return DatabaseError(
             .tooLarge,
-            "the group's shard boundary keys already take \(held) bytes; another \(own) do not fit"
+            "too many long shard boundary keys in this group: they already take \(held) bytes,"
+                + " and another \(own) would exceed the limit"
         )
     }
 
@@ -239,7 +248,8 @@ extension SortedRecords where ID == ShardID, Record == OwnedShard {
         }
         guard epoch <= owned.shard.epoch, epoch >= owned.lowestEpoch else {
             throw DatabaseError(
-                .staleEpoch, "shard \(id) has epoch \(owned.shard.epoch), not \(epoch)")
+                .staleEpoch,
+                "epoch mismatch: shard \(id) has epoch \(owned.shard.epoch), not \(epoch)")
         }
         if case .fenced(let target, _, _) = owned.phase {
             throw DatabaseError(

@@ -98,6 +98,9 @@ public struct PeerLoad: Hashable, Sendable {
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         strain = try reader.readUInt32()
         limit = try reader.readUInt64()
-        guard limit > 0 else { throw DatabaseError(.malformed, "the peer's copy rate is zero") }
+        guard limit > 0 else {
+            throw DatabaseError(
+                .malformed, "protocol error: the peer reported a copy rate limit of zero")
+        }
     }
 }

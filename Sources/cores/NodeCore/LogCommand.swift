@@ -32,8 +32,8 @@ public enum LogCommand: Hashable, Sendable {
         guard count <= most else {
             throw DatabaseError(
                 .refused,
-                "the command has \(count) bytes; the limit is \(most) at cluster format version"
-                    + " \(level.rawValue)")
+                "log entry too large: the command has \(count) bytes; the limit is \(most) at"
+                    + " cluster format version \(level.rawValue)")
         }
     }
 
@@ -43,8 +43,8 @@ public enum LogCommand: Hashable, Sendable {
         guard needed <= level else {
             throw DatabaseError(
                 .refused,
-                "this feature requires format version \(needed.rawValue), but the cluster is at"
-                    + " \(level.rawValue): see kvctl upgrade status")
+                "this feature requires cluster format version \(needed.rawValue), but the"
+                    + " cluster is at \(level.rawValue): see kvctl upgrade status")
         }
     }
 

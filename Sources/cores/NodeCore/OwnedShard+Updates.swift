@@ -61,7 +61,9 @@ extension Transaction.Watched {
         return DatabaseError(
             .conditionFailed,
             found == .zero
-                ? "a watched record was deleted" : "a watched record has sequencer \(found)")
+                ? "transaction aborted: a watched record was deleted"
+                : "transaction aborted: a watched record was modified and now has sequencer \(found)"
+        )
     }
 }
 

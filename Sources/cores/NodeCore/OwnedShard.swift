@@ -118,7 +118,9 @@ public struct OwnedShard: Hashable, Sendable {
             phase = .importing(
                 from: .archive(try ArchivedRecords(from: &reader)),
                 floor: try reader.readSequencer(), cursor: try reader.readOptionalBytes())
-        case let kind: throw DatabaseError(.malformed, "unknown shard phase \(kind)")
+        case let kind:
+            throw DatabaseError(
+                .malformed, "corrupt or unsupported data: unknown shard phase \(kind)")
         }
     }
 }
@@ -183,7 +185,9 @@ extension OwnedShard {
     func objection(to sequencer: Sequencer) -> DatabaseError? {
         guard case .importing(_, let floor, _) = phase, sequencer <= floor else { return nil }
         return DatabaseError(
-            .unavailable, "the write was logged before shard \(shard.id) was activated")
+            .unavailable,
+            "write rejected during a shard move: it was logged before shard \(shard.id) became"
+                + " active in this group")
     }
 
     /// Why an operation cannot rest on what this group has of the key, or nil.
@@ -191,7 +195,9 @@ extension OwnedShard {
         to version: RecordVersion?, _ routedKey: UnsafeRawBufferPointer, _ flags: OperationFlags
     ) -> DatabaseError? {
         guard !flags.contains(.previousImported), !isNewest(version, routedKey) else { return nil }
-        return DatabaseError(.unavailable, "the record is not copied to this group yet")
+        return DatabaseError(
+            .unavailable,
+            "the shard is moving, and the record has not been copied to this group yet")
     }
 
     /// Decides a put or delete, alike on every replica. `time`: `GroupState.time`. `present` reads the
@@ -235,7 +241,9 @@ extension OwnedShard {
     ) throws(DatabaseError) -> WriteDecision {
         var decision = WriteDecision(record.sequencer)
         guard isImporting else {
-            decision.error = DatabaseError(.fenced, "shard \(shard.id) is not importing records")
+            decision.error = DatabaseError(
+                .fenced,
+                "copied records rejected: shard \(shard.id) is not being moved to this group")
             return decision
         }
         if let version = try present(), version.sequencer >= record.sequencer { return decision }

@@ -178,7 +178,9 @@ extension QuorumRequest.Content {
             case .agree(let floor):
                 writer.write(UInt8(10))
                 writer.write(floor)
-            case .compare: preconditionFailure("a comparison is not one request")
+            case .compare:
+                preconditionFailure(
+                    "internal error: a replica comparison cannot be encoded as a single request")
             }
         case .compare(let compared):
             writer.write(UInt8(11))
@@ -237,7 +239,8 @@ extension QuorumRequest.Content {
             self = .fill(
                 try reader.readEntries(), from: try reader.readBytes(),
                 to: try reader.readOptionalBytes())
-        default: throw DatabaseError(.malformed, "unknown quorum request type \(code)")
+        default:
+            throw DatabaseError(.malformed, "protocol error: unknown quorum request type \(code)")
         }
     }
 }
@@ -325,7 +328,8 @@ extension QuorumAnswer {
                 }, end: try reader.readOptionalBytes())
         case 8:
             guard let error = try reader.readError() else {
-                throw DatabaseError(.malformed, "a quorum error response has no error code")
+                throw DatabaseError(
+                    .malformed, "protocol error: a quorum error response has no error code")
             }
             content = .key(.refused(error))
         case 9:
@@ -335,7 +339,8 @@ extension QuorumAnswer {
                     end: try reader.readOptionalBytes(),
                     floor: try reader.readSequencer()))
         case 10: content = .cursor(try reader.readOptionalBytes())
-        case let code: throw DatabaseError(.malformed, "unknown quorum response type \(code)")
+        case let code:
+            throw DatabaseError(.malformed, "protocol error: unknown quorum response type \(code)")
         }
     }
 }

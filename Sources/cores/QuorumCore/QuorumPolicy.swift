@@ -217,7 +217,9 @@ extension QuorumPlacement {
             substitutes.allSatisfy({ replica in !sets.contains { $0.contains(replica) } })
         else {
             throw DatabaseError(
-                .malformed, "replica sets \(sets) are not a valid step of a replacement")
+                .malformed,
+                "invalid membership change for a quorum table: replica sets \(sets) are not a"
+                    + " valid step of a replacement")
         }
         self.init(epoch: epoch, owners: sets[0], substitutes: substitutes)
         self.sets = sets

@@ -113,7 +113,9 @@ extension QuorumRecord {
             zip(values, values.dropFirst()).allSatisfy({ $0.sequencer < $1.sequencer }),
             conflicts == .keep || values.isEmpty || values.map(\.sequencer) == marks
         else {
-            throw DatabaseError(.malformed, "a record's version metadata does not match its values")
+            throw DatabaseError(
+                .malformed,
+                "corrupt quorum table record: its version metadata does not match its values")
         }
     }
 }

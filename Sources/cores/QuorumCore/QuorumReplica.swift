@@ -173,7 +173,8 @@ extension QuorumReplica {
         epoch = try reader.read()
         let flags = try reader.readUInt8()
         guard flags <= Self.openFlag | Self.cursorFlag else {
-            throw DatabaseError(.malformed, "unknown flags \(flags) in the state of a replica")
+            throw DatabaseError(
+                .malformed, "corrupt or unsupported replica state: unknown flags \(flags)")
         }
         let floor = try reader.readSequencer()
         sealed = flags & Self.openFlag != 0 ? floor : nil
@@ -182,7 +183,8 @@ extension QuorumReplica {
         guard agreed <= floor else {
             throw DatabaseError(
                 .malformed,
-                "invalid replica state: its agreed watermark is ahead of its sealed watermark")
+                "corrupt state of a quorum table replica: its anti-entropy watermarks are out of order"
+            )
         }
     }
 }

@@ -20,7 +20,10 @@ extension Replica {
 
     /// What to append for a change; nil when it is in force already.
     private func membership(after change: MembershipChange) throws(DatabaseError) -> Membership? {
-        guard let leadership else { throw DatabaseError(.notLeader, "leader is \(leader)") }
+        guard let leadership else {
+            throw DatabaseError(
+                .notLeader, "this replica is not the leader; the leader is \(leader)")
+        }
         if leadership.transfer != nil {
             throw DatabaseError(
                 .refused, "a leadership transfer is in progress; retry when it has finished")
@@ -28,7 +31,8 @@ extension Replica {
         // Until an entry of the own term is committed an older leader's change may still win
         // (Ongaro 2014, section 4.1, as corrected in 2015).
         guard commit >= leadership.termStart else {
-            throw DatabaseError(.unavailable, "the new leader's first entry is not committed yet")
+            throw DatabaseError(
+                .unavailable, "the new leader's first entry is not committed yet; retry shortly")
         }
         var next = membership
         if next.isJoint || memberships.currentIndex > commit {
@@ -40,7 +44,8 @@ extension Replica {
             if next.contains(member.replica) {
                 throw DatabaseError(
                     .refused,
-                    "replica \(member.replica) is already a member on another node or disk, or in another role"
+                    "cannot change the group's membership: replica \(member.replica) is already"
+                        + " a member on another node or disk, or in another role"
                 )
             }
             if next.all.contains(where: { $0.node == member.node }) {
@@ -51,7 +56,9 @@ extension Replica {
         case .removeLearner(let replica):
             if next.isVoter(replica) {
                 throw DatabaseError(
-                    .refused, "replica \(replica) is a voter; replace the voters instead")
+                    .refused,
+                    "cannot remove replica \(replica) as a learner: it is a voter; replace the voters instead"
+                )
             }
             if !next.contains(replica) { return nil }
             next.learners.removeAll { $0.replica == replica }
@@ -67,24 +74,31 @@ extension Replica {
         let next = Membership(
             voters: voters, outgoing: current.voters,
             learners: current.learners.filter { !voters.contains($0) })
-        guard !voters.isEmpty else { throw DatabaseError(.refused, "no voters given") }
+        guard !voters.isEmpty else {
+            throw DatabaseError(.refused, "invalid membership change: no voters given")
+        }
         for (place, member) in next.voters.enumerated() {
             for other in next.voters[..<place]
             where other.replica == member.replica || other.node == member.node {
                 throw DatabaseError(
-                    .refused, "replica \(member.replica) or its node is named twice")
+                    .refused,
+                    "invalid membership change: replica \(member.replica) or its node is named twice"
+                )
             }
             guard current.voters.contains(member) || current.learners.contains(member) else {
                 throw DatabaseError(
-                    .refused, "replica \(member.replica) is unknown here; add it as learner first")
+                    .refused,
+                    "replica \(member.replica) is not a member of the group; add it as learner first"
+                )
             }
             guard let match = leadership?.match(of: member.replica) else { continue }
             let lag = log.lastIndex.rawValue - match.rawValue
             if lag > tuning.caughtUpEntriesMax, !current.voters.contains(member) {
                 throw DatabaseError(
                     .refused,
-                    "replica \(member.replica) is \(lag) entries behind;"
-                        + " wait until it is within \(tuning.caughtUpEntriesMax)")
+                    "replica \(member.replica) is \(lag) entries behind and cannot become a"
+                        + " voter yet; wait until it is within \(tuning.caughtUpEntriesMax) entries"
+                        + " of the leader")
             }
         }
         return next

@@ -102,7 +102,8 @@ public struct Replica: Sendable {
             for entry in log.slice(from: applied.index.next(), through: log.lastIndex)
             where entry.kind == .membership {
                 guard let membership = try? Membership.decode(entry.payload) else {
-                    preconditionFailure("membership entry \(entry.index) does not decode")
+                    preconditionFailure(
+                        "corrupt log: cannot decode membership entry \(entry.index)")
                 }
                 memberships.append(index: entry.index, membership: membership)
             }

@@ -125,7 +125,9 @@ public struct InFlightHashCommands: Sendable {
                 high = middle
             }
         }
-        precondition(entries[low].slot == slot, "a command that is not kept")
+        precondition(
+            entries[low].slot == slot,
+            "internal error: the hash command is not tracked as in flight")
         return low
     }
 }

@@ -254,7 +254,9 @@ public struct QuorumRouter {
     private mutating func admit(_ one: Running, now: Instant) -> DatabaseError? {
         guard pendingBytes + one.byteCount <= tuning.pendingBytesMax else {
             counters.failed += 1
-            return DatabaseError(.overloaded, "the router holds too many unanswered requests")
+            return DatabaseError(
+                .overloaded,
+                "the router is overloaded: too many requests are in flight; retry later")
         }
         lastSerial += 1
         pendingBytes += one.byteCount

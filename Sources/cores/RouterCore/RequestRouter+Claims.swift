@@ -100,7 +100,9 @@ extension RequestRouter {
             }
             return writer.take()
         }
-        guard let renewed else { preconditionFailure("cannot decode the update") }
+        guard let renewed else {
+            preconditionFailure("protocol error: cannot decode the update request")
+        }
         pendingBytes += renewed.count - Int(operations[Int(index)].count)
         operations[Int(index)].count = UInt32(renewed.count)
         leaveBatch(operations[Int(index)].batch)

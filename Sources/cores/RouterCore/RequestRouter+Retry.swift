@@ -41,9 +41,10 @@ extension RequestRouter {
                 "group \(operation.group) could not be reached \(waited); nothing was applied")
         } else if operation.isWrite {
             error = DatabaseError(
-                .unknownOutcome, "no answer \(waited); the write may have been applied")
+                .unknownOutcome,
+                "request timed out: no answer \(waited); the write may have been applied")
         } else {
-            error = DatabaseError(.deadlineExceeded, "no answer \(waited)")
+            error = DatabaseError(.deadlineExceeded, "request timed out: no answer \(waited)")
         }
         fail(index, error, into: &effects)
     }
@@ -115,7 +116,8 @@ extension RequestRouter {
                 if operations[Int(index)].wantsNewPlan || isOvertakenLookMany(index) {
                     fail(
                         index,
-                        DatabaseError(.staleEpoch, "the table's shards changed during the request"),
+                        DatabaseError(
+                            .staleEpoch, "the table's shards changed during the request; try again"),
                         into: &effects)
                 } else if !operations[Int(index)].isApart,
                     sent!.contains(operations[Int(index)].twinHash)
@@ -303,8 +305,8 @@ extension RequestRouter {
 
     static let wasOvertaken = DatabaseError(
         .unavailable,
-        "a later command of this connection for the key took effect first, or may have; "
-            + "this one was not applied")
+        "command not applied, to preserve ordering: a later command for the same key on this"
+            + " connection may already have taken effect")
 
     /// Ends the held operations that the write `index`, which succeeded or may have, has overtaken: they were
     /// refused, and to carry them out now would change the client's order.

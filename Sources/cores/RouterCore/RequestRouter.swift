@@ -171,7 +171,9 @@ public struct RequestRouter {
         guard pendingBytes + byteCount <= tuning.pendingBytesMax else {
             counters.failed += 1
             counters.refusedFull += 1
-            return DatabaseError(.overloaded, "the router holds too many unanswered requests")
+            return DatabaseError(
+                .overloaded,
+                "the router is overloaded: too many requests are in flight; retry later")
         }
         let client = Int(destination.client)
         var link = PendingOperation.none
@@ -186,7 +188,8 @@ public struct RequestRouter {
                 counters.refusedNodeFull += 1
                 return DatabaseError(
                     .overloaded,
-                    "\(nodeName(links[Int(link)].node)) has too many unanswered requests")
+                    "\(nodeName(links[Int(link)].node)) is overloaded: it has too many"
+                        + " unanswered requests; retry later")
             }
             // Operations sent under an older map may be with another node than this one will be.
             let first = clients[client].first

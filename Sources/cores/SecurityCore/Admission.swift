@@ -60,7 +60,9 @@ public struct AdmissionRequest: Hashable, Sendable {
         case 2: proof = .password(try reader.readBytes())
         case 3: proof = .renewal(certificate: try reader.readBytes())
         case 4: proof = .membership
-        case let other: throw DatabaseError(.malformed, "unknown authentication method \(other)")
+        case let other:
+            throw DatabaseError(
+                .malformed, "protocol error: unknown authentication method \(other)")
         }
         hosts = try reader.readList(elementBytesMin: 4) { (reader) throws(DatabaseError) in
             try reader.readString()

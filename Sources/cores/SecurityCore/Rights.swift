@@ -125,7 +125,7 @@ public struct User: Hashable, Sendable {
         let raw = try reader.readUInt8()
         role = OperatorRole(rawValue: raw)
         guard raw == 0 || role != nil else {
-            throw DatabaseError(.malformed, "unknown operator role \(raw)")
+            throw DatabaseError(.malformed, "protocol error: unknown operator role \(raw)")
         }
         rules = try reader.readList(elementBytesMin: 5) { (reader) throws(DatabaseError) in
             AccessRule(

@@ -181,12 +181,13 @@ public struct ClientOperation {
 
     public init(_ form: OperationEncoding) throws(DatabaseError) {
         guard let code = OperationCode(rawValue: form.code) else {
-            throw DatabaseError(.malformed, "unknown operation code \(form.code)")
+            throw DatabaseError(.malformed, "protocol error: unknown operation code \(form.code)")
         }
         guard form.key.count <= Limits.keyBytesMax, form.value.count <= code.valueBytesMax else {
             throw DatabaseError(
                 .tooLarge,
-                "invalid size: key of \(form.key.count) bytes, value of \(form.value.count) bytes")
+                "invalid request size: key of \(form.key.count) bytes, value of \(form.value.count) bytes"
+            )
         }
         group = form.group
         shard = form.shard

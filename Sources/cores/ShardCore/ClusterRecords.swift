@@ -120,7 +120,8 @@ public struct Group: Hashable, Sendable {
         }
         let byte = try reader.readUInt8()
         guard let state = State(rawValue: byte & ~Self.unledFlag) else {
-            throw DatabaseError(.malformed, "unknown group state \(byte)")
+            throw DatabaseError(
+                .malformed, "corrupt or unsupported data: unknown group state \(byte)")
         }
         self.state = state
         isLed = byte & Self.unledFlag == 0

@@ -70,9 +70,13 @@ public struct ListRequest: Hashable, Sendable {
         bytesMax = try reader.readUInt32()
         let kind = try reader.readUInt8()
         (isCountOnly, isRoutedCount) = (kind != 0, kind == 2)
-        guard kind <= 2 else { throw DatabaseError(.malformed, "unknown kind of list: \(kind)") }
+        guard kind <= 2 else {
+            throw DatabaseError(.malformed, "protocol error: unknown list request type \(kind)")
+        }
         guard !isRoutedCount || to == nil && !isFromExclusive else {
-            throw DatabaseError(.malformed, "a routed count takes only an inclusive start key")
+            throw DatabaseError(
+                .malformed,
+                "protocol error: a count request may specify only an inclusive start key")
         }
     }
 }

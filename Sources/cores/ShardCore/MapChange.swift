@@ -66,7 +66,9 @@ public enum MapChange: Hashable, Sendable {
         case 8: self = .nodeRemoved(try reader.read())
         case 9: self = .leader(try GroupLeader(from: &reader))
         case 10: self = .owners(try reader.read(), try QuorumPlacement(from: &reader))
-        case let kind: throw DatabaseError(.malformed, "unknown cluster map change type \(kind)")
+        case let kind:
+            throw DatabaseError(
+                .malformed, "protocol error: unknown cluster map change type \(kind)")
         }
     }
 }

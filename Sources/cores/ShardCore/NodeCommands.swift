@@ -286,7 +286,8 @@ public struct NodeCommands: Hashable, Sendable {
                     sources: try reader.readList(elementBytesMin: 4) {
                         (reader) throws(DatabaseError) in try reader.read()
                     })
-            case let kind: throw DatabaseError(.malformed, "unknown node command type \(kind)")
+            case let kind:
+                throw DatabaseError(.malformed, "protocol error: unknown node command type \(kind)")
             }
             return NodeCommand(id: id, action: action)
         }

@@ -64,7 +64,8 @@ public struct ShardHolding: Hashable, Sendable {
         case 0: standing = .owned
         case 1: standing = .fenced(to: try reader.read(), isWhole: try reader.readBool())
         case 2: standing = .importing(from: try reader.read())
-        case let kind: throw DatabaseError(.malformed, "unknown shard state \(kind)")
+        case let kind:
+            throw DatabaseError(.malformed, "protocol error: unknown shard state \(kind)")
         }
     }
 }

@@ -70,7 +70,8 @@ public struct QuotaAmounts: Hashable, Sendable {
         requests = try reader.readUInt64()
         bytes = try reader.readUInt64()
         guard range.contains(requests), range.contains(bytes) else {
-            throw DatabaseError(.malformed, "a quota limit is outside \(range)")
+            throw DatabaseError(
+                .malformed, "invalid quota: the limit must be in the range \(range)")
         }
     }
 }

@@ -143,7 +143,8 @@ public enum ShardCommand: Hashable, Sendable {
         case 11:
             self = .adopt(
                 try Shard(from: &reader), try Partitioning(from: &reader), next: try reader.read())
-        case let kind: throw DatabaseError(.malformed, "unknown shard command type \(kind)")
+        case let kind:
+            throw DatabaseError(.malformed, "protocol error: unknown shard command type \(kind)")
         }
     }
 
@@ -167,8 +168,8 @@ extension KeyRange {
         if bytes + Self.commandBytes > Limits.shardCommandBytesMax(at: level) {
             return DatabaseError(
                 .tooLarge,
-                "shard boundary keys of \(bytes) bytes in total require format version 2, but"
-                    + " the cluster is at \(level.rawValue)")
+                "shard boundary keys of \(bytes) bytes in total require cluster format version"
+                    + " 2, but the cluster is at \(level.rawValue)")
         }
         guard bytes + Self.recordBytes > recordBytesMax else { return nil }
         return DatabaseError(

@@ -156,7 +156,8 @@ public struct Table: Hashable, Sendable {
         replicas = try reader.readUInt8()
         let byte = try reader.readUInt8()
         guard let state = State(rawValue: byte & ~Self.optionsFlag) else {
-            throw DatabaseError(.malformed, "unknown table state \(byte)")
+            throw DatabaseError(
+                .malformed, "corrupt or unsupported data: unknown table state \(byte)")
         }
         self.state = state
         acks = .majority

@@ -118,7 +118,8 @@ public enum TableRequest: Hashable, Sendable {
         case 3: self = .confirmMap
         case 4: self = .grow(name: try reader.readString())
         case 7: self = .number
-        case let kind: throw DatabaseError(.malformed, "unknown table request type \(kind)")
+        case let kind:
+            throw DatabaseError(.malformed, "protocol error: unknown table request type \(kind)")
         }
     }
 }

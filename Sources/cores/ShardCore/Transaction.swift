@@ -92,7 +92,8 @@ public struct TransactionAnswer {
         let code = try reader.readUInt8()
         error = ErrorCode(rawValue: code)
         guard error != nil || code == 0 else {
-            throw DatabaseError(.malformed, "unknown error code \(code) in a transaction response")
+            throw DatabaseError(
+                .malformed, "protocol error: unknown error code \(code) in a transaction response")
         }
         found = try reader.readBool()
         sequencer = try reader.readSequencer()

@@ -61,7 +61,9 @@ public struct WriteInquiry: Hashable, Sendable {
                 after: try reader.readUInt32(), wantsPrevious: try reader.readBool())
         }
         guard writes.count <= Self.writesMax else {
-            throw DatabaseError(.malformed, "invalid write status query: \(writes.count) writes")
+            throw DatabaseError(
+                .malformed,
+                "protocol error: invalid number of writes in a write status query: \(writes.count)")
         }
     }
 }

@@ -22,7 +22,9 @@ public struct FieldNames {
         try reader.expectEnd()
         guard names.count <= Limits.commandFieldsMax else {
             throw DatabaseError(
-                .tooLarge, "\(names.count) fields, at most \(Limits.commandFieldsMax)")
+                .tooLarge,
+                "too many fields in one command: \(names.count) fields, at most"
+                    + " \(Limits.commandFieldsMax) are allowed")
         }
         if names.count > 1 { names.sort { compareBytes($0, $1) < 0 } }
         self.names = names[...]

@@ -59,7 +59,7 @@ extension InlineHash {
                 guard work <= Self.workBytesMax else {
                     throw DatabaseError(
                         .tooLarge,
-                        "the values of one command have more than \(Self.workBytesMax) bytes")
+                        "command too large: its values total more than \(Self.workBytesMax) bytes")
                 }
             }
             switch state {

@@ -41,7 +41,8 @@ public struct InlineHash {
                     flags: valueCount & 1 == 0 ? 0 : StoredValue.deadlineFlag,
                     try reader.readRaw(valueCount >> 1))
                 if let last, compareBytes(last, name) >= 0 {
-                    throw DatabaseError(.malformed, "fields of a hash are out of order")
+                    throw DatabaseError(
+                        .malformed, "corrupt hash value: its fields are out of order")
                 }
                 last = name
                 guard !value.isOver(at: time) else { continue }
@@ -120,6 +121,6 @@ extension ByteReader {
             count |= Int(byte & 127) << shift
             if byte < 128 { return count }
         }
-        throw DatabaseError(.malformed, "a length field of an inline hash exceeds 4 bytes")
+        throw DatabaseError(.malformed, "corrupt hash value: a length prefix exceeds 4 bytes")
     }
 }

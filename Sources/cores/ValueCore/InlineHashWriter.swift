@@ -42,7 +42,8 @@ struct InlineHashWriter {
         guard writer.count <= Limits.valueBytesMax else {
             throw DatabaseError(
                 .tooLarge,
-                "the hash would have \(writer.count) bytes, at most \(Limits.valueBytesMax)")
+                "hash too large: it would have \(writer.count) bytes, at most \(Limits.valueBytesMax) are allowed"
+            )
         }
         let end = min(deadline, last)
         if end != .never { writer.write(deadline.milliseconds) }

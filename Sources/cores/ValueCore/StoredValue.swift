@@ -38,7 +38,7 @@ public struct StoredValue {
     /// Reads what stands behind a flags byte.
     public init(flags: UInt8, _ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
         guard flags < 16, let kind = ValueKind(rawValue: (flags & Self.kindBits) >> 2)
-        else { throw DatabaseError(.malformed, "invalid value flags \(flags)") }
+        else { throw DatabaseError(.malformed, "corrupt record: invalid value flags \(flags)") }
         var reader = ByteReader(bytes)
         let hasDeadline = flags & Self.deadlineFlag != 0
         self.kind = kind
@@ -91,7 +91,7 @@ extension ByteReader {
     mutating func readTable() throws(DatabaseError) -> TableID {
         let table: TableID = try read()
         guard table != .none else {
-            throw DatabaseError(.malformed, "a table reference has no table id")
+            throw DatabaseError(.malformed, "corrupt record: a table reference has no table id")
         }
         return table
     }

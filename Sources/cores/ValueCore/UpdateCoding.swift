@@ -59,7 +59,7 @@ extension ValueUpdate {
         let codes = try reader.readUInt8()
         guard let code = ChangeCode(rawValue: codes & 15),
             let lifetimeCode = LifetimeCode(rawValue: codes >> 4)
-        else { throw DatabaseError(.malformed, "unknown update code \(codes)") }
+        else { throw DatabaseError(.malformed, "protocol error: unknown update code \(codes)") }
         options = try reader.readOptions(.known)
         lifetime =
             switch lifetimeCode {
@@ -149,7 +149,7 @@ extension RecordUpdate {
         var reader = ByteReader(bytes)
         let codes = try reader.readUInt8()
         guard let code = ActionCode(rawValue: codes & ~ActionCode.goneFlag) else {
-            throw DatabaseError(.malformed, "unknown record update code \(codes)")
+            throw DatabaseError(.malformed, "protocol error: unknown record update code \(codes)")
         }
         gone = codes & ActionCode.goneFlag == 0 ? .none : try reader.readTable()
         switch code {
@@ -163,7 +163,8 @@ extension RecordUpdate {
                     try ValueUpdate(from: &reader))
             }
             guard updates.count <= Limits.commandFieldsMax else {
-                throw DatabaseError(.tooLarge, "invalid number of field updates: \(updates.count)")
+                throw DatabaseError(
+                    .tooLarge, "protocol error: invalid number of field updates: \(updates.count)")
             }
             action = .fields(updates, options)
         case .claim: action = .claim(try reader.readTable(), into: try reader.read())
@@ -191,9 +192,11 @@ extension StoredValue {
             let written = try hash.renewed(until: hash.deadline, at: Timestamp(milliseconds: 0))
             guard written == .put(NewValue(self)) else {
                 throw DatabaseError(
-                    .malformed, "the expiry time of a hash does not match that of its fields")
+                    .malformed,
+                    "corrupt record: the expiry time of a hash does not match that of its fields")
             }
-        case .table: throw DatabaseError(.malformed, "a table cannot be stored under another key")
+        case .table:
+            throw DatabaseError(.malformed, "a table cannot be renamed or copied to another key")
         }
     }
 }
@@ -204,7 +207,8 @@ extension ByteReader {
     ) throws(DatabaseError) -> UpdateOptions {
         let options = UpdateOptions(rawValue: try readUInt8())
         guard known.contains(options) else {
-            throw DatabaseError(.malformed, "invalid update options \(options.rawValue)")
+            throw DatabaseError(
+                .malformed, "protocol error: invalid update options \(options.rawValue)")
         }
         return options
     }

@@ -71,7 +71,9 @@ public struct ValueAnswer: Hashable, Sendable {
         _ reader: inout ByteReader
     ) throws(DatabaseError) -> (answer: ValueAnswer, value: UnsafeRawBufferPointer?) {
         let flags = try reader.readUInt8()
-        guard flags < 16 else { throw DatabaseError(.malformed, "invalid response flags \(flags)") }
+        guard flags < 16 else {
+            throw DatabaseError(.malformed, "protocol error: invalid response flags \(flags)")
+        }
         var answer = ValueAnswer(existed: flags & Self.existedFlag != 0)
         answer.isMet = flags & Self.unmetFlag == 0
         answer.isOver = flags & Self.overFlag != 0

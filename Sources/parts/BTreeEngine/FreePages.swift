@@ -27,7 +27,9 @@ struct FreePages {
         while let first = next { next = try releaseSlice(freedBy: first...last) }
         if last < info.me_last_txnid {
             throw DatabaseError(
-                StorageFault.exhausted, "\(tree.path): a snapshot holds deleted pages")
+                StorageFault.exhausted,
+                "\(tree.path): cannot free disk space yet: an open read snapshot still uses the deleted pages"
+            )
         }
     }
 

@@ -196,7 +196,9 @@ final class Tree: @unchecked Sendable {
         }
         guard !TreeFile(environment).isCutShort() else {
             mdb_env_close(environment)
-            throw DatabaseError(.damaged, "open \(path): data.mdb is shorter than its tree")
+            throw DatabaseError(
+                .damaged,
+                "cannot open \(path): data.mdb is truncated (shorter than the B-tree it contains)")
         }
         return (environment, database)
     }

@@ -29,7 +29,7 @@ func digest(for key: OpaquePointer?) -> OpaquePointer? {
 /// The DER form that `encode` writes, as the functions `i2d_...` do.
 func derBytes(_ encode: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) -> Int32) -> Bytes {
     let count = Int(encode(nil))
-    precondition(count > 0, "OpenSSL writes what it has read or made")
+    precondition(count > 0, "internal error: OpenSSL cannot serialize its own object")
     return Bytes(unsafeUninitializedCapacity: count) { buffer, written in
         var place = buffer.baseAddress
         written = Int(encode(&place))

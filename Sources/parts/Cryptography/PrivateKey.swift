@@ -49,7 +49,7 @@ public final class PrivateKey: @unchecked Sendable {
             && EC_POINT_point2oct(
                 group, point, POINT_CONVERSION_UNCOMPRESSED, &publicKey, publicKey.count, context)
                 == publicKey.count
-        precondition(isDerived, "arithmetic of OpenSSL")
+        precondition(isDerived, "internal error: OpenSSL key arithmetic failed")
         self.init(
             taking: checked(
                 rangekeeper_key_from_parts(Self.curve, number, publicKey, publicKey.count)))

@@ -63,7 +63,7 @@ public enum SignedAuthorization {
             throw refuse("the certificate of \(identity) was revoked")
         }
         guard certificate.verifies(signature, of: message(method, path, time)) else {
-            throw refuse("the request signature is for another page")
+            throw refuse("authentication failed: the request signature is for another page")
         }
         return identity
     }

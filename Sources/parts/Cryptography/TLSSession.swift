@@ -113,7 +113,7 @@ public final class TLSSession {
         if let failure { throw failure }
         guard let first = bytes.first, !hasPeerEnded else { return }
         guard hasReceived || first == SSL3_RT_HANDSHAKE || first == SSL3_RT_ALERT
-        else { throw DatabaseError(.malformed, "the other side speaks plain text") }
+        else { throw DatabaseError(.malformed, "the peer speaks plain text, not TLS") }
         hasReceived = true
         wire.pointee.beginRead(bytes)
         defer { wire.pointee.incoming = UnsafeRawBufferPointer(start: nil, count: 0) }
@@ -139,7 +139,7 @@ public final class TLSSession {
             let status = SSL_read_ex(
                 session, buffer.baseAddress! + filled, buffer.count - filled, &count)
             if let violation = wire.pointee.violation {
-                failure = DatabaseError(.malformed, "no TLS connection: \(violation)")
+                failure = DatabaseError(.malformed, "TLS connection failed: \(violation)")
                 break
             }
             guard status == 1 else {
@@ -169,7 +169,7 @@ public final class TLSSession {
         guard status != 1 else { return }
         let error =
             error(of: status)
-            ?? DatabaseError(.malformed, "no TLS connection: a handshake message is incomplete")
+            ?? DatabaseError(.malformed, "TLS connection failed: a handshake message is incomplete")
         failure = error
         throw error
     }
@@ -230,7 +230,7 @@ public final class TLSSession {
         switch SSL_get_error(session, status) {
         case SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE: return nil
         case SSL_ERROR_ZERO_RETURN:
-            return DatabaseError(.unavailable, "closed by the peer in the TLS handshake")
+            return DatabaseError(.unavailable, "connection closed by the peer in the TLS handshake")
         default:
             let verdict = SSL_get_verify_result(session)
             // Behind an offset OpenSSL has the alerts of the other side, one byte each.
@@ -246,7 +246,9 @@ public final class TLSSession {
                         + TrustStore.Failure(code: Int32(verdict)).description
                         + (isOfTime ? ", by this machine's clock" : ""))
             }
-            guard isAlert else { return DatabaseError(.malformed, "no TLS connection: \(reason)") }
+            guard isAlert else {
+                return DatabaseError(.malformed, "TLS connection failed: \(reason)")
+            }
             // `sslv3 alert certificate expired`: OpenSSL names the version that introduced the alert.
             let words = reason.split(separator: " ").drop { $0 != "alert" }.dropFirst()
             return DatabaseError(

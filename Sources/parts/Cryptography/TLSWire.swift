@@ -39,11 +39,11 @@ struct TLSWire {
             if isSent == 0, type == SSL3_RT_HANDSHAKE, message[0] == SSL3_MT_KEY_UPDATE {
                 wire.pointee.keyUpdates += 1
                 if wire.pointee.keyUpdates > TLSWire.keyUpdatesMax {
-                    wire.pointee.violation = "too many key updates at once"
+                    wire.pointee.violation = "too many TLS key updates at once"
                 }
             } else if isSent == 1, type == SSL3_RT_ALERT, message[1] == SSL_AD_NO_RENEGOTIATION {
                 // OpenSSL only warns, once per attempt: a peer that never reads would fill the write queue.
-                wire.pointee.violation = "renegotiation is not supported"
+                wire.pointee.violation = "TLS renegotiation is not supported"
             }
         }
     }

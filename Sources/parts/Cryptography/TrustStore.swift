@@ -37,7 +37,7 @@ public final class TrustStore: @unchecked Sendable {
 
         var description: String {
             code == X509_V_ERR_APPLICATION_VERIFICATION
-                ? "it is not for this cluster: its subject has no OU that matches security.cluster"
+                ? "the certificate is not for this cluster: its subject has no OU that matches security.cluster"
                 : String(cString: X509_verify_cert_error_string(Int(code)))
         }
     }

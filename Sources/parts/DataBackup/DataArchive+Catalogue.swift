@@ -66,7 +66,7 @@ extension DataArchive {
         {
             throw DatabaseError(
                 .unavailable,
-                "the catalogue \(last) in \(store.description) was written concurrently or cannot be read"
+                "the backup catalogue \(last) in \(store.description) was written concurrently or cannot be read"
             )
         }
         // The newest by name is the last one that was stored, whatever the clocks say.

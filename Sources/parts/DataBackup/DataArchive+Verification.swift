@@ -52,7 +52,7 @@ extension DataArchive {
         }
         return try noting(id.name) { () throws(DatabaseError) in
             guard object.bytes == UInt64(bytes.count), object.beginsRight(bytes) else {
-                throw StoredObject.damaged(id.name, "its header is invalid")
+                throw StoredObject.damaged(id.name, "the object's header is invalid")
             }
             try verifyRows(of: object)
             return object.bytes
@@ -66,7 +66,7 @@ extension DataArchive {
         var digest = RecordDigest()
         while let row = try rows.next() {
             if let last, !last.precedes(row) {
-                throw StoredObject.damaged(object.id.name, "its rows are not in order")
+                throw StoredObject.damaged(object.id.name, "the object's rows are not in order")
             }
             row.key.withUnsafeBytes { key in
                 (row.record ?? []).withUnsafeBytes { digest.add(key, row.sequencer, $0) }
@@ -96,7 +96,8 @@ extension DataArchive {
             expected = 0
         }
         guard count == expected else {
-            throw StoredObject.damaged(object.id.name, "it has \(count) rows, not \(expected)")
+            throw StoredObject.damaged(
+                object.id.name, "the object has \(count) rows, expected \(expected)")
         }
     }
 }

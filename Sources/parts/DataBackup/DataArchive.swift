@@ -110,7 +110,8 @@ public final class DataArchive: Sendable {
         guard try store.get(name) == bytes else {
             throw DatabaseError(
                 .storageFailed,
-                "\(store.description) returned different bytes for \(name) than were written")
+                "backup upload verification failed: \(store.description) returned different"
+                    + " bytes for \(name) than were written")
         }
     }
 

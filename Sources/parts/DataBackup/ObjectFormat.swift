@@ -74,20 +74,24 @@ struct Trailer: Hashable {
     /// `tail`: the end of the object, this long at least where the object is.
     init(_ tail: Bytes, named name: String) throws(DatabaseError) {
         func damaged(_ what: String) -> DatabaseError { StoredObject.damaged(name, what) }
-        guard tail.count >= 16 else { throw damaged("it has only \(tail.count) bytes") }
+        guard tail.count >= 16 else {
+            throw damaged("the object is truncated: it has only \(tail.count) bytes")
+        }
         let (length, magic, checksum) = try ByteReader.decode(Bytes(tail.suffix(16))) {
             (reader) throws(DatabaseError) in
             (Int(try reader.readUInt32()), try reader.readUInt64(), try reader.readUInt32())
         }
         guard length >= 16, length <= tail.count,
             crc32c(Bytes(tail.suffix(length).dropLast(4))) == checksum
-        else { throw damaged("its trailer is invalid") }
+        else { throw damaged("the object's trailer is invalid") }
         guard [Self.magic, Self.streamMagic].contains(magic), length == Self.byteCount else {
             throw EncodingVersion.newer(
                 "the object \(name) of the data backup", magic: magic, known: Self.streamMagic)
-                ?? damaged("it is not in the expected format")
+                ?? damaged("the object is not in the expected format")
         }
-        guard let id = ObjectID(name) else { throw damaged("it was renamed") }
+        guard let id = ObjectID(name) else {
+            throw damaged("its name does not match its contents: it was renamed")
+        }
         self.id = id
         var reading: Trailer?
         try ByteReader.decode(Bytes(tail.suffix(length).dropLast(16))) {
@@ -97,7 +101,7 @@ struct Trailer: Hashable {
             let time = try reader.readUInt64()
             guard cluster == id.cluster, kind == id.kind.rawValue, time == id.time,
                 try reader.readUInt64() == id.random
-            else { throw damaged("it was renamed") }
+            else { throw damaged("its name does not match its contents: it was renamed") }
             reading = Trailer(
                 id: id, key: try reader.readUInt64(),
                 salt: Bytes(try reader.readRaw(Self.saltByteCount)),
@@ -109,7 +113,7 @@ struct Trailer: Hashable {
             found.objectBytes <= Self.objectBytesMax, found.contentsBytes <= found.objectBytes,
             found.objectBytes - found.contentsBytes >= UInt64(Self.byteCount + 8),
             found.contentsPlainBytes <= Self.contentsBytesMax
-        else { throw damaged("its lengths are inconsistent") }
+        else { throw damaged("the object's length fields are inconsistent") }
         self = found
         hasStreams = magic == Self.streamMagic
     }

@@ -35,7 +35,7 @@ struct ObjectWriter {
             id: id, hasStreams: hasStreams, key: seal.keys.newest,
             salt: SecureRandom.bytes(Trailer.saltByteCount))
         guard let cipher = BlockCipher(trailer, seal.keys) else {
-            preconditionFailure("the newest key is there")
+            preconditionFailure("internal error: the newest backup encryption key is missing")
         }
         self.cipher = cipher
         output.write(trailer.ownMagic)

@@ -50,7 +50,7 @@ struct StoredObject {
             let contents = cipher.open(
                 stored, number: Trailer.contentsNumber,
                 plainBytes: Int(trailer.contentsPlainBytes))
-        else { throw Self.damaged(name, "its description does not match its checksum") }
+        else { throw Self.damaged(name, "the object's metadata does not match its checksum") }
         (description, blocks) = try Self.reading(name) { () throws(DatabaseError) in
             try ByteReader.decode(contents) { (reader) throws(DatabaseError) in
                 (
@@ -63,11 +63,13 @@ struct StoredObject {
         }
         var offset: UInt64 = 8
         for block in blocks {
-            guard block.offset == offset else { throw Self.damaged(name, "blocks are missing") }
+            guard block.offset == offset else {
+                throw Self.damaged(name, "data blocks are missing")
+            }
             offset += UInt64(block.bytes)
         }
         guard offset == UInt64(range.lowerBound) else {
-            throw Self.damaged(name, "blocks are missing")
+            throw Self.damaged(name, "data blocks are missing")
         }
     }
 

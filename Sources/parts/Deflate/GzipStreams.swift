@@ -108,7 +108,7 @@ public final class GzipPacker: Packer {
             packed.removeLast(Int(stream.pointee.avail_out))
             taken = plain.count - Int(stream.pointee.avail_in)
             guard status == Z_OK || status == Z_STREAM_END || status == Z_BUF_ERROR else {
-                throw DatabaseError(.storageFailed, "gzip: error \(status)")
+                throw DatabaseError(.storageFailed, "gzip failed with zlib error \(status)")
             }
             // A full buffer may have left something inside.
         } while stream.pointee.avail_out == 0

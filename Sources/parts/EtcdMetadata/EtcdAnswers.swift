@@ -8,7 +8,7 @@ extension JSONTree {
     fileprivate func number(_ name: String) throws(DatabaseError) -> UInt64 {
         guard let member = self[name] else { return 0 }
         guard let number = member.unsigned, number <= UInt64(Int64.max) else {
-            throw DatabaseError(.malformed, "etcd: \(name) is out of range")
+            throw DatabaseError(.malformed, "invalid response from etcd: \(name) is out of range")
         }
         return number
     }
@@ -108,7 +108,8 @@ enum EtcdWatchMessage: Sendable {
 
     init(_ json: JSONTree) throws(DatabaseError) {
         guard let result = json["result"] else {
-            throw DatabaseError(.malformed, "etcd: a watch without a result")
+            throw DatabaseError(
+                .malformed, "invalid response from etcd: a watch message has no result")
         }
         let header = try EtcdHeader(result)
         if result["canceled"]?.isTrue == true {
@@ -124,7 +125,8 @@ enum EtcdWatchMessage: Sendable {
             var events: [EtcdEvent] = []
             for event in result["events"]?.elements ?? [] {
                 guard let record = event["kv"] else {
-                    throw DatabaseError(.malformed, "etcd: an event without a key")
+                    throw DatabaseError(
+                        .malformed, "invalid response from etcd: a watch event has no key")
                 }
                 events.append(
                     EtcdEvent(

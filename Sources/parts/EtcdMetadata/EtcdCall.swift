@@ -84,7 +84,7 @@ extension EtcdGateway {
         let json = try call(
             EtcdPath.leaseGrant, EtcdRequest.grant(seconds: seconds), patience: patience)
         guard let id = json["ID"]?.unsigned, let granted = json.leaseSeconds else {
-            throw .unavailable("the lease response has no id")
+            throw .unavailable("invalid response from etcd: the lease response has no id")
         }
         return (id, granted)
     }
@@ -96,7 +96,7 @@ extension EtcdGateway {
         let json = try call(
             EtcdPath.leaseKeepAlive, EtcdRequest.lease(lease), patience: patience)
         guard let result = json["result"] else {
-            throw .unavailable("the lease response has no result")
+            throw .unavailable("invalid response from etcd: the lease response has no result")
         }
         return result.leaseSeconds ?? 0
     }

@@ -98,7 +98,7 @@ final class EtcdGateway: Sendable {
             }
             // A watch that was refused its token may say no more than that it is over.
             state.withLock { $0.token = "" }
-            return .unavailable("the stream ended")
+            return .unavailable("etcd closed the watch stream")
         } catch {
             if !abort.isAborted { moveOn(from: endpoint) }
             return .unavailable(error.message)
@@ -219,7 +219,9 @@ final class EtcdGateway: Sendable {
         guard let token = answer["token"]?.string, !token.isEmpty else {
             throw EtcdError(
                 DatabaseError(
-                    .malformed, "\(settings.endpoints[endpoint]): no token for user \(user)"))
+                    .malformed,
+                    "\(settings.endpoints[endpoint]): etcd authentication returned no token for user \(user)"
+                ))
         }
         state.withLock { ($0.token, $0.failedLogins) = (token, [:]) }
     }
@@ -257,7 +259,7 @@ private final class LineSplitter {
             }
         }
         line += rest
-        if line.count > Self.lineBytesMax { broken = "a line is too long" }
+        if line.count > Self.lineBytesMax { broken = "a received line exceeds the length limit" }
         return broken == nil
     }
 

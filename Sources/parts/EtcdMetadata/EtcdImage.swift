@@ -145,7 +145,8 @@ struct EtcdImageReader {
             guard let bytes = set?.parts[index] else {
                 throw DatabaseError(
                     .storageFailed,
-                    "metadata in etcd: part \(index) of mutation \(image.head.sequence) is gone")
+                    "incomplete metadata in etcd: part \(index) of mutation \(image.head.sequence) is missing"
+                )
             }
             changes += try EtcdPart.decode(bytes)
         }

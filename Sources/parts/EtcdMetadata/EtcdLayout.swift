@@ -187,7 +187,10 @@ struct EtcdHead: Hashable, Sendable {
                 throw version > Self.markedVersion
                     ? EncodingVersion.newer(
                         "the metadata in etcd", Int(version), known: Int(Self.markedVersion))
-                    : DatabaseError(.storageFailed, "the metadata in etcd has version \(version)")
+                    : DatabaseError(
+                        .storageFailed,
+                        "the metadata in etcd has version \(version), which this program does not support"
+                    )
             }
             var head = EtcdHead()
             head.sequence = try reader.readUInt64()
@@ -287,7 +290,8 @@ enum EtcdPart {
             try MetadataMutation(from: &reader)
         }
         guard case .changes(let changes) = mutation else {
-            throw DatabaseError(.malformed, "a part of a metadata mutation contains no changes")
+            throw DatabaseError(
+                .malformed, "corrupt metadata in etcd: a stored update contains no changes")
         }
         return changes
     }
@@ -307,8 +311,8 @@ enum EtcdPart {
         let kind = String(decoding: change.key.prefix { $0 != UInt8(ascii: "/") }, as: UTF8.self)
         return DatabaseError(
             .tooLarge,
-            "a record of \(bytes) bytes (\(kind)): etcd takes requests of 1.5 MiB, so a record has at most "
-                + "\(bytesMax)")
+            "metadata record too large: \(bytes) bytes (\(kind)); etcd limits requests to 1.5"
+                + " MiB, so a record can have at most \(bytesMax) bytes")
     }
 
     /// Cuts changes into what a request holds each, in order.

@@ -72,8 +72,8 @@ struct EtcdMirror {
         guard state.revision == new.revision else {
             throw DatabaseError(
                 .storageFailed,
-                "metadata in etcd: mutation \(new.sequence) should produce revision"
-                    + " \(new.revision), but produces \(state.revision)")
+                "inconsistent metadata in etcd: mutation \(new.sequence) should produce"
+                    + " revision \(new.revision), but produces \(state.revision)")
         }
         switch mutation {
         case .leaseGranted(let id, _):
@@ -121,7 +121,8 @@ struct EtcdMirror {
         else {
             throw DatabaseError(
                 .storageFailed,
-                "metadata in etcd: part \(index) of mutation \(head.sequence) is gone")
+                "incomplete metadata in etcd: part \(index) of mutation \(head.sequence) is missing"
+            )
         }
         return try EtcdPart.decode(bytes)
     }
@@ -130,8 +131,9 @@ struct EtcdMirror {
 
     /// What to say when there is no head any more.
     var deleted: String {
-        "the metadata in etcd below \(String(decoding: layout.prefix, as: UTF8.self)) was deleted: "
-            + "mutation \(head.sequence), revision \(state.revision.rawValue), was there"
+        "the metadata in etcd under prefix \(String(decoding: layout.prefix, as: UTF8.self))"
+            + " was deleted; it was last seen at mutation \(head.sequence), revision"
+            + " \(state.revision.rawValue)"
     }
 
     /// What to say of a head that cannot follow the one that the copy knows.
@@ -217,7 +219,7 @@ struct EtcdMirror {
             return nil
         }
         guard new.sequence == head.sequence + 1 else {
-            throw DatabaseError(.unavailable, "mutations are missing")
+            throw DatabaseError(.unavailable, "the etcd watch missed some metadata updates")
         }
         var changes: [MetadataChange] = []
         var granted: (LeaseID, EtcdLease)?
@@ -253,10 +255,14 @@ struct EtcdMirror {
                 let set = parts.first(where: {
                     $0.writer == new.writer && $0.sequence == new.sequence
                 })
-            else { throw DatabaseError(.unavailable, "parts are missing") }
+            else {
+                throw DatabaseError(
+                    .unavailable, "the etcd watch missed parts of a large metadata update")
+            }
             for index in 0..<Int(staged.count) {
                 guard let bytes = set.parts[index] else {
-                    throw DatabaseError(.unavailable, "parts are missing")
+                    throw DatabaseError(
+                        .unavailable, "the etcd watch missed parts of a large metadata update")
                 }
                 changes += try EtcdPart.decode(bytes)
             }

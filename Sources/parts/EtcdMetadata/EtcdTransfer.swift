@@ -82,8 +82,9 @@ public struct EtcdTransfer: Sendable {
     ) throws(DatabaseError) {
         let occupied = DatabaseError(
             .refused,
-            "there is metadata below \(prefix) in etcd already: name another etcd.prefix; delete what is "
-                + "there only if no cluster uses it and you have a snapshot of etcd (\(deleteCommand))"
+            "there is metadata below \(prefix) in etcd already: choose another etcd.prefix, or"
+                + " delete the existing keys, but only if no cluster uses them and you have a"
+                + " snapshot of etcd (\(deleteCommand))"
         )
         if let record = found.record {
             switch try? EtcdHead.Mark(record.value) {
@@ -95,7 +96,7 @@ public struct EtcdTransfer: Sendable {
         guard found.sessions.isEmpty else {
             throw DatabaseError(
                 .refused,
-                "controllers run on \(prefix) in etcd already: "
+                "other controllers are using the prefix \(prefix) in etcd already: "
                     + found.sessions.map(\.name).joined(separator: ", "))
         }
     }

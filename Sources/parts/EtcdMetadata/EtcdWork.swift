@@ -129,7 +129,11 @@ extension EtcdMetadataStore {
     private func mutate(_ mutation: MetadataMutation, _ lease: EtcdLease?) {
         if case .closed = fence {
             return failed(
-                .failed(DatabaseError(.unavailable, "this controller may not change metadata")))
+                .failed(
+                    DatabaseError(
+                        .unavailable,
+                        "this controller may not change metadata: it is not the active controller"))
+            )
         }
         if mirror.head.staged != nil { return place() }
         if work?.plan?.base != mirror.headModRevision || work?.plan?.mutation != mutation {

@@ -59,7 +59,9 @@ private final class ScrubLimiterBox {
     init(_ pace: any ScrubRateLimiter) { self.pace = pace }
 
     static func of(_ context: UnsafeMutableRawPointer?) -> ScrubLimiterBox {
-        guard let context else { preconditionFailure("the context is the holder") }
+        guard let context else {
+            preconditionFailure("internal error: the scrub callback has no context")
+        }
         return Unmanaged<ScrubLimiterBox>.fromOpaque(context).takeUnretainedValue()
     }
 }

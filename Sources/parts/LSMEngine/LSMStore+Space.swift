@@ -61,7 +61,7 @@ extension LSMStore {
         rangekeeper_patience_set_urgent(patience, 0)
         try removeReplacedFiles()
         guard rangekeeper_patience_failed_compactions(patience) == failed else {
-            throw DatabaseError(StorageFault.full, "compact \(path): not enough disk space")
+            throw DatabaseError(StorageFault.full, "cannot compact \(path): not enough disk space")
         }
     }
 

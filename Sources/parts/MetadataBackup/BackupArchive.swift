@@ -53,7 +53,8 @@ public struct BackupArchive: Sendable {
         guard back == bytes else {
             throw DatabaseError(
                 .storageFailed,
-                "\(destination.description) returned different bytes for \(name) than were written")
+                "backup upload verification failed: \(destination.description) returned"
+                    + " different bytes for \(name) than were written")
         }
         return bytes.count
     }
@@ -103,7 +104,7 @@ public struct BackupArchive: Sendable {
 
     private static func text(_ spans: [ClosedRange<Revision>]) -> String {
         spans.isEmpty
-            ? "it holds no snapshot"
+            ? "the backup holds no snapshot"
             : "it covers "
                 + spans.map { "\($0.lowerBound) to \($0.upperBound)" }.joined(separator: ", ")
     }
@@ -114,7 +115,8 @@ public struct BackupArchive: Sendable {
     ) throws(DatabaseError) -> (revision: Revision, doubt: String?) {
         guard let (reached, logs) = catalog.reached(at: time) else {
             throw DatabaseError(
-                .refused, "\(destination.description) holds no snapshot of that time or before")
+                .refused,
+                "\(destination.description) holds no snapshot taken at or before that time")
         }
         var events: [BackupEvent] = []
         for name in logs {
@@ -191,7 +193,7 @@ public struct BackupArchive: Sendable {
         progress(0, path.count)
         let first = try read(path[0])
         guard case .snapshot(let records) = first.contents else {
-            preconditionFailure("a path begins with a snapshot")
+            preconditionFailure("internal error: a restore chain must begin with a snapshot")
         }
         var state = BackupState(
             cluster: first.cluster, revision: first.name.to, at: first.name.at, records: records)

@@ -167,14 +167,16 @@ public struct BackupObject: Hashable, Sendable {
         }
         guard header.magic == Self.magic else {
             throw EncodingVersion.newer(name.subject, magic: header.magic, known: Self.magic)
-                ?? Self.damaged(name, "it is not in the expected format")
+                ?? Self.damaged(name, "the object is not in the expected format")
         }
         let closesGap = name.kind == .snapshot && header.from < name.to
         guard header.kind == name.kind.rawValue, header.from == name.from || closesGap,
             header.to == name.to, header.at == name.at
         else {
             throw Self.damaged(
-                name, "it holds the revisions \(header.from) to \(header.to): it was renamed")
+                name,
+                "its name does not match the revisions it contains (\(header.from) to"
+                    + " \(header.to)): it was renamed")
         }
         let stored = Bytes(bytes[Self.headerByteCount...])
         guard crc32c(stored) == header.bodyChecksum else {
@@ -182,7 +184,7 @@ public struct BackupObject: Hashable, Sendable {
         }
         guard header.bodyByteCount <= Self.bodyBytesMax,
             let body = Zstd.decompress(stored, byteCount: Int(header.bodyByteCount))
-        else { throw Self.damaged(name, "it does not decompress") }
+        else { throw Self.damaged(name, "the object cannot be decompressed") }
         cluster = header.cluster
         self.name = name
         gapFrom = closesGap ? header.from : nil
@@ -252,7 +254,7 @@ public struct BackupObject: Hashable, Sendable {
                 key: try reader.readBytes(), value: try reader.readBytes(),
                 createRevision: try reader.read(), modRevision: try reader.read(), lease: .none)
             if let last = records.last, compareBytes(last.key, record.key) >= 0 {
-                throw DatabaseError(.malformed, "its keys are not sorted")
+                throw DatabaseError(.malformed, "the object's keys are not sorted")
             }
             records.append(record)
         }
@@ -291,7 +293,7 @@ public struct BackupObject: Hashable, Sendable {
             next = next.next()
         }
         guard events.last?.revision == name.to else {
-            throw DatabaseError(.malformed, "it ends before revision \(name.to)")
+            throw DatabaseError(.malformed, "the object ends before revision \(name.to)")
         }
         return events
     }

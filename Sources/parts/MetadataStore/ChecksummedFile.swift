@@ -13,7 +13,7 @@ enum ChecksummedFile {
         _ body: (_ content: inout ByteReader, _ magic: UInt64) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> Value {
         try bytes.withRawBytes { (raw) throws(DatabaseError) in
-            guard raw.count >= 12 else { throw DatabaseError(.malformed, "it is too short") }
+            guard raw.count >= 12 else { throw DatabaseError(.malformed, "the file is too short") }
             let sealed = UnsafeRawBufferPointer(rebasing: raw[..<(raw.count - 4)])
             let sum = raw.loadUnaligned(fromByteOffset: sealed.count, as: UInt32.self)
             guard crc32c(sealed) == UInt32(littleEndian: sum) else {
@@ -23,7 +23,7 @@ enum ChecksummedFile {
             let magic = try reader.readUInt64()
             guard magics.contains(magic) else {
                 throw magics.last.flatMap { EncodingVersion.newer(place, magic: magic, known: $0) }
-                    ?? DatabaseError(.malformed, "it is not in the expected format")
+                    ?? DatabaseError(.malformed, "the object is not in the expected format")
             }
             let value = try body(&reader, magic)
             try reader.expectEnd()

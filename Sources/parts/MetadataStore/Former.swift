@@ -40,11 +40,12 @@ struct FormerStore {
                 (try reader.readUInt64(), try RevisionedState(from: &reader, now: now))
             }
             guard sequence == newest.sequence else {
-                throw Self.damage(newest.path, at: 8, "it holds sequence \(sequence)")
+                throw Self.damage(
+                    newest.path, at: 8, "the file has the unexpected sequence number \(sequence)")
             }
         } else if let first = logs.first, first.sequence > 0 {
             throw DatabaseError(
-                .damaged, "\(directory): the snapshot below \(first.path) is missing")
+                .damaged, "\(directory): the snapshot that precedes \(first.path) is missing")
         }
         for log in logs {
             try replay(log.path, isLast: log.path == logs.last?.path, now: now)
@@ -69,21 +70,25 @@ struct FormerStore {
             if body <= written {
                 guard bytes[offset + 20] == 0x5A,
                     crc32c(Bytes(bytes[offset..<offset + 16])) == load(offset + 16)
-                else { throw Self.damage(path, at: offset, "the header is corrupt") }
+                else { throw Self.damage(path, at: offset, "the record header is corrupt") }
                 end = body + Int(load(offset)) + 1
             }
             guard body <= written, end <= written else {
-                guard isLast else { throw Self.damage(path, at: offset, "it ends within a record") }
+                guard isLast else {
+                    throw Self.damage(path, at: offset, "the file ends in the middle of a record")
+                }
                 return
             }
             let content = Bytes(bytes[body..<end - 1])
             guard bytes[end - 1] == 0xA5, crc32c(content) == load(offset + 12) else {
-                throw Self.damage(path, at: offset, "the body is corrupt")
+                throw Self.damage(path, at: offset, "the record body is corrupt")
             }
             let number = UInt64(load(offset + 4)) | UInt64(load(offset + 8)) << 32
             if number > sequence {
                 guard number == sequence + 1 else {
-                    throw Self.damage(path, at: offset, "sequence \(number) follows \(sequence)")
+                    throw Self.damage(
+                        path, at: offset,
+                        "records are out of order: sequence \(number) follows \(sequence)")
                 }
                 do throws(DatabaseError) {
                     let mutation = try ByteReader.decode(content) {

@@ -161,7 +161,8 @@ public final class MetadataRaftFiles: Sendable {
         else {
             throw DatabaseError(
                 .storageFailed,
-                "\(path("log")) does not hold replica \(identity.replica) of the metadata group")
+                "wrong or incomplete data directory: \(path("log")) does not hold replica"
+                    + " \(identity.replica) of the metadata group")
         }
         // What the snapshot holds was committed in its term, so that term was seen here.
         var hardState = group.hardState
@@ -250,7 +251,9 @@ public final class MetadataRaftFiles: Sendable {
             (reader, _) throws(DatabaseError) in
             let image = try MetadataImage(from: &reader, now: now)
             guard image.position.index == index else {
-                throw DatabaseError(.malformed, "it ends at entry \(image.position.index)")
+                throw DatabaseError(
+                    .malformed,
+                    "the snapshot unexpectedly ends at log entry \(image.position.index)")
             }
             return image
         }

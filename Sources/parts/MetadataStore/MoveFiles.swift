@@ -99,7 +99,9 @@ public struct MoveFiles: Sendable {
         let identity = MetadataRaftIdentity(cluster: move.cluster, replica: own.replica, name: name)
         try files.create(identity, image: try MetadataImage(members: move.members, state: state))
         guard let written = try files.identity() else {
-            throw DatabaseError(.storageFailed, "\(incoming(move)) has no identity")
+            throw DatabaseError(
+                .storageFailed,
+                "incomplete metadata migration: \(incoming(move)) has no identity file")
         }
         let opened = try files.open(written, now: .origin)
         opened.log.close()

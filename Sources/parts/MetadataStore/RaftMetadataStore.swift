@@ -161,7 +161,8 @@ public final class RaftMetadataStore: MetadataStore {
             completion(
                 result.map { answer in
                     guard case .revision(let revision) = answer else {
-                        preconditionFailure("a transaction answers its revision")
+                        preconditionFailure(
+                            "internal error: a metadata transaction returned no revision")
                     }
                     return revision
                 })
@@ -213,7 +214,7 @@ public final class RaftMetadataStore: MetadataStore {
             completion(
                 result.map { answer in
                     guard case .lease(let lease) = answer else {
-                        preconditionFailure("a grant answers a lease")
+                        preconditionFailure("internal error: a lease grant returned no lease")
                     }
                     return lease
                 })

@@ -37,7 +37,7 @@ public enum ObjectStoreLocation {
         let path = (parts.first ?? "").split(
             separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
         guard let bucket = path.first, !bucket.isEmpty else {
-            throw DatabaseError(.invalidRequest, "'\(text)' names no bucket")
+            throw DatabaseError(.invalidRequest, "invalid S3 URL: '\(text)' names no bucket")
         }
         var prefix = path.count > 1 ? String(path[1]) : ""
         if !prefix.isEmpty, !prefix.hasSuffix("/") { prefix += "/" }
@@ -47,7 +47,8 @@ public enum ObjectStoreLocation {
         for option in parts.count > 1 ? parts[1].split(separator: "&") : [] {
             let pair = option.split(separator: "=", maxSplits: 1).map(String.init)
             guard pair.count == 2 else {
-                throw DatabaseError(.invalidRequest, "'\(option)' in '\(text)' has no value")
+                throw DatabaseError(
+                    .invalidRequest, "invalid S3 URL: option '\(option)' in '\(text)' has no value")
             }
             switch pair[0] {
             case "endpoint": endpoint = pair[1]
@@ -56,14 +57,15 @@ public enum ObjectStoreLocation {
             default:
                 throw DatabaseError(
                     .invalidRequest,
-                    "'\(pair[0])' in '\(text)' is not one of endpoint, region, ca")
+                    "invalid S3 URL: option '\(pair[0])' in '\(text)' is not one of endpoint, region, ca"
+                )
             }
         }
         var url = endpoint ?? "https://s3.\(region).amazonaws.com"
         guard url.hasPrefix("http://") || url.hasPrefix("https://") else {
             throw DatabaseError(
                 .invalidRequest,
-                "the endpoint in '\(text)' begins with neither http:// nor https://"
+                "the endpoint in '\(text)' must begin with http:// or https://"
             )
         }
         while url.hasSuffix("/") { url.removeLast() }

@@ -36,9 +36,10 @@ public struct S3Keys: Hashable, Sendable {
         }
         throw DatabaseError(
             .unauthenticated,
-            "no keys for S3: name a file of them by kvctl's --credentials or a daemon's "
-                + "backup.credentials and data-backup.credentials, or give $CREDENTIALS_DIRECTORY/backup, AWS_ACCESS_KEY_ID and "
-                + "AWS_SECRET_ACCESS_KEY in the environment, or ~/.aws/credentials")
+            "no S3 credentials found: specify a credentials file with kvctl's --credentials or"
+                + " a daemon's backup.credentials and data-backup.credentials, or provide"
+                + " $CREDENTIALS_DIRECTORY/backup, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the"
+                + " environment, or ~/.aws/credentials")
     }
 
     private static var profile: String { variable("AWS_PROFILE") ?? "default" }

@@ -134,7 +134,8 @@ public final class S3Store: ObjectStore {
             guard text.contains("ListBucketResult") else {
                 throw DatabaseError(
                     .refused,
-                    "list \(description): \(settings.endpoint) returned an unexpected response")
+                    "cannot list \(description): \(settings.endpoint) returned an unexpected response"
+                )
             }
             for key in Self.elements("Key", of: text) where key.hasPrefix(settings.prefix) {
                 names.append(String(key.dropFirst(settings.prefix.count)))
@@ -156,7 +157,7 @@ public final class S3Store: ObjectStore {
         guard !next.isEmpty, next != former else {
             throw DatabaseError(
                 .refused,
-                "list \(description): the listing is truncated and has no continuation token"
+                "cannot list \(description): the listing is truncated and has no continuation token"
             )
         }
         return next

@@ -78,7 +78,7 @@ struct CommandParser {
             case .body(let count):
                 guard buffer.count - offset >= count + 2 else { return .incomplete(consumed: 0) }
                 guard buffer[offset + count] == 0x0D, buffer[offset + count + 1] == 0x0A else {
-                    throw Self.error("no line end after a bulk string")
+                    throw Self.error("missing CRLF after a bulk string")
                 }
                 arguments.append(.init(offset: offset, count: count))
                 offset += count + 2
@@ -186,11 +186,11 @@ struct CommandParser {
         let stop = min(buffer.count, offset + 64)
         while end < stop, buffer[end] != 0x0A { end += 1 }
         guard end < stop else {
-            guard buffer.count < offset + 64 else { throw Self.error("too long a length line") }
+            guard buffer.count < offset + 64 else { throw Self.error("length line is too long") }
             searched = end
             return nil
         }
-        guard buffer[end - 1] == 0x0D else { throw Self.error("no CR before LF") }
+        guard buffer[end - 1] == 0x0D else { throw Self.error("line ends with LF instead of CRLF") }
         defer { offset = end + 1 }
         return UnsafeRawBufferPointer(rebasing: buffer[offset + 1..<max(offset + 1, end - 1)])
     }

@@ -82,7 +82,9 @@ public struct ReplyParser: Sendable {
                 if let whole = complete(with: reply) { return whole }
             case .aggregate(let kind, let count):
                 guard stack.count < Self.depthMax else {
-                    throw DatabaseError(.malformed, "reply nested deeper than \(Self.depthMax)")
+                    throw DatabaseError(
+                        .malformed,
+                        "protocol error: reply nested deeper than \(Self.depthMax) levels")
                 }
                 stack.append(Frame(kind: kind, remaining: count))
                 if count == 0, let whole = closeFrames() { return whole }
@@ -137,13 +139,13 @@ public struct ReplyParser: Sendable {
             while end < bytes.count, bytes[end] != 0x0A { end += 1 }
             guard end < bytes.count else {
                 guard end <= Self.lineBytesMax else {
-                    throw DatabaseError(.malformed, "reply line without end")
+                    throw DatabaseError(.malformed, "protocol error: unterminated reply line")
                 }
                 searchedNow = end
                 return nil
             }
             guard end >= 2, bytes[end - 1] == 0x0D else {
-                throw DatabaseError(.malformed, "reply line without CR LF")
+                throw DatabaseError(.malformed, "protocol error: reply line without CR LF")
             }
             let line = UnsafeRawBufferPointer(rebasing: bytes[1..<end - 1])
             consumed = end + 1
@@ -159,7 +161,7 @@ public struct ReplyParser: Sendable {
                     return nil
                 }
                 guard bytes[consumed + count] == 0x0D, bytes[consumed + count + 1] == 0x0A else {
-                    throw DatabaseError(.malformed, "bulk reply without CR LF")
+                    throw DatabaseError(.malformed, "protocol error: bulk reply without CR LF")
                 }
                 // A verbatim string starts with its format and a colon.
                 let skipped = bytes[0] == UInt8(ascii: "=") ? min(4, count) : 0
@@ -193,7 +195,8 @@ public struct ReplyParser: Sendable {
     {
         guard let count = DecimalNumber.parse(line), count >= -1, count <= max else {
             throw DatabaseError(
-                .malformed, "reply length \"\(String(decoding: line, as: UTF8.self))\"")
+                .malformed,
+                "protocol error: invalid reply length \"\(String(decoding: line, as: UTF8.self))\"")
         }
         return count == -1 ? nil : Int(count)
     }
@@ -216,6 +219,8 @@ public struct ReplyParser: Sendable {
         default: break
         }
         throw DatabaseError(
-            .malformed, "reply starts with byte \(marker), then \"\(text.prefix(32))\"")
+            .malformed,
+            "protocol error: reply starts with unexpected byte \(marker), then \"\(text.prefix(32))\""
+        )
     }
 }

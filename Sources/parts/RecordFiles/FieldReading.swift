@@ -16,7 +16,8 @@ struct FieldReading {
         key: Field, value: Field, deadline: Field?, _ notes: inout ReadingNotes
     ) throws(FileProblem) -> FileRecord {
         guard !key.text.isEmpty else {
-            throw problem(key, "there is no key; the empty key is written data:;base64,")
+            throw problem(
+                key, "the record has no key; to import an empty key, write it as data:;base64,")
         }
         if Self.hasLooseAccent(key.text) { notes.looseAccents.add(line) }
         return FileRecord(

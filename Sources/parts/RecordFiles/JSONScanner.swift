@@ -53,7 +53,7 @@ struct JSONScanner {
                 return try scanner.skipValue(depth: 1)
             }
             guard members[index] == nil else {
-                throw .problem(at: start, "the object has this field twice")
+                throw .problem(at: start, "the JSON object has this field twice")
             }
             members[index] = Member(place: valueStart, value: try scanner.value())
         }
@@ -72,7 +72,8 @@ struct JSONScanner {
 
     private mutating func skipValue(depth: Int) throws(Stop) {
         guard depth < Self.depthMax else {
-            throw .problem(at: place, "this is nested deeper than \(Self.depthMax)")
+            throw .problem(
+                at: place, "the JSON value is nested deeper than \(Self.depthMax) levels")
         }
         switch try byte() {
         case UInt8(ascii: "\""): _ = try string()
@@ -229,7 +230,8 @@ struct JSONScanner {
     /// The one at hand.
     private func byte() throws(Stop) -> UInt8 {
         guard place < text.count else {
-            throw isLast ? .problem(at: place, "the file ends within an object") : .needsMore
+            throw isLast
+                ? .problem(at: place, "unexpected end of file inside a JSON object") : .needsMore
         }
         return text[place]
     }

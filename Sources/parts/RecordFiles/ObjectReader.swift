@@ -77,7 +77,7 @@ struct ObjectReader {
                 }
                 throw problem(
                     text, start, start, line: line,
-                    "the object has no '\(options.columns.all[index])'"
+                    "the JSON object has no field '\(options.columns.all[index])'"
                         + (others.isEmpty ? "" : "; it has \(others.joined(separator: ", "))"))
             }
             switch member.value {

@@ -151,7 +151,7 @@ struct TableReader {
             guard found.count == 1 else {
                 throw FileProblem(
                     line: line, column: found[1] + 1,
-                    message: "this is the second column called '\(name)': give them different names"
+                    message: "duplicate column '\(name)': give the columns different names"
                 )
             }
             places.append(first)
@@ -186,7 +186,8 @@ struct TableReader {
             line: max(1, widest.line),
             message: widest.names.isEmpty
                 ? "the file is empty"
-                : "no row has the columns \(wanted); this one has \(there): name them by --key and --value"
+                : "no header row has the columns \(wanted); this row has \(there): choose the"
+                    + " columns with --key and --value"
         )
     }
 
@@ -217,7 +218,7 @@ struct TableReader {
         var message =
             "the row has \(count) field\(count == 1 ? "" : "s") where the header has \(header.count)"
         if count < header.count, count > header.key {
-            message += "; if empty ones were left out at its end: --short-rows"
+            message += "; if trailing empty fields were omitted, use --short-rows"
         }
         throw FileProblem(line: line, column: min(count, header.count) + 1, message: message)
     }

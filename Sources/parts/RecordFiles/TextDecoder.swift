@@ -101,7 +101,9 @@ struct TextDecoder {
             place += width
         }
         rest = Bytes(bytes[place...])
-        if isLast, !rest.isEmpty { problem = "the file ends within a character of UTF-16" }
+        if isLast, !rest.isEmpty {
+            problem = "the file is truncated in the middle of a UTF-16 character"
+        }
     }
 
     /// Characters of the bytes 0x80 to 0x9F; 0 for those that have none. The others are those of Unicode.
@@ -117,7 +119,8 @@ struct TextDecoder {
             let isSpecial = (0x80..<0xA0).contains(byte)
             let scalar = isSpecial ? Self.windowsCharacters[Int(byte) - 0x80] : UInt32(byte)
             guard scalar > 0 || byte == 0, let character = Unicode.Scalar(scalar) else {
-                problem = "windows-1252 has no byte 0x\(hex(UInt64(byte), count: 2))"
+                problem =
+                    "byte 0x\(hex(UInt64(byte), count: 2)) is not valid in windows-1252: check --encoding"
                 return
             }
             append(character, to: &text)

@@ -44,7 +44,8 @@ public enum DurableFile {
         let buffer = try readFile(file, path, limit: bytesMax + 1)
         defer { buffer.deallocate() }
         guard buffer.count <= bytesMax else {
-            throw DatabaseError(.storageFailed, "\(path) is longer than \(bytesMax) bytes")
+            throw DatabaseError(
+                .storageFailed, "file too large: \(path) is longer than \(bytesMax) bytes")
         }
         return Bytes(buffer)
     }

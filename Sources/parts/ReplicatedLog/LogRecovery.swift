@@ -47,7 +47,7 @@ struct LogRecovery {
     ) throws(DatabaseError) {
         let numbers = try directory.list()
         for (earlier, later) in zip(numbers, numbers.dropFirst()) where later != earlier + 1 {
-            throw damage("\(directory.path(of: earlier + 1)) is missing")
+            throw damage("log segment \(directory.path(of: earlier + 1)) is missing")
         }
         var total: UInt64 = 0
         for number in numbers {
@@ -65,7 +65,8 @@ struct LogRecovery {
         try dropEmptyLastSegment()
         for (group, replay) in groups.sorted(by: { $0.key < $1.key }) {
             guard let missing = replay.missing else { continue }
-            throw damage("\(directory.path): group \(group) lacks its entry \(missing)")
+            throw damage(
+                "\(directory.path): corrupt log: group \(group) is missing entry \(missing)")
         }
         summary.segments = segments.count
     }
@@ -99,7 +100,8 @@ struct LogRecovery {
             if offset == LogFormat.alignment, number > 1,
                 batch.flags & BatchHeader.hasStateTable == 0
             {
-                throw damage("\(path): offset \(offset): the segment's state table is missing")
+                throw damage(
+                    "\(path): offset \(offset): corrupt log: the segment's state table is missing")
             }
             try replay(bytes, at: offset, batch, path)
             nextBatch += 1
@@ -129,7 +131,7 @@ struct LogRecovery {
         _ header: SegmentHeader, _ number: UInt64, _ path: String
     ) throws(DatabaseError) {
         guard header.segment == number else {
-            throw damage("\(path) holds segment \(header.segment)")
+            throw damage("misnamed log file: \(path) holds segment \(header.segment)")
         }
         guard let logID else {
             logID = header.logID
@@ -219,7 +221,9 @@ struct LogRecovery {
         else { return }
         guard segments.count > 1 else {
             let path = directory.path(of: last.number)
-            throw damage("\(path): the segments before it are gone and its state table is missing")
+            throw damage(
+                "\(path): corrupt log: the earlier segments are gone and this segment's state table is missing"
+            )
         }
         try directory.remove(last.number...last.number)
         segments.removeLast()
@@ -263,7 +267,7 @@ extension LogRecovery {
         let replica: ReplicaID = try reader.read()
         var content = ByteReader(try reader.readRaw(length))
         guard let kind = RecordKind(rawValue: rawKind) else {
-            throw DatabaseError(.malformed, "unknown record kind \(rawKind)")
+            throw DatabaseError(.malformed, "corrupt log record: unknown record kind \(rawKind)")
         }
         switch kind {
         case .created:
@@ -292,7 +296,8 @@ extension LogRecovery {
         case .entry:
             try expect(group, replica)
             guard let entryKind = LogEntry.Kind(rawValue: rawEntryKind) else {
-                throw DatabaseError(.malformed, "unknown entry kind \(rawEntryKind)")
+                throw DatabaseError(
+                    .malformed, "corrupt log record: unknown entry kind \(rawEntryKind)")
             }
             let term: Term = try content.read()
             let index: LogIndex = try content.read()
@@ -308,7 +313,9 @@ extension LogRecovery {
 
     private func expect(_ group: GroupID, _ replica: ReplicaID) throws(DatabaseError) {
         guard groups[group]?.replica == replica else {
-            throw DatabaseError(.malformed, "record of unknown replica \(replica) of \(group)")
+            throw DatabaseError(
+                .malformed,
+                "corrupt log record: it refers to unknown replica \(replica) of group \(group)")
         }
     }
 

@@ -182,7 +182,9 @@ final class LogWriter: @unchecked Sendable {
         do throws(DatabaseError) {
             let names = try appender.putBack().map { directory.path(of: $0) }.joined(
                 separator: ", ")
-            monitor.locked { warning = "deleted files of the log were put back: " + names }
+            monitor.locked {
+                warning = "log files were deleted while in use and have been restored: " + names
+            }
         } catch {
             warnOfLoss(error)
         }
@@ -192,7 +194,8 @@ final class LogWriter: @unchecked Sendable {
         filesDue = Instant.monotonic + .seconds(10)
         monitor.locked {
             warning =
-                "deleted files of the log cannot be put back, and are lost if this daemon stops: "
+                "log files were deleted while in use and cannot be restored; their data is lost"
+                + " if this daemon stops: "
                 + error.message
         }
     }

@@ -92,7 +92,9 @@ public final class ReplicatedLog {
         if recovery.segments.isEmpty {
             guard !options.expectExisting else {
                 throw DatabaseError(
-                    .storageFailed, "\(path) holds no log, although it had one before")
+                    .storageFailed,
+                    "\(path) holds no log, although it had one before: check that the right disk is mounted"
+                )
             }
             let header = SegmentHeader(
                 logID: UInt64.random(in: 1 ... .max), segment: 1, firstBatch: 1)
@@ -130,7 +132,7 @@ public final class ReplicatedLog {
                     ?? replay.compacted)
         }
         guard let logID = recovery.logID else {
-            preconditionFailure("a log has at least one segment")
+            preconditionFailure("internal error: the log has no segments")
         }
         writer = LogWriter(
             directory: directory, logID: logID,
@@ -178,7 +180,8 @@ public final class ReplicatedLog {
         for entry in persist.entries {
             precondition(
                 entry.index > state.compacted.index && entry.index <= state.last.index.next(),
-                "entry \(entry.index) of group \(group) leaves a gap after \(state.last.index)")
+                "cannot append to the log: entry \(entry.index) of group \(group) leaves a gap"
+                    + " after \(state.last.index)")
             pending.append(entry, group: group, replica: replica)
             state.last = LogPosition(index: entry.index, term: entry.term)
         }

@@ -79,7 +79,7 @@ public struct SecurityDirectory: Sendable {
         var remarks = errors.map(\.message)
         if found.contains(where: { !$0.isSame(as: content) }) {
             remarks.append(
-                "the directories \(paths.joined(separator: ", ")) had different files: using the newest"
+                "the directories \(paths.joined(separator: ", ")) had different security files: using the newest"
             )
         }
         return (content, remarks)

@@ -70,7 +70,8 @@ public struct EngineBatch: Sendable {
     public func withValue<R>(ofPutAt place: Int, _ body: (UnsafeRawBufferPointer) -> R) -> R {
         bytes.withUnsafeBytes { buffer in
             guard case .put(_, let value) = Self.operation(in: buffer, at: start + place).0 else {
-                preconditionFailure("no put at \(place)")
+                preconditionFailure(
+                    "internal error: the write batch has no put at position \(place)")
             }
             return body(value)
         }

@@ -14,7 +14,8 @@ public enum EngineDirectory {
             guard stat(path + "/" + marker, &status) == 0, status.st_size > 0 else {
                 throw DatabaseError(
                     .storageFailed,
-                    "\(path) holds no engine (\(marker) is missing), although it had one before")
+                    "\(path) holds no engine (\(marker) is missing), although it had one"
+                        + " before: check that the right disk is mounted")
             }
             return
         }

@@ -109,7 +109,7 @@ public struct RecordBlock: Sendable {
         _ sealed: UnsafeRawBufferPointer
     ) throws(DatabaseError) -> (count: Int, lastOffset: Int) {
         func malformed(_ reason: String) -> DatabaseError {
-            DatabaseError(.malformed, "a block of records \(reason)")
+            DatabaseError(.malformed, "corrupt data: a block of records \(reason)")
         }
         let buffer = UnsafeRawBufferPointer(rebasing: sealed.dropLast(checksumBytes))
         guard sealed.count >= checksumBytes, number(in: sealed, at: buffer.count) == crc32c(buffer)

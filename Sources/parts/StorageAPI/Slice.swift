@@ -43,12 +43,18 @@ public struct Slice: Sendable {
             zip(blocks, blocks.dropFirst()).allSatisfy({
                 compareBytes($0.lastKey!, $1.firstKey!) < 0
             })
-        else { throw DatabaseError(.malformed, "the records of a slice are not sorted") }
+        else {
+            throw DatabaseError(
+                .malformed, "corrupt data transfer: the records of a chunk are not sorted")
+        }
         guard span?.start.isEmpty != true else {
-            throw DatabaseError(.malformed, "a slice has an empty storage key")
+            throw DatabaseError(
+                .malformed, "corrupt data transfer: a chunk has an empty storage key")
         }
         guard cleared.allSatisfy({ $0.end != nil }) else {
-            throw DatabaseError(.malformed, "a slice clears a range without an end")
+            throw DatabaseError(
+                .malformed, "corrupt data transfer: a chunk deletes a key range that has no end key"
+            )
         }
     }
 

@@ -185,7 +185,9 @@ open class OverlaidEngine: StorageEngine, @unchecked Sendable {
             // The lock's holder may wait for room indefinitely, and the slice would take what it waits for.
             guard !lacksRoom else {
                 throw DatabaseError(
-                    StorageFault.full, "cannot ingest records while a checkpoint lacks resources")
+                    StorageFault.full,
+                    "cannot ingest records: a storage checkpoint is waiting for disk space or other resources"
+                )
             }
             let isWritten = try checkpointing.withLockIfAvailable {
                 (_) throws(DatabaseError) -> Bool in

@@ -155,13 +155,15 @@ public enum Frame {
         let bodyCount = Int(
             UInt32(littleEndian: buffer.loadUnaligned(fromByteOffset: 0, as: UInt32.self)))
         guard bodyCount <= Limits.frameBytesMax else {
-            throw DatabaseError(.malformed, "invalid frame of \(bodyCount) bytes")
+            throw DatabaseError(.malformed, "protocol error: invalid frame of \(bodyCount) bytes")
         }
         guard buffer[9] == version else {
-            throw DatabaseError(.malformed, "frame version \(buffer[9]), expected \(version)")
+            throw DatabaseError(
+                .malformed,
+                "protocol error: unsupported frame version \(buffer[9]), expected \(version)")
         }
         guard let kind = FrameKind(rawValue: buffer[8]) else {
-            throw DatabaseError(.malformed, "unknown frame kind \(buffer[8])")
+            throw DatabaseError(.malformed, "protocol error: unknown frame kind \(buffer[8])")
         }
         let total = headerByteCount + bodyCount
         guard buffer.count >= total else { return nil }

@@ -148,7 +148,9 @@ extension Message {
         case 7: self = .timeoutNow(term: term)
         case 8: self = .snapshotInstalled(term: term, position: try reader.readPosition())
         case 13: self = .retain(term: term, above: try reader.readIndex())
-        default: throw DatabaseError(.malformed, "unknown replication message type \(kind)")
+        default:
+            throw DatabaseError(
+                .malformed, "protocol error: unknown replication message type \(kind)")
         }
     }
 }
@@ -169,7 +171,7 @@ extension ByteReader {
     mutating func readIndex() throws(DatabaseError) -> LogIndex {
         let index: LogIndex = try read()
         guard index.rawValue <= UInt64.max / 2 else {
-            throw DatabaseError(.malformed, "invalid log index \(index)")
+            throw DatabaseError(.malformed, "protocol error: invalid log index \(index)")
         }
         return index
     }

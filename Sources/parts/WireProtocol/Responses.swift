@@ -45,7 +45,7 @@ public struct Response {
         } else if let known = ErrorCode(rawValue: code) {
             error = known
         } else {
-            throw DatabaseError(.malformed, "unknown response code \(code)")
+            throw DatabaseError(.malformed, "protocol error: unknown response code \(code)")
         }
         flags = ResponseFlags(rawValue: try reader.readUInt8())
         _ = try reader.readUInt16()

@@ -130,7 +130,8 @@ struct BenchOptions {
         let operations = [mix.main, mix.other]
         guard !operations.contains(.insert) || keyBytes >= Self.growingKeyBytes else {
             throw UsageError(
-                "\(workload.rawValue) adds records: --key-bytes \(Self.growingKeyBytes) or more")
+                "the \(workload.rawValue) workload adds records and needs --key-bytes"
+                    + " \(Self.growingKeyBytes) or more")
         }
         if operations.contains(.list) {
             guard dialect == .hset else {
@@ -138,7 +139,7 @@ struct BenchOptions {
                     "the \(workload.rawValue) workload needs --command hset: there is no sorted list of"
                         + " keys in a plain Redis")
             }
-            guard batch == 1 else { throw UsageError("--batch is not for lists") }
+            guard batch == 1 else { throw UsageError("--batch cannot be used with list workloads") }
         }
         guard hotPart == nil || (chosenKeys ?? .uniform) == .uniform && workload != .load else {
             throw UsageError(
@@ -153,7 +154,8 @@ struct BenchOptions {
             throw UsageError("ycsb-d defines its own key distribution: omit --keys")
         }
         guard replicas == 0 || operations.contains(where: \.isChange) else {
-            throw UsageError("--wait is for writes: the \(workload.rawValue) workload has none")
+            throw UsageError(
+                "--wait applies only to writes: the \(workload.rawValue) workload has none")
         }
     }
 
@@ -265,7 +267,7 @@ struct BenchOptions {
     where Choice: RawRepresentable<String> & CaseIterable {
         guard let choice = Choice(rawValue: value) else {
             let words = Choice.allCases.map(\.rawValue).joined(separator: ", ")
-            throw UsageError("\(flag) is one of \(words), not '\(value)'")
+            throw UsageError("\(flag) must be one of \(words), not '\(value)'")
         }
         return choice
     }

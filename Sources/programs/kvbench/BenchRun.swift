@@ -175,7 +175,7 @@ final class BenchRun {
             counters.errors[String(line.prefix { $0 != " " }), default: 0] += 1
             didFail(request)
             if line.contains("unknown command") {
-                end(cutOff: "the server lacks a command of this workload: \(line)")
+                end(cutOff: "the server does not support a command of this workload: \(line)")
             }
             return
         }

@@ -171,7 +171,7 @@ public final class AdminServer: @unchecked Sendable {
         }
         guard servers.withLock({ start(&$0, nil) }) else {
             stop()
-            throw DatabaseError(.unavailable, "admin HTTP on \(address) did not start")
+            throw DatabaseError(.unavailable, "the admin HTTP server on \(address) failed to start")
         }
     }
 

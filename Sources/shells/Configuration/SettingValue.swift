@@ -15,25 +15,27 @@ enum SettingValue: Hashable, Sendable {
     static func parse(_ text: String, as kind: Setting.Kind) throws(DatabaseError) -> SettingValue {
         switch kind {
         case .integer, .bytes, .duration, .address, .boolean, .path, .choice:
-            guard !text.isEmpty else { throw refuse("there is no value") }
+            guard !text.isEmpty else { throw refuse("a value is required") }
         case .string, .list, .addressList: break
         }
         switch kind {
         case .string:
             return .text(text)
         case .path:
-            guard !text.utf8.contains(0) else { throw refuse("not a path") }
+            guard !text.utf8.contains(0) else { throw refuse("not a valid path") }
             return .text(text)
         case .integer(let range):
             guard let value = Int(text) else { throw refuse("not a whole number") }
             guard range.contains(value) else {
-                throw refuse("not from \(range.lowerBound) to \(range.upperBound)")
+                throw refuse(
+                    "out of range: must be from \(range.lowerBound) to \(range.upperBound)")
             }
             return .integer(value)
         case .bytes(let range):
             let value = try scaled(text, byteUnits, "a number of bytes such as 4096 or 64MiB")
             guard let value = Int(exactly: value), range.contains(value) else {
-                throw refuse("not from \(range.lowerBound) to \(range.upperBound) bytes")
+                throw refuse(
+                    "out of range: must be from \(range.lowerBound) to \(range.upperBound) bytes")
             }
             return .integer(value)
         case .duration(let range):
@@ -43,7 +45,9 @@ enum SettingValue: Hashable, Sendable {
             let value = Nanoseconds(
                 try scaled(text, durationUnits, "a duration such as 250ms or 10s"))
             guard range.contains(value) else {
-                throw refuse("not from \(write(range.lowerBound)) to \(write(range.upperBound))")
+                throw refuse(
+                    "out of range: must be from \(write(range.lowerBound)) to \(write(range.upperBound))"
+                )
             }
             return .duration(value)
         case .address:
@@ -53,12 +57,12 @@ enum SettingValue: Hashable, Sendable {
             switch text.lowercased() {
             case "true", "yes", "on", "1": return .boolean(true)
             case "false", "no", "off", "0": return .boolean(false)
-            default: throw refuse("neither true nor false")
+            default: throw refuse("must be true or false")
             }
         case .choice(let words):
             guard let word = words.first(where: { $0.lowercased() == text.lowercased() }) else {
                 let hint = Suggestion.phrase(for: text, among: words)
-                throw refuse("not one of \(words.joined(separator: ", "))\(hint)")
+                throw refuse("must be one of \(words.joined(separator: ", "))\(hint)")
             }
             return .text(word)
         case .list:
@@ -113,7 +117,7 @@ enum SettingValue: Hashable, Sendable {
         }?.1
         guard let number = UInt64(digits), let factor else { throw refuse("not \(wanted)") }
         let (product, overflow) = number.multipliedReportingOverflow(by: factor)
-        guard !overflow else { throw refuse("too large") }
+        guard !overflow else { throw refuse("the value is too large") }
         return product
     }
 
@@ -137,15 +141,16 @@ enum SettingValue: Hashable, Sendable {
     /// The shape alone; whether the host exists shows when it is used.
     private static func checkAddress(_ text: String) throws(DatabaseError) {
         guard !text.contains(where: { $0.isWhitespace || $0 == ";" }) else {
-            throw refuse("an address is host:port, without spaces; separate several with commas")
+            throw refuse(
+                "an address must be host:port, without spaces; separate several with commas")
         }
         guard let colon = text.lastIndex(of: ":"), text.last != "]" else {
-            throw refuse("an address is host:port")
+            throw refuse("an address must be host:port")
         }
         let port = text[text.index(after: colon)...]
         let host = text[..<colon]
         guard !host.contains("://"), !port.contains("/") else {
-            throw refuse("an address is host:port, without http:// and without /")
+            throw refuse("an address must be host:port, without http:// and without /")
         }
         guard !port.isEmpty, port.utf8.allSatisfy({ (0x30...0x39).contains($0) }),
             UInt16(port) != nil

@@ -154,16 +154,16 @@ public struct Settings: Sendable {
 
     private func entry(_ name: String) -> Entry {
         guard let index = indexes[name] else {
-            preconditionFailure("setting \(name) was not declared")
+            preconditionFailure("internal error: setting \(name) was not declared")
         }
         return entries[index]
     }
 
     private func unset(_ name: String) -> Never {
-        preconditionFailure("setting \(name) has neither a value nor a default")
+        preconditionFailure("internal error: setting \(name) has neither a value nor a default")
     }
 
     private func otherKind(_ name: String) -> Never {
-        preconditionFailure("setting \(name) is of another kind")
+        preconditionFailure("internal error: setting \(name) was read as the wrong type")
     }
 }

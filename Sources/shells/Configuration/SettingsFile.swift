@@ -79,7 +79,9 @@ struct SettingsFile {
                     Entry(name: list.setting.name, key: key, written: written, line: index + 1))
                 continue
             }
-            guard let separator else { throw refuse("neither [section] nor key = value") }
+            guard let separator else {
+                throw refuse("syntax error: expected [section] or key = value")
+            }
             let written = text[text.index(after: separator)...]
             above = setting.map { (setting: $0, written: written) }
             entries.append(

@@ -38,7 +38,8 @@ public struct SettingsLoader: Sendable {
             } catch {
                 isDefaultRight = false
             }
-            precondition(isDefaultRight, "the default of \(setting.name) is wrong")
+            precondition(
+                isDefaultRight, "internal error: the default value of \(setting.name) is invalid")
         }
     }
 
@@ -88,7 +89,7 @@ public struct SettingsLoader: Sendable {
                     + " \(setting.variable(program: program)) or by \(setting.flag)")
         }
         for entry in entries where entry.setting.isRequired && entry.value == .list([]) {
-            problems.append("\(entry.origin): \(entry.setting.name): there is no value")
+            problems.append("\(entry.origin): \(entry.setting.name): a value is required")
         }
         guard problems.isEmpty else {
             throw ConfigurationError(problems, exitCode: .configuration)
@@ -160,7 +161,8 @@ public struct SettingsLoader: Sendable {
             let isFirst = seen.insert(index).inserted
             guard isFirst || setting.isList else {
                 let alias = setting.alias.map { " (alias \($0))" } ?? ""
-                problems.append("\(origin): \(name)\(alias) is given twice; a value takes one line")
+                problems.append(
+                    "\(origin): \(name)\(alias) is given twice; set it once, on a single line")
                 continue
             }
             let before = isFirst ? nil : entries[index].value

@@ -98,7 +98,7 @@ extension DaemonContext {
         guard let server, server.isSecure,
             !server.show(certificate ?? Self.provisionalCertificate)
         else { return }
-        log.component("daemon").error("admin HTTP cannot use the new certificate")
+        log.component("daemon").error("the admin HTTP server cannot use the new certificate")
     }
 
     /// Proves nothing. Who does not check it hears why this daemon has no other one.

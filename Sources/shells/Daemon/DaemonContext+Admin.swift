@@ -140,7 +140,8 @@ extension DaemonContext {
         ProcessMetrics.register(in: metrics)
         metrics.registerRendering()
         metrics.info(
-            "kv_build_info", "The running build.", MetricLabel("program", name),
+            "kv_build_info", "Version and build information of the running program.",
+            MetricLabel("program", name),
             MetricLabel("version", BuildInfo.version),
             MetricLabel("revision", BuildInfo.revision))
         metrics.gauge(

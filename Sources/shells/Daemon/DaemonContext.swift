@@ -281,7 +281,8 @@ public final class DaemonContext: Sendable {
         words.append(nil)
         execv("/proc/self/exe", &words)
         log.error(
-            "cannot restart", [LogField("reason", String(cString: strerror(errno)))])
+            "the daemon cannot restart itself",
+            [LogField("reason", String(cString: strerror(errno)))])
     }
 
     /// Ends a process whose start-up cannot go on: code 65 (`StartupExitCode.storage`) when a disk
@@ -354,7 +355,9 @@ public final class DaemonContext: Sendable {
                 let environment = SettingsLoader.processEnvironment()
                 let outcome = try loader.load(arguments: arguments, environment: environment)
                 guard case .settings(let settings) = outcome else {
-                    preconditionFailure("the daemon was not started to print and exit")
+                    preconditionFailure(
+                        "internal error: the daemon was started with a flag that only prints and exits"
+                    )
                 }
                 tell(try Self.check(settings, validate))
                 let waiting = apply(settings)

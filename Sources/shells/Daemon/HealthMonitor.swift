@@ -92,7 +92,8 @@ final class HealthMonitor: Sendable {
     func register(in metrics: MetricsRegistry) {
         metrics.collector(
             "kv_stage_last_progress_timestamp_seconds", .gauge,
-            "When a watched stage last advanced or was idle, in seconds since 1970."
+            "When a processing stage monitored by the watchdog last made progress or was idle,"
+                + " in seconds since 1970."
         ) { [self] in
             let now = Self.now()
             let wallClock = Double(EventLoop.wallClockNanoseconds()) / 1e9
@@ -140,7 +141,7 @@ final class HealthMonitor: Sendable {
                 while look(at: Self.now()) { Self.sleep(period) }
             }
         } catch {
-            log.error("no watchdog: \(error.message)")
+            log.error("cannot start the watchdog thread: \(error.message)")
         }
     }
 
@@ -175,7 +176,8 @@ final class HealthMonitor: Sendable {
         }
         for stage in stalled where !before.contains(stage.name) {
             log.error(
-                "a stage makes no progress", [LogField("stage", stage.name)], event: .stageStalled)
+                "watchdog: a processing stage is stalled", [LogField("stage", stage.name)],
+                event: .stageStalled)
         }
         // While stopping, the time-out of the stop is the guard.
         if let watchdog { tell(watchdog, stalled, at: now) }
@@ -205,7 +207,7 @@ final class HealthMonitor: Sendable {
         for stage in state.withLock(\.stages) {
             let age = Double((now - stage.lastAdvance).count) / 1e9
             log.error(
-                "watchdog: stage",
+                "watchdog: stage status at the time of the stall",
                 [
                     LogField("stage", stage.name), LogField("seconds_without_progress", age),
                     LogField("progress", stage.lastValue.map { "\($0)" } ?? "idle"),
@@ -213,13 +215,13 @@ final class HealthMonitor: Sendable {
         }
         for thread in ThreadState.all() {
             log.error(
-                "watchdog: thread",
+                "watchdog: thread status at the time of the stall",
                 [
                     LogField("thread", thread.name), LogField("thread_id", thread.id),
                     LogField("thread_state", thread.state), LogField("waits_in", thread.waitsIn),
                 ])
         }
-        log.error("watchdog: asks to be restarted")
+        log.error("watchdog: the daemon is stalled; asking the service manager to restart it")
     }
 
     // MARK: Pages

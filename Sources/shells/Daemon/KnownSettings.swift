@@ -57,7 +57,7 @@ extension Settings {
             && own.value.allSatisfy { $0.isLetter || $0.isNumber || "-_.".contains($0) }
         guard !isGood, own.warning == nil else { return own }
         let why =
-            "\(origin("name")): name = \"\(own.value)\": a name has letters, digits, '-', '_' and '.'"
+            "\(origin("name")): name = \"\(own.value)\": a name may contain only letters, digits, '-', '_' and '.'"
         guard known != nil else { throw DatabaseError(.invalidRequest, why) }
         own.warning = why
         return own

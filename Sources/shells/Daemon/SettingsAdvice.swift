@@ -41,8 +41,8 @@ extension Settings {
         guard name == "listen.rpc", address.isLoopback, let other = others.first(where: isElsewhere)
         else { return nil }
         return
-            "only this machine reaches \(address), and \(other) is on another one: `:\(address.port)` is "
-            + "every interface"
+            "\(address) is a loopback address, but \(other) is on another machine: use"
+            + " `:\(address.port)` to listen on every interface"
     }
 
     /// The controllers that the settings name.

@@ -83,7 +83,7 @@ private final class ConnectAttempt: LoopHandle {
         self.completion = completion
         super.init(loop: loop, byteCount: MemoryLayout<uv_tcp_t>.size)
         let status = uv_tcp_init(loop.uv, tcp)
-        precondition(status == 0, "uv_tcp_init opens nothing and cannot fail")
+        precondition(status == 0, "internal error: uv_tcp_init failed")
         activate()
     }
 

@@ -55,7 +55,8 @@ public final class BackgroundJobs {
                     case .failure(let error): completion(.failure(error))
                     case .success(let value):
                         guard let typed = value as? Value else {
-                            preconditionFailure("a job's outcome is its own")
+                            preconditionFailure(
+                                "internal error: a background job returned the wrong result type")
                         }
                         completion(.success(typed))
                     }

@@ -57,7 +57,7 @@ public final class EventLoop {
 
     /// Turns until `stop`, then closes every handle: each open connection's delegate hears of it.
     public func run() {
-        precondition(!isClosing, "a loop runs once")
+        precondition(!isClosing, "internal error: the event loop was started twice")
         startHeartbeat()
         uv_run(uv, UV_RUN_DEFAULT)
         // What the last turn's callbacks prepared still goes out.
@@ -79,7 +79,7 @@ public final class EventLoop {
         uv_close(closingPrepare, nil)
         repeat { tearDownHandles() } while uv_run(uv, UV_RUN_ONCE) != 0
         let status = uv_loop_close(uv)
-        precondition(status == 0, "a handle was left open")
+        precondition(status == 0, "internal error: a handle was left open")
         isClosed = true
         prepare.deallocate()
         readBuffer.deallocate()

@@ -17,7 +17,7 @@ public class LoopHandle {
 
     /// Precondition: the loop has not ended.
     init(loop: EventLoop, byteCount: Int) {
-        precondition(!loop.isClosed, "the loop has ended")
+        precondition(!loop.isClosed, "internal error: the event loop has already stopped")
         self.loop = loop
         raw = .allocate(byteCount: byteCount, alignment: 16)
     }

@@ -42,7 +42,9 @@ public struct ProxyHeader: Equatable, Sendable {
     ) throws(DatabaseError) -> Reading {
         let line = bytes.prefix(textBytesMax).prefix { $0 != UInt8(ascii: "\n") }
         guard line.count < min(bytes.count, textBytesMax) else {
-            guard bytes.count < textBytesMax else { throw refuse("a line is too long") }
+            guard bytes.count < textBytesMax else {
+                throw refuse("a received line exceeds the length limit")
+            }
             return .incomplete
         }
         let words = String(decoding: line, as: UTF8.self).split { $0 == " " || $0 == "\r" }
@@ -66,7 +68,9 @@ public struct ProxyHeader: Equatable, Sendable {
         guard bytes.count >= 16 else { return .incomplete }
         let byteCount = 16 + (Int(bytes[14]) << 8 | Int(bytes[15]))
         guard bytes[12] >> 4 == 2, byteCount <= binaryBytesMax else {
-            throw refuse("version \(bytes[12] >> 4), \(byteCount) bytes")
+            throw refuse(
+                "unsupported header version or length: version \(bytes[12] >> 4), \(byteCount) bytes"
+            )
         }
         guard bytes.count >= byteCount else { return .incomplete }
         // LOCAL, or a family that is neither TCP over IPv4 nor over IPv6.

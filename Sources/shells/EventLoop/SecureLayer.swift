@@ -107,7 +107,8 @@ final class SecureLayer {
             // Thousands that gave up while they waited would have everybody behind them give up too.
             guard !connection.hasPeerLeft else {
                 return fail(
-                    DatabaseError(.unavailable, "closed by the peer before its TLS handshake"))
+                    DatabaseError(
+                        .unavailable, "connection closed by the peer before its TLS handshake"))
             }
             limit()
             turns.begin(self)
@@ -216,7 +217,7 @@ final class SecureLayer {
     var errorAtEnd: DatabaseError? {
         guard let session else { return DatabaseError(.unavailable, "closed by the peer") }
         guard isOpen else {
-            return DatabaseError(.unavailable, "closed by the peer in the TLS handshake")
+            return DatabaseError(.unavailable, "connection closed by the peer in the TLS handshake")
         }
         return session.hasPeerEnded
             ? nil

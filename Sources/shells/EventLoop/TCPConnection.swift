@@ -94,7 +94,7 @@ public final class TCPConnection: LoopHandle {
         let connection = TCPConnection(loop: loop, phase: .connecting, peer: address)
         if !loop.isClosing { connection.delegate = delegate }
         let status = uv_tcp_init(loop.uv, connection.tcp)
-        precondition(status == 0, "uv_tcp_init opens nothing and cannot fail")
+        precondition(status == 0, "internal error: uv_tcp_init failed")
         connection.activate()
         if let security { connection.layer = SecureLayer(connection, dialling: security) }
         if let targets = address.targets {
@@ -377,7 +377,9 @@ public final class TCPConnection: LoopHandle {
         guard pending > writeBytesMax else { return }
         close(
             reason: DatabaseError(
-                .overloaded, "\(pending) bytes unwritten: the peer does not read"))
+                .overloaded,
+                "the peer is not reading from the connection: \(pending) bytes are waiting to be sent"
+            ))
     }
 
     private func withBuffer(
@@ -525,7 +527,8 @@ public final class TCPConnection: LoopHandle {
     }
 
     override func tearDown() {
-        close(reason: DatabaseError(.unavailable, "the event loop ended"))
+        close(
+            reason: DatabaseError(.unavailable, "connection closed: the process is shutting down"))
     }
 
     // MARK: Facts

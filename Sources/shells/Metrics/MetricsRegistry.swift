@@ -72,7 +72,7 @@ public final class MetricsRegistry: Sendable {
 
     /// `name` ends with `_total`.
     public func counter(_ name: String, _ help: String, _ labels: MetricLabel...) -> Counter {
-        precondition(name.hasSuffix("_total"), "\(name): counters end with _total")
+        precondition(name.hasSuffix("_total"), "\(name): counter names must end with _total")
         let made = register(name, .counter, help, labels) { .counter(Counter()) }
         guard case .counter(let counter) = made else { taken(name) }
         return counter
@@ -101,7 +101,7 @@ public final class MetricsRegistry: Sendable {
         _ name: String, _ help: String, _ labels: MetricLabel...,
         value: @escaping @Sendable () -> Double?
     ) {
-        precondition(name.hasSuffix("_total"), "\(name): counters end with _total")
+        precondition(name.hasSuffix("_total"), "\(name): counter names must end with _total")
         _ = register(name, .counter, help, labels) { .number(value) }
     }
 
@@ -110,7 +110,7 @@ public final class MetricsRegistry: Sendable {
         _ name: String, _ help: String, _ labels: MetricLabel...,
         scale: DurationHistogram.Scale = .requests
     ) -> DurationHistogram {
-        precondition(name.hasSuffix("_seconds"), "\(name): durations are in seconds")
+        precondition(name.hasSuffix("_seconds"), "\(name): duration metrics must be in seconds")
         let made = register(name, .histogram, help, labels) {
             .histogram(DurationHistogram(scale))
         }
@@ -120,7 +120,8 @@ public final class MetricsRegistry: Sendable {
 
     /// A constant 1 whose labels carry the news. `name` ends with `_info`.
     public func info(_ name: String, _ help: String, _ labels: MetricLabel...) {
-        precondition(name.hasSuffix("_info"), "\(name): constants end with _info")
+        precondition(
+            name.hasSuffix("_info"), "\(name): names of constant metrics must end with _info")
         let made = register(name, .gauge, help, labels) { .gauge(Gauge()) }
         guard case .gauge(let gauge) = made else { taken(name) }
         gauge.set(1)
@@ -132,12 +133,13 @@ public final class MetricsRegistry: Sendable {
         _ name: String, _ type: FamilyType, _ help: String,
         _ collect: @escaping @Sendable () -> [MetricSample]
     ) {
-        precondition(type != .histogram, "\(name): histograms are instruments")
+        precondition(
+            type != .histogram, "\(name): a histogram cannot be registered with a collector")
         families.withLock { families in
             let index = Self.family(&families, name, type, help)
             precondition(
                 families[index].series.isEmpty && families[index].collect == nil,
-                "\(name) is registered twice")
+                "internal error: \(name) is registered twice")
             families[index].collect = collect
         }
     }
@@ -148,7 +150,7 @@ public final class MetricsRegistry: Sendable {
     ) -> Source {
         families.withLock { families in
             let index = Self.family(&families, name, type, help)
-            precondition(families[index].collect == nil, "\(name) has a collector")
+            precondition(families[index].collect == nil, "metric \(name) already has a collector")
             if let series = families[index].series.first(where: { $0.labels == labels }) {
                 if case .number = series.source { taken(name) }
                 return series.source
@@ -163,11 +165,11 @@ public final class MetricsRegistry: Sendable {
     private static func family(
         _ families: inout [Family], _ name: String, _ type: FamilyType, _ help: String
     ) -> Int {
-        precondition(isValidName(name), "\(name) is not a metric's name")
+        precondition(isValidName(name), "\(name) is not a valid metric name")
         if let index = families.firstIndex(where: { $0.name == name }) {
             precondition(
                 families[index].type == type && families[index].help == help,
-                "\(name) is registered as something else")
+                "metric \(name) is already registered with a different definition")
             return index
         }
         families.append(Family(name: name, type: type, help: help))
@@ -182,7 +184,8 @@ public final class MetricsRegistry: Sendable {
     }
 
     private func taken(_ name: String) -> Never {
-        preconditionFailure("\(name) with these labels is another instrument")
+        preconditionFailure(
+            "metric \(name) is already registered with these labels and a different type")
     }
 
     /// The names of all families, in the order of registration.

@@ -25,7 +25,9 @@ public enum NodeMain {
             help: "The node's name in the cluster: letters, digits, '-', '_' and '.'."),
         Setting(
             "data", .list, required: true,
-            help: "Data directories, one per disk; each gets a log and engines of its own."),
+            help:
+                "Data directories, one per disk; each gets its own write-ahead log and storage engines."
+        ),
         Setting(
             "listen.rpc", .address, default: "127.0.0.1:7400",
             help:
@@ -41,7 +43,9 @@ public enum NodeMain {
             help: "Failure domain: a group's replicas are spread over zones."),
         Setting(
             "spare", .boolean, default: "false",
-            help: "Join the spare pool: hold no replica until one must be replaced."),
+            help:
+                "Run as a spare node, which holds no replicas until a replica on another node must be replaced."
+        ),
         Setting(
             "log.checkpoint", .bytes(64 << 10...16 << 30), default: "32MiB", reloads: true,
             help:
@@ -77,7 +81,8 @@ public enum NodeMain {
                 + " with 1 only the event loop reads."),
         Setting(
             "slow.request", .duration(.zero...(.seconds(3_600))), default: "500ms", reloads: true,
-            help: "A request that takes longer is logged, with the time of each stage; 0 logs none."
+            help:
+                "Log requests that take longer than this, with the time spent in each stage; 0 disables the log."
         ),
         Setting(
             "scrub.period", .duration(.zero...(.seconds(365 * 86_400))), default: "7d",
@@ -150,7 +155,8 @@ extension NodeSettings {
         zone = ownZone.value
         warnings = [directories.warning, ownName.warning, ownZone.warning].compactMap(\.self)
         guard let address = try settings.address("listen.rpc") else {
-            throw DatabaseError(.invalidRequest, "listen.rpc is empty")
+            throw DatabaseError(
+                .invalidRequest, "listen.rpc is empty: set it to the host:port to listen on")
         }
         rpcAddress = address
         announcedAddress = try settings.address("announce.rpc")
@@ -183,8 +189,8 @@ extension NodeSettings {
         guard dataDirectories.count <= Limits.dataDirectoriesMax else {
             throw DatabaseError(
                 .invalidRequest,
-                "data names at most \(Limits.dataDirectoriesMax) directories, not "
-                    + "\(dataDirectories.count)")
+                "too many data directories: at most \(Limits.dataDirectoriesMax) are allowed,"
+                    + " but \(dataDirectories.count) were given")
         }
     }
 

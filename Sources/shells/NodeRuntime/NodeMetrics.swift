@@ -69,7 +69,8 @@ struct NodeMetrics: Sendable {
     init(_ registry: MetricsRegistry) {
         backgroundIO = BackgroundIOMetrics(registry)
         requestFrames = registry.counter(
-            "kvnode_request_frames_total", "Frames of requests received from routers.")
+            "kvnode_request_frames_total", "Request batches (network frames) received from routers."
+        )
         requests = RequestKind.allCases.flatMap { kind in
             RequestResult.allCases.map { result in
                 registry.counter(
@@ -88,7 +89,8 @@ struct NodeMetrics: Sendable {
                 MetricLabel("op", $0.name))
         }
         gets = registry.counter("kvnode_gets_total", "Records looked up for clients.")
-        lists = registry.counter("kvnode_lists_total", "Pages of sorted lists read for clients.")
+        lists = registry.counter(
+            "kvnode_lists_total", "Result pages returned for clients' range scans.")
         expiredRecords = registry.counter(
             "kvnode_expired_records_total",
             "Deletions logged for records whose TTL had expired.")
@@ -104,21 +106,22 @@ struct NodeMetrics: Sendable {
         proposedOperations = registry.counter(
             "kvnode_proposed_operations_total", "Writes in the proposed log entries.")
         appliedEntries = registry.counter(
-            "kvnode_applied_entries_total", "Log entries applied to engines.")
+            "kvnode_applied_entries_total", "Log entries applied to storage engines.")
         engineBatches = registry.counter(
-            "kvnode_engine_batches_total", "Atomic batches written to engines.")
+            "kvnode_engine_batches_total", "Atomic batches written to storage engines.")
         readsAhead = registry.counter(
             "kvnode_engine_reads_ahead_total",
             "Keys looked up in parallel because many had to be read from disk."
         )
         laneReads = registry.counter(
             "kvnode_lane_reads_total",
-            "Reads served in batches, on one or more threads.")
+            "Read requests served in batches, on one or more threads.")
         peerMessages = registry.counter(
             "kvnode_peer_messages_total", "Replication messages received from other nodes.")
         leaderChanges = LeadershipReason.allCases.map { reason in
             registry.counter(
-                "kvnode_leader_changes_total", "Leaderships that began or ended on this node.",
+                "kvnode_leader_changes_total",
+                "Times that a replica on this node gained or lost leadership.",
                 MetricLabel("reason", reason == .quorumLost ? "quorum_lost" : "\(reason)"))
         }
         func snapshots(_ direction: String, _ result: String) -> Counter {
@@ -132,7 +135,7 @@ struct NodeMetrics: Sendable {
         snapshotsNotReceived = snapshots("received", "failed")
         func snapshotBytes(_ direction: String) -> Counter {
             registry.counter(
-                "kvnode_snapshot_bytes_total", "Keys and values in snapshot chunks.",
+                "kvnode_snapshot_bytes_total", "Bytes of keys and values transferred in snapshots.",
                 MetricLabel("direction", direction))
         }
         snapshotBytesSent = snapshotBytes("sent")
@@ -140,7 +143,8 @@ struct NodeMetrics: Sendable {
         spilledBytes = registry.gauge(
             "kvnode_log_spill_bytes", "Log entries kept on disk for replicas that are behind.")
         spillBytesRead = registry.counter(
-            "kvnode_log_spill_read_bytes_total", "Spilled log entries read for followers.")
+            "kvnode_log_spill_read_bytes_total",
+            "Log entries read back from disk for lagging followers.")
         func shed(_ reason: String) -> Counter {
             registry.counter(
                 "kvnode_requests_shed_total", "Requests refused because a queue was full.",
@@ -150,7 +154,7 @@ struct NodeMetrics: Sendable {
         copyQueueFull = shed("copy_queue")
         func checksumFailures(_ source: String) -> Counter {
             registry.counter(
-                "kvnode_checksum_failures_total", "Bytes that did not match their checksum.",
+                "kvnode_checksum_failures_total", "Checksum verification failures, by source.",
                 MetricLabel("source", source))
         }
         engineChecksumFailures = checksumFailures("engine")
@@ -158,11 +162,12 @@ struct NodeMetrics: Sendable {
         networkChecksumFailures = checksumFailures("network")
         backupObjects = registry.counter(
             "kv_data_backup_objects_total",
-            "Change objects that this node uploaded to the data backup.")
+            "Incremental backup files that this node uploaded to the backup destination.")
         backupBytes = registry.counter(
-            "kv_data_backup_bytes_total", "Compressed bytes of the uploaded change objects.")
+            "kv_data_backup_bytes_total",
+            "Compressed bytes of the uploaded incremental backup files.")
         backupFailures = registry.counter(
-            "kv_data_backup_failures_total", "Failed uploads of change objects to the data backup.")
+            "kv_data_backup_failures_total", "Failed uploads of incremental backup files.")
         backupPages = registry.counter(
             "kv_data_backup_pages_total",
             "Base backup objects uploaded, each a full copy of a key range.")
@@ -187,11 +192,13 @@ struct NodeMetrics: Sendable {
         commitDuration = registry.histogram(
             "kvnode_commit_duration_seconds", "Time from proposing a log entry to its commit.")
         applyDuration = registry.histogram(
-            "kvnode_apply_duration_seconds", "Time to apply one batch of entries to an engine.")
+            "kvnode_apply_duration_seconds",
+            "Time to apply one batch of entries to a storage engine.")
         syncDuration = registry.histogram(
             "kvnode_wal_fsync_duration_seconds", "Duration of log syncs, all disks.")
         checkpointDuration = registry.histogram(
-            "kvnode_checkpoint_duration_seconds", "Duration of engine checkpoints.", scale: .upkeep)
+            "kvnode_checkpoint_duration_seconds", "Duration of storage engine checkpoints.",
+            scale: .upkeep)
         peerRoundTrip = registry.histogram(
             "kvnode_peer_rtt_seconds",
             "Round-trip time of the pings sent to each other node once a second, including"

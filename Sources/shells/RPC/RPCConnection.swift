@@ -101,7 +101,8 @@ public final class RPCConnection {
         shown = transport.security?.own?.chain.first?.der
         configure()
         helloTimer = transport.loop.schedule(after: transport.helloTimeout) { [weak self] in
-            self?.close(DatabaseError(.malformed, "the peer sent no hello in time"))
+            self?.close(
+                DatabaseError(.malformed, "handshake timed out: the peer sent no hello message"))
         }
     }
 
@@ -214,14 +215,22 @@ public final class RPCConnection {
     private func refusal(of greeting: Hello) -> DatabaseError? {
         if hello.cluster != 0, greeting.cluster != 0, hello.cluster != greeting.cluster {
             return DatabaseError(
-                .refused, "\(greeting.name) belongs to another cluster than \(hello.name)")
+                .refused,
+                "cluster id mismatch: \(greeting.name) belongs to another cluster than \(hello.name)"
+            )
         }
         if greeting.expects != .none, greeting.expects != hello.node {
-            return DatabaseError(.fenced, "\(hello.name) is not node \(greeting.expects)")
+            return DatabaseError(
+                .fenced,
+                "node id mismatch: \(hello.name) is not node \(greeting.expects); check the node addresses"
+            )
         }
         // A node that is honest has said so itself.
         if hello.expects != .none, hello.expects != greeting.node {
-            return DatabaseError(.fenced, "\(greeting.name) is not node \(hello.expects)")
+            return DatabaseError(
+                .fenced,
+                "node id mismatch: \(greeting.name) is not node \(hello.expects); check the node addresses"
+            )
         }
         let isTool = greeting.role == .operatorTool || hello.role == .operatorTool
         guard !isTool, !hello.levels.overlaps(greeting.levels) else { return nil }
@@ -266,7 +275,7 @@ public final class RPCConnection {
         if let refusal = transport.security?.refusal(of: greeting, certificate) { throw refusal }
         if greeting.role == .joiner {
             guard tcp.isSecure else {
-                throw DatabaseError(.refused, "\(hello.name) gives certificates by TLS only")
+                throw DatabaseError(.refused, "\(hello.name) issues certificates by TLS only")
             }
             speaker = .joiner
         } else if let identity = certificate?.identity {
@@ -279,7 +288,8 @@ public final class RPCConnection {
                 "\(hello.name) requires authentication: "
                     + (greeting.role == .operatorTool
                         ? "use kvctl login, or kvctl --identity DIR"
-                        : "give \(greeting.name) a token in join.token (kvctl join-token)"))
+                        : "give \(greeting.name) a token in join.token (create one with kvctl join-token)")
+            )
         }
         way = speaker == .nobody ? nil : (greeting.role, hello.role)
     }
@@ -317,7 +327,8 @@ public final class RPCConnection {
             exchange = .agreed
             shown = transport.security?.own?.chain.first?.der
             tcp.accept(context, plain: false)
-        case .none, .agreed: throw DatabaseError(.malformed, "unexpected request to start TLS")
+        case .none, .agreed:
+            throw DatabaseError(.malformed, "protocol error: unexpected request to start TLS")
         }
     }
 
@@ -441,7 +452,8 @@ extension RPCConnection: TCPConnectionDelegate {
             try receive(frame.kind, frame.levels, frame.body)
             if case .agreed = exchange, offset < bytes.count {
                 throw DatabaseError(
-                    .malformed, "plain text received after the request to start TLS")
+                    .malformed, "protocol error: plain text received after the request to start TLS"
+                )
             }
         }
         guard !isClosed else { return bytes.count }
@@ -457,11 +469,14 @@ extension RPCConnection: TCPConnectionDelegate {
     private func checkUnauthenticated(frameBytes: Int) throws(DatabaseError) {
         let stage = isGreeted ? "before authentication" : "before hello"
         guard frameBytes <= Self.unauthenticatedFrameBytesMax else {
-            throw DatabaseError(.malformed, "a frame of \(frameBytes) bytes \(stage)")
+            throw DatabaseError(
+                .malformed, "protocol error: oversized frame of \(frameBytes) bytes \(stage)")
         }
         guard unauthenticatedFrames <= Self.unauthenticatedFramesMax else {
             throw DatabaseError(
-                .malformed, "more than \(Self.unauthenticatedFramesMax) frames \(stage)")
+                .malformed,
+                "protocol error: received more than \(Self.unauthenticatedFramesMax) frames \(stage)"
+            )
         }
     }
 
@@ -473,7 +488,7 @@ extension RPCConnection: TCPConnectionDelegate {
             var reader = ByteReader(body)
             let greeting = try Hello(from: &reader, levels: levels)
             guard !isGreeted else {
-                throw DatabaseError(.malformed, "the peer sent a second hello")
+                throw DatabaseError(.malformed, "protocol error: the peer sent a second hello")
             }
             try identify(greeting)
             if let refusal = refusal(of: greeting) { throw refusal }
@@ -509,7 +524,8 @@ extension RPCConnection: TCPConnectionDelegate {
             let pong = try Pong(from: &reader)
             let now = transport.loop.now
             guard pong.sentAt <= now else {
-                throw DatabaseError(.malformed, "received a response to a ping that was never sent")
+                throw DatabaseError(
+                    .malformed, "protocol error: received a response to a ping that was never sent")
             }
             didMeasure(RoundTrip(duration: now - pong.sentAt, peerWallClock: pong.wallClock))
         case .secure where isGreeted:
@@ -519,10 +535,16 @@ extension RPCConnection: TCPConnectionDelegate {
             var reader = ByteReader(body)
             try receive(try CertificateUpdate(from: &reader))
         default:
-            guard isGreeted else { throw DatabaseError(.malformed, "\(kind) before hello") }
+            guard isGreeted else {
+                throw DatabaseError(
+                    .malformed,
+                    "protocol error: received a \(kind) message before hello (the handshake)")
+            }
             if let way, !FramePermissions.allow(kind, from: way.from, to: way.to) {
                 throw DatabaseError(
-                    .refused, "\(kind) from \(way.from) to \(way.to) is not allowed")
+                    .refused,
+                    "permission denied: a message of type \(kind) from \(way.from) to \(way.to) is not allowed"
+                )
             }
             try delegate?.connection(self, didReceive: kind, body: body)
         }

@@ -22,7 +22,10 @@ public final class RPCServer {
             // cannot stop the log and the engines.
             guard Int(tcp.descriptor ?? 0) < descriptorsMax / 4 * 3 else {
                 return connection.close(
-                    DatabaseError(.exhausted, "\(hello.name) may not open more files"))
+                    DatabaseError(
+                        .exhausted,
+                        "connection rejected: \(hello.name) is close to its open file limit; raise"
+                            + " the limit (LimitNOFILE=)"))
             }
             transport.didAccept(connection, descriptorsMax: descriptorsMax)
             connection.delegate = accept(connection)

@@ -175,7 +175,7 @@ final class ControllerLink {
             if error == nil, requests[id]?.request == .number { number = try reader.read() }
             finish(id, error, from: place)
         default:
-            throw DatabaseError(.malformed, "a controller sent \(kind) to a router")
+            throw DatabaseError(.malformed, "protocol error: the router received an unexpected \(kind) message from a controller")
         }
     }
 
@@ -188,7 +188,7 @@ final class ControllerLink {
             request.completion(
                 DatabaseError(
                     .unknownOutcome,
-                    "the connection to the controller broke; the request may have been done"))
+                    "the connection to the controller broke; the request may have taken effect"))
         }
         preferNext()
         sendWaiting()

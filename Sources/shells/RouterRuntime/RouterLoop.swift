@@ -256,7 +256,7 @@ final class RouterLoop: LoopService {
         let isByChoice = sessionCount >= options.clientsMax
         log.warning(
             "client refused: "
-                + (isByChoice ? "clients.max is reached" : "too few open files are allowed"),
+                + (isByChoice ? "clients.max is reached" : "the open file limit is reached; raise it (LimitNOFILE=)"),
             [LogField("clients", sessionCount), LogField("open_files_allowed", descriptorsMax)])
     }
 
@@ -395,7 +395,7 @@ final class RouterLoop: LoopService {
         if !isTaken {
             // To ask again would bring the same; its tables are served as far as they are whole.
             log.error(
-                "the cluster map holds a table that its shards do not cover",
+                "invalid cluster map: the shards of a table do not cover its whole key range",
                 [LogField("revision", update.to.ofMap)])
         }
         statistics.mapUpdates += 1

@@ -40,8 +40,9 @@ public enum RouterMain {
         Setting(
             "clients.max", .integer(1...1_000_000), default: "10000", reloads: true,
             help:
-                "Maximum number of client connections. One more replaces a connection that has"
-                + " yet to authenticate, or is answered with an error and closed."),
+                "Maximum number of client connections. At the limit, a new connection replaces"
+                    + " a connection that has yet to authenticate, or is answered with an error and"
+                    + " closed."),
         Setting(
             "clients.login-timeout", .duration(.seconds(1)...(.seconds(3_600))), default: "10s",
             reloads: true,
@@ -65,7 +66,7 @@ public enum RouterMain {
                 + " addresses with the PROXY protocol. They may terminate TLS for their clients."),
         Setting(
             "slow.request", .duration(.zero...(.seconds(3_600))), default: "500ms", reloads: true,
-            help: "A command that takes longer is logged, with the time of each stage; 0 logs none."
+            help: "Log commands that take longer than this, with the time spent in each stage; 0 disables the log."
         ),
         Setting(
             "log.redact-keys", .boolean, default: "false",
@@ -111,7 +112,8 @@ public enum RouterMain {
             var options = try RouterOptions(daemon.settings, adminPort: adminPort)
             guard inherited.count <= 1 else {
                 throw DatabaseError(
-                    .invalidRequest, "systemd handed over \(inherited.count) sockets, not one")
+                    .invalidRequest, "socket activation: systemd passed \(inherited.count) sockets, but exactly"
+                        + " one is expected; check the socket unit")
             }
             options.inheritedSocket = inherited.first?.descriptor
             options.upstreamDurations = RouterMetrics.upstreamDurations(in: daemon.metrics)
@@ -123,7 +125,7 @@ public enum RouterMain {
                     log: log)
                 router.keyring.register(in: daemon.metrics)
                 daemon.follow(router.keyring)
-                log.info("clients are served", [LogField("address", router.localAddress)])
+                log.info("accepting client connections", [LogField("address", router.localAddress)])
                 return router
             }
         } catch {
@@ -154,7 +156,7 @@ extension RouterOptions {
         name = settings.string("name")
         zone = settings.string("zone")
         guard let address = try settings.address("listen.resp") else {
-            throw DatabaseError(.invalidRequest, "listen.resp is empty")
+            throw DatabaseError(.invalidRequest, "listen.resp is empty: set it to the host:port to listen on")
         }
         listen = address
         announced = try settings.address("announce.resp")

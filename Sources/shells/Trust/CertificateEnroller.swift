@@ -88,8 +88,9 @@ final class CertificateEnroller {
                 .refused(
                     DatabaseError(
                         .unavailable,
-                        "this machine's clock is \(abs(ahead) / 3_600) h \(abs(ahead) / 60 % 60) min "
-                            + "\(ahead > 0 ? "ahead of" : "behind") that of \(name): set the one that is wrong"
+                        "this machine's clock is \(abs(ahead) / 3_600) h"
+                            + " \(abs(ahead) / 60 % 60) min \(ahead > 0 ? "ahead of" : "behind") that"
+                            + " of \(name): correct the clock that is wrong"
                     )))
         }
         var request = application.request
@@ -157,8 +158,8 @@ extension CertificateEnroller: ConnectionSecurity {
             .refused,
             "the certificate of \(hello.name) "
                 + (isEarly ? "is not valid yet" : "has expired")
-                + " by this machine's clock: compare the clocks of both machines and set the wrong one; "
-                + "if this one is right, restart that controller then"
+                + " by this machine's clock: compare the clocks of both machines and correct the"
+                    + " wrong one; if it was the controller's, then restart that controller"
         )
     }
 }

@@ -150,7 +150,7 @@ public struct Credentials: Sendable {
     /// Why a daemon with the same authorities would not take it now; nil when it would.
     private static func objection(to shown: Shown) -> String? {
         guard shown.chain[0].isForBothSides else {
-            return "it is not for both serverAuth and clientAuth"
+            return "the certificate's extended key usage must include both serverAuth and clientAuth"
         }
         do throws(DatabaseError) {
             return try TLSContext(
@@ -222,7 +222,7 @@ public struct Credentials: Sendable {
             unsaved.insert(.seal)
         }
         guard let signer = content.seal.flatMap({ RootSecret.newest($0, number: 1) }) else {
-            preconditionFailure("a seal that was read is one")
+            preconditionFailure("internal error: the validated CA root secret is invalid")
         }
         return [CertificateAuthority(number: 1, .signing, certificate: signer.certificate.der)]
     }
@@ -258,7 +258,7 @@ extension Credentials {
                     + " letters, digits and -_.@~: rename this daemon")
         }
         guard !settings.directories.isEmpty else {
-            return .stuck("there is no directory for its certificate: set security.dir")
+            return .stuck("this daemon has no directory to store its certificate in: set security.dir")
         }
         return wanted
     }
@@ -280,7 +280,7 @@ extension Credentials {
         case nil: break
         }
         let joining =
-            "kvctl join-token --role \(identity.kind.rawValue) gives a token for join.token"
+            "run kvctl join-token --role \(identity.kind.rawValue) and set join.token to the result"
         guard certificate == nil else {
             return .stuck(dismissal ?? "its certificate was revoked: \(joining)")
         }
@@ -402,7 +402,7 @@ extension Credentials {
 
     private mutating func takeCertificate(of signer: Signer, at now: UInt64) {
         _ = prepareKey()
-        guard let key = content.key else { preconditionFailure("it was prepared") }
+        guard let key = content.key else { preconditionFailure("internal error: the private key for the certificate request is missing") }
         let seconds = Int64(now / 1_000)
         let validity = seconds - Self.tolerance...seconds + Self.lifetime
         func serial() -> UInt64 { CertificateSerial.make(at: now, drawn: SecureRandom.number()) }
@@ -440,7 +440,7 @@ extension Credentials {
             return issuer
         }
         guard let own = Certificate(der: admission.certificate), own.identity == identity else {
-            throw DatabaseError(.malformed, "the controller sent no certificate of \(identity)")
+            throw DatabaseError(.malformed, "the controller sent no certificate for \(identity)")
         }
         let chain = [own, try issuer(of: own)]
         if let host = admission.hostCertificate.flatMap({ Certificate(der: $0) }) {
@@ -492,7 +492,7 @@ extension Credentials {
 
     /// Precondition: there is a key.
     func request(_ claim: Claim) -> AdmissionRequest {
-        guard let key = content.key else { preconditionFailure("no key was prepared") }
+        guard let key = content.key else { preconditionFailure("cannot install the certificate: no private key was generated for it") }
         let proof: AdmissionRequest.Credential =
             switch claim {
             case .token(let token): .token(number: token.number, secret: token.secret)

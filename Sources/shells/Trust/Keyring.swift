@@ -360,7 +360,7 @@ public final class Keyring {
         problem = why
         let isAdmitted = credentials.isGood(at: clock())
         log.warning(
-            isAdmitted ? "cannot renew its certificate" : "waiting to join the cluster",
+            isAdmitted ? "this daemon cannot renew its certificate" : "waiting to join the cluster",
             [LogField("reason", why)], event: isAdmitted ? nil : .admissionWaits)
     }
 
@@ -404,7 +404,7 @@ public final class Keyring {
             credentials.unsaved.formUnion([.state, .host, .certificate])
             problem = nil
             log.notice(
-                before.certificate == nil ? "has a certificate" : "has a new certificate",
+                before.certificate == nil ? "this daemon now has a certificate" : "this daemon has a new certificate",
                 [LogField("identity", identity)], event: .certificateRenewed)
             didChange()
             nextStep = loop.now + Self.restInterval
@@ -444,7 +444,7 @@ public final class Keyring {
             guard credentials.join(neighbour, at: clock()) else { return }
             problem = nil
             log.notice(
-                "has a certificate", [LogField("identity", identity)], event: .certificateRenewed)
+                "this daemon now has a certificate", [LogField("identity", identity)], event: .certificateRenewed)
             didChange()
         }
     }
@@ -469,7 +469,7 @@ public final class Keyring {
                     problem = nil
                 }
                 guard credentials.take(shown) else { return }
-                log.notice("has a new certificate", event: .certificateRenewed)
+                log.notice("this daemon has a new certificate", event: .certificateRenewed)
                 didChange()
             }
         }
@@ -503,8 +503,9 @@ extension Keyring: ConnectionSecurity {
             else { return nil }
             return DatabaseError(
                 .unauthenticated,
-                "the certificate of \(claimed) was revoked; to let it in again: kvctl join-token --role "
-                    + "\(claimed.kind.rawValue) --name \(Shell.quote(claimed.name))")
+                "the certificate of \(claimed) was revoked; to let it rejoin, run: kvctl"
+                    + " join-token --role \(claimed.kind.rawValue) --name"
+                    + " \(Shell.quote(claimed.name))")
         }
         guard let identity = certificate.identity else {
             return DatabaseError(

@@ -124,7 +124,7 @@ public struct KeyringSettings: Sendable {
         Setting(
             "controllers", .addressList,
             help:
-                "Addresses of controllers that admit this one by its join.token; default: those of peers."
+                "Controller addresses to contact when joining with join.token; default: those in peers."
         ),
     ]
 

@@ -477,7 +477,7 @@ def the_watchdog_ends_who_stands_still():
     assert int(show(unit, "NRestarts")) == restarts + 1
     messages = [entry["MESSAGE"] for entry in journal(unit, "--lines=100")]
     text = "\n".join(messages)
-    assert "a stage makes no progress" in text and "asks to be restarted" in text, text
+    assert "a processing stage is stalled" in text and "asking the service manager to restart it" in text, text
     assert "Watchdog request (last status:" in text and "Failed with result 'watchdog'" in text, text
     dumped = [entry for entry in journal(unit) if entry["MESSAGE"].startswith("watchdog: thread")]
     # Who follows the page with journalctl sees the message alone.

@@ -158,7 +158,7 @@ import Testing
         let directory = try severalSegments()
         try FileManager.default.removeItem(atPath: directory.path + "/" + directory.segments[0])
         let error = #expect(throws: DatabaseError.self) { try LogHarness(directory) }
-        #expect(error?.message.contains("group 1 lacks its entry 1") == true)
+        #expect(error?.message.contains("group 1 is missing entry 1") == true)
     }
 
     @Test func damagedLastBatchOfAnEarlierSegmentIsDamage() throws {

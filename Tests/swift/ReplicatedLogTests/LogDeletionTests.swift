@@ -44,7 +44,7 @@ import Testing
         let harness = try reopened()
         deleteAll(leavingEmptyFiles: isRotated)
         try write(61...100, to: harness)
-        #expect(harness.log.takeWarning()?.contains("were put back") == true)
+        #expect(harness.log.takeWarning()?.contains("have been restored") == true)
         #expect(try harness.log.scrub.run(willRead: { _ in true }, didRead: { _ in }))
         harness.log.close()
         #expect(harness.log.takeWarning() == nil)
@@ -76,7 +76,7 @@ import Testing
         deleteAll()
         try write(61...62, to: harness)
         harness.log.close()
-        #expect(harness.log.takeWarning()?.contains("cannot be put back") == true)
+        #expect(harness.log.takeWarning()?.contains("cannot be restored") == true)
         #expect(!directory.files.contains { $0.hasPrefix(LogFormat.segmentName(1)) })
     }
 }

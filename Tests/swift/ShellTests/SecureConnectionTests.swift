@@ -537,7 +537,7 @@ private final class PeerByHand: TCPConnectionDelegate {
         withExtendedLifetime((connections, hasty)) {}
         #expect(client.received == [1])
         let spared = server.closed.count {
-            $0?.message == "closed by the peer before its TLS handshake"
+            $0?.message == "connection closed by the peer before its TLS handshake"
         }
         #expect(spared > count / 2)
     }

@@ -62,7 +62,10 @@ public struct FillProgress: Hashable, Sendable {
         let through = round?.through ?? position
         guard position <= through, through <= newestView.index, bytes < 1 << 60,
             missing.union(tombstones).subtracting(Self.allKeys).isEmpty
-        else { throw DatabaseError(.malformed, "the progress of a snapshot is inconsistent") }
+        else {
+            throw DatabaseError(
+                .malformed, "corrupt snapshot progress file: its fields are inconsistent")
+        }
     }
 }
 

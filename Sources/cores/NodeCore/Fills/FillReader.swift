@@ -198,7 +198,10 @@ public struct FillReader {
             return cost < bounds.roundBytes
         }
         guard reached >= progress.round?.through ?? progress.position.next() else {
-            throw DatabaseError(.unavailable, "the change journal has a gap after entry \(reached)")
+            throw DatabaseError(
+                .unavailable,
+                "cannot continue the snapshot transfer: the change journal has a gap after entry \(reached)"
+            )
         }
         return (
             keys.sorted { compareBytes($0, $1) < 0 }, ranges, progress.round?.through ?? reached

@@ -48,7 +48,11 @@ public struct JournalHeader: Sendable {
         after = LogPosition(index: try reader.read(), term: try reader.read())
         changesState = try reader.readBool()
         let (lower, upper) = (try reader.readUInt64(), try reader.readUInt64())
-        guard lower <= upper else { throw DatabaseError(.malformed, "a journal record is damaged") }
+        guard lower <= upper else {
+            throw DatabaseError(
+                .malformed,
+                "cannot continue the snapshot transfer: a record of the change journal is corrupt")
+        }
         written = lower..<upper
     }
 }

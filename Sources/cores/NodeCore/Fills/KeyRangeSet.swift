@@ -10,7 +10,9 @@ public struct KeyRangeSet: Hashable, Sendable {
     public init(_ ranges: [KeyRange] = []) {
         for range in ranges.sorted(by: { compareBytes($0.start, $1.start) < 0 })
         where !range.isEmpty {
-            guard let end = range.end else { preconditionFailure("a key range has no upper bound") }
+            guard let end = range.end else {
+                preconditionFailure("internal error: a key range has no upper bound")
+            }
             guard let last = bounds.last, compareBytes(range.start, last) <= 0 else {
                 bounds += [range.start, end]
                 continue
@@ -77,7 +79,11 @@ public struct KeyRangeSet: Hashable, Sendable {
         }
         guard read.count % 2 == 0,
             zip(read, read.dropFirst()).allSatisfy({ compareBytes($0, $1) < 0 })
-        else { throw DatabaseError(.malformed, "the bounds of key ranges do not ascend in pairs") }
+        else {
+            throw DatabaseError(
+                .malformed,
+                "corrupt snapshot metadata: its key ranges are unsorted, overlapping or incomplete")
+        }
         bounds = read
     }
 }

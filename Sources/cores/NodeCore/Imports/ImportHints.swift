@@ -60,7 +60,9 @@ public struct ImportHints: Sendable {
             case .wholeThrough: hints[id] = .wholeThrough(floor)
             case .importedThrough: hints[id] = .importedThrough(floor)
             case .sourceRevived: revived.append(id)
-            case nil: throw DatabaseError(.malformed, "unknown import hint \(tag)")
+            case nil:
+                throw DatabaseError(
+                    .malformed, "protocol error: unknown hint type \(tag) in a shard copy message")
             }
         }
     }
@@ -132,6 +134,8 @@ public struct ImportHints: Sendable {
         // The leader has passed this check for a range that it has logged.
         if query.since == .zero, isWhole || query.isForLog || query.loggedIn != Term.none { return }
         throw DatabaseError(
-            .refused, "cannot tell which records of shard \(query.shard) the other group lacks")
+            .refused,
+            "cannot copy shard \(query.shard) from this replica: it cannot determine which"
+                + " records the target group is missing")
     }
 }

@@ -169,7 +169,9 @@ public struct ImportNotice: Hashable, Sendable {
                         goal: CopyPosition(try reader.readOptionalBytes()),
                         since: try reader.readSequencer()))
             case 1: content = .progress(CopyPosition(try reader.readOptionalBytes()))
-            case let kind: throw DatabaseError(.malformed, "unknown import notice \(kind)")
+            case let kind:
+                throw DatabaseError(
+                    .malformed, "protocol error: unknown shard copy message type \(kind)")
             }
             return ImportNotice(shard: shard, epoch: epoch, content: content)
         }

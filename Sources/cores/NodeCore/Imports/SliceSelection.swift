@@ -22,8 +22,11 @@ public struct SliceSelection: Sendable {
     public init(
         _ query: SliceQuery, in state: GroupState, ingested: Range<CopyPosition>?, leadsIn: Term?
     ) throws(DatabaseError) {
-        let gone = DatabaseError(.fenced, "the records of shard \(query.shard) are no longer here")
-        let early = DatabaseError(.unavailable, "the records of shard \(query.shard) are not ready")
+        let gone = DatabaseError(
+            .fenced, "cannot copy shard \(query.shard): this replica no longer has its records")
+        let early = DatabaseError(
+            .unavailable,
+            "cannot copy shard \(query.shard) yet: its records are not ready on this replica")
         guard let held = state.shards[query.shard] else {
             // A new replica has no shards yet.
             throw state.applied.index == LogIndex.none ? early : gone
@@ -32,7 +35,9 @@ public struct SliceSelection: Sendable {
         switch held.phase {
         case .fenced(_, let floor, let isWhole) where held.shard.epoch.next() == query.epoch:
             guard query.floor == .zero || query.floor == floor else {
-                throw DatabaseError(.staleEpoch, "shard \(query.shard) was fenced again")
+                throw DatabaseError(
+                    .staleEpoch,
+                    "stale copy request: the move of shard \(query.shard) was restarted")
             }
             // The importer of a whole shard starts empty, so there is nothing to delete.
             includesTombstones = !isWhole
@@ -55,7 +60,11 @@ public struct SliceSelection: Sendable {
         }
         let bounds = held.shard.range
         guard from < end, bounds.contains(query.from), end.key.map({ bounds.contains($0) }) ?? true
-        else { throw DatabaseError(.invalidRequest, "the range is outside shard \(query.shard)") }
+        else {
+            throw DatabaseError(
+                .invalidRequest,
+                "invalid copy request: the key range is outside shard \(query.shard)")
+        }
         table = held.shard.table
         range = KeyRange(start: query.from, end: end.key ?? bounds.end)
         since = query.since

@@ -304,7 +304,7 @@ public struct StoreSizes: Sendable {
         -> Bytes?
     {
         guard let index = start.withUnsafeBytes({ self.index(of: $0) }) else {
-            preconditionFailure("count of a shard that is not tracked")
+            preconditionFailure("internal error: record count for a shard that is not tracked")
         }
         let segments = entries[index].segments
         for place in segments.indices(from: start) {

@@ -186,7 +186,8 @@ extension ControllerLink: RPCConnectionDelegate {
                 watch(connection, from: .none)
             }
         default:
-            throw DatabaseError(.malformed, "unexpected \(kind) message from a controller")
+            throw DatabaseError(
+                .malformed, "protocol error: unexpected \(kind) message from a controller")
         }
     }
 

@@ -63,7 +63,9 @@ extension NodeServer {
             holdCopy(of: shard, in: group, waiter)
         case .holdFill(let group, let member):
             guard let replica = replicas[group], !replica.isFailed, replica.isLeader else {
-                return finishCommand(waiter, error: DatabaseError(.notLeader, "not the leader"))
+                return finishCommand(
+                    waiter,
+                    error: DatabaseError(.notLeader, "this node is not the leader of the group"))
             }
             replica.fills.hold(for: member)
             finishCommand(waiter, error: nil)
@@ -106,14 +108,18 @@ extension NodeServer {
         guard let replica = replicas[group], !replica.isFailed, id == nil || replica.id == id
         else {
             finishCommand(
-                waiter, error: DatabaseError(.refused, "no such replica of group \(group) here"))
+                waiter,
+                error: DatabaseError(
+                    .refused, "this node does not have the requested replica of group \(group)"))
             return
         }
         switch event {
         case .nominate(let term) where !replica.isPlausible(term),
             .reform(_, let term) where !replica.isPlausible(term):
             finishCommand(
-                waiter, error: DatabaseError(.refused, "term \(term) is implausibly high"))
+                waiter,
+                error: DatabaseError(
+                    .refused, "command rejected: Raft term \(term) is implausibly high"))
             return
         default: break
         }
@@ -123,7 +129,9 @@ extension NodeServer {
 
     private func mark(_ group: GroupID, _ waiter: Waiter) {
         guard let replica = replicas[group], !replica.isFailed, replica.core.canPropose else {
-            finishCommand(waiter, error: DatabaseError(.notLeader, "not the leader"))
+            finishCommand(
+                waiter, error: DatabaseError(.notLeader, "this node is not the leader of the group")
+            )
             return
         }
         replica.logMark(waiter)
@@ -132,13 +140,19 @@ extension NodeServer {
     /// Under its lease: a leader that was deposed unawares would tell of the past.
     private func tellShards(of group: GroupID, _ waiter: Waiter) {
         guard let replica = replicas[group], !replica.isFailed, replica.core.canServeReads(at: now)
-        else { return finishCommand(waiter, error: DatabaseError(.notLeader, "not the leader")) }
+        else {
+            return finishCommand(
+                waiter, error: DatabaseError(.notLeader, "this node is not the leader of the group")
+            )
+        }
         finishCommand(waiter, error: nil, shards: replica.store.state.holdings)
     }
 
     private func change(_ group: GroupID, _ change: MembershipChange, _ waiter: Waiter) {
         guard let replica = replicas[group], !replica.isFailed, replica.isLeader else {
-            finishCommand(waiter, error: DatabaseError(.notLeader, "not the leader"))
+            finishCommand(
+                waiter, error: DatabaseError(.notLeader, "this node is not the leader of the group")
+            )
             return
         }
         replica.changeMembership(change, waiter)
@@ -148,12 +162,15 @@ extension NodeServer {
         // Followers verify too.
         digests.cancel(shard, of: group)
         guard let replica = replicas[group], !replica.isFailed, replica.isLeader else {
-            finishCommand(waiter, error: DatabaseError(.notLeader, "not the leader"))
+            finishCommand(
+                waiter, error: DatabaseError(.notLeader, "this node is not the leader of the group")
+            )
             return
         }
         guard replica.store.state.shards[shard]?.isImporting == true else {
             finishCommand(
-                waiter, error: DatabaseError(.refused, "shard \(shard) is not being copied here"))
+                waiter,
+                error: DatabaseError(.refused, "shard \(shard) is not being copied to this node"))
             return
         }
         replica.holdCopy(of: shard)
@@ -164,7 +181,9 @@ extension NodeServer {
         guard let replica = replicas[group], !replica.isFailed,
             replica.core.canPropose
         else {
-            answer(waiter, error: DatabaseError(.notLeader, "not the leader"))
+            answer(
+                waiter, error: DatabaseError(.notLeader, "this node is not the leader of the group")
+            )
             return
         }
         do throws(DatabaseError) {
@@ -216,7 +235,8 @@ extension NodeServer {
                 error: present.id == id
                     ? nil
                     : DatabaseError(
-                        .refused, "group \(group.id) has replica \(present.id) here"))
+                        .refused, "group \(group.id) already has replica \(present.id) on this node"
+                    ))
             return
         }
         guard !creating.contains(group.id) else { return }

@@ -45,7 +45,9 @@ struct AppliedChanges: Sendable {
                 switch operation {
                 case .put(let key, let value): add(key, value, change.sequencer)
                 case .delete(let key): add(key, nil, change.sequencer)
-                case .deleteRange: preconditionFailure("a range is no record")
+                case .deleteRange:
+                    preconditionFailure(
+                        "internal error: a range change was treated as a single record")
                 }
             }
         }

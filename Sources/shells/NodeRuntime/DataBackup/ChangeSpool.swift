@@ -71,7 +71,8 @@ final class ChangeSpool: Sendable {
         else { return }
         throw DatabaseError(
             .full,
-            "the remaining \(size.freeBytes >> 20) MiB of disk space are reserved for table data")
+            "cannot buffer backup changes: the remaining \(size.freeBytes >> 20) MiB of disk"
+                + " space are reserved for table data")
     }
 
     func read(_ number: UInt64) throws(DatabaseError) -> (name: String, bytes: Bytes) {

@@ -25,7 +25,8 @@ extension Disk {
     var lackOfSpareRoom: String? {
         guard size.freeBytes < DiskSpace.spare(of: size.totalBytes) else { return nil }
         return
-            "the disk \(path) has \(size.freeBytes >> 20) MiB free, which is reserved for client writes"
+            "not enough disk space: the disk \(path) has \(size.freeBytes >> 20) MiB free,"
+            + " which is reserved for client writes"
     }
 
     /// Why clients may write nothing but deletions here, or nil.

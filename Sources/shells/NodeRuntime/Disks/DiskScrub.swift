@@ -145,7 +145,10 @@ final class DiskScrub: ScrubRateLimiter {
             switch state.outcome {
             case nil: if state.isRunning { word = .running }
             case .whole: word = .passed
-            case .stopped: (word, finding) = (.incomplete, "the scrub was interrupted")
+            case .stopped:
+                (word, finding) = (
+                    .incomplete, "the disk scrub (checksum verification) was interrupted"
+                )
             case .damaged(let error, _): (word, finding) = (.damaged, error.message)
             case .unreadable(let error): (word, finding) = (.incomplete, error.message)
             }

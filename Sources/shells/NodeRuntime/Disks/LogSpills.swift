@@ -147,7 +147,8 @@ final class LogSpills {
     private func discardFiles(of replica: GroupReplica, after error: DatabaseError) {
         if replica.core.retention.spilledBytes > 0 {
             replica.node.log.warning(
-                "discarding spilled log entries: a follower that needs them will get a snapshot",
+                "discarding log entries kept on disk for lagging followers: a follower that"
+                    + " needs them will get a snapshot",
                 [LogField("group", replica.group), LogField("reason", error.message)])
         }
         replica.step(.spill(.failed))

@@ -123,7 +123,10 @@ final class FillCopy {
                 sources.leaderCannotContinue(copiedBytes: plan.pulled.bytes, now: now)
             {
                 return end(
-                    .failed(reason: "no replica has the changes made since the snapshot began"))
+                    .failed(
+                        reason:
+                            "snapshot transfer failed: no replica has the changes made since the snapshot began"
+                    ))
             }
             proceed()
         }
@@ -140,7 +143,8 @@ final class FillCopy {
             guard answer.kind == .scan || answer.kind == .changes else { return answer.kind }
             let lastKeys = pulled.blocks.compactMap(\.lastKey)
             guard lastKeys.allSatisfy({ $0.withUnsafeBytes(FillProgress.allKeys.contains) }) else {
-                throw DatabaseError(.malformed, "a snapshot has keys outside of all tables")
+                throw DatabaseError(
+                    .malformed, "invalid snapshot: it contains keys that belong to no table")
             }
             let (bytes, isScan) = (pulled.byteCount, answer.kind == .scan)
             node.metrics.snapshotBytesReceived.increment(by: UInt64(bytes))
@@ -157,7 +161,7 @@ final class FillCopy {
             guard warningDue <= node.now else { return nil }
             warningDue = node.now + .seconds(30)
             node.log.notice(
-                "a source of a snapshot failed",
+                "cannot fetch snapshot data from a source replica; retrying",
                 [
                     LogField("group", replica.group), LogField("source", source),
                     LogField("reason", error.message),

@@ -66,7 +66,7 @@ final class FillProgressFile: Sendable {
             let head = Bytes(try reader.readRaw(magic.count))
             let found = (try reader.read(StoreID.self), try FillProgress(from: &reader))
             guard head == magic, try reader.readUInt32() == crc32c(Bytes(bytes.dropLast(4))) else {
-                throw DatabaseError(.malformed, "the progress of a snapshot is damaged")
+                throw DatabaseError(.malformed, "the snapshot progress file is corrupt")
             }
             return found
         }

@@ -26,7 +26,9 @@ final class FillSource {
             sentBytes.increment(by: UInt64(writer.byteCount))
             // The files of a store that is given up are dropped whatever views there are.
             if revocation.isRevoked.load(ordering: .sequentiallyConsistent) {
-                throw DatabaseError(.unavailable, "the snapshot source has dropped its records")
+                throw DatabaseError(
+                    .unavailable,
+                    "snapshot transfer failed: the source replica has discarded its records")
             }
             return answer.encoded()
         }
@@ -91,7 +93,8 @@ final class FillSource {
         let isTooLarge = journal.untrimmedBytes > bytesMax
         if isTooLarge {
             replica.node.log.warning(
-                "change journal dropped for lack of space: a snapshot may have to start again",
+                "change journal dropped because disk space is low: a snapshot transfer in"
+                    + " progress may have to restart",
                 [LogField("group", replica.group), LogField("bytes", journal.untrimmedBytes)])
         }
         do throws(DatabaseError) {

@@ -41,7 +41,7 @@ final class FillSpace {
             otherClaims: claims.reduce(0, +), now: node.now)
         if let shortage, !wasShort {
             node.log.warning(
-                "a snapshot does not fit on the disk",
+                "not enough free space: an incoming snapshot does not fit on the disk",
                 [
                     LogField("group", replica.group), LogField("path", disk.path),
                     LogField("needed_bytes", shortage.neededBytes),

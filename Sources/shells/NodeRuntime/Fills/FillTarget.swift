@@ -160,7 +160,7 @@ final class FillTarget {
         if order.needsCopy(at: view, applied: replica.store.state.applied) {
             copy.proceed()
         } else {
-            discard(because: "it is no longer needed")
+            discard(because: "the snapshot is no longer needed")
         }
     }
 
@@ -171,7 +171,7 @@ final class FillTarget {
         guard let leader = order.current?.lease.leader, replica.canInstallSnapshot(at: position)
         else {
             finish(at: position)
-            return discard(because: "it is no longer needed")
+            return discard(because: "the snapshot is no longer needed")
         }
         phase = .installing
         do throws(DatabaseError) {

@@ -95,7 +95,9 @@ final class ReplicaFills: TransferParty {
             replica.core.node(of: query.target) == asker
         else {
             throw DatabaseError(
-                .unavailable, "replica \(replica.id) cannot serve replica \(query.target) yet")
+                .unavailable,
+                "replica \(replica.id) is not ready to send snapshot data to replica \(query.target) yet"
+            )
         }
         startTimer()
         return try source.open(query)

@@ -36,11 +36,12 @@ final class ResyncProposer {
                 try replica.enqueue(bytes, keyHash: nil, waiter: .noOne)
             }
             log.notice(
-                "replicas may differ after an unsafe quorum recovery: followers copy the leader",
+                "replicas may differ after an unsafe quorum recovery: resynchronizing followers from the leader",
                 [group])
         } catch {
             log.info(
-                "the resync of followers is delayed", [group, LogField("reason", error.message)])
+                "cannot start resynchronizing followers from the leader yet",
+                [group, LogField("reason", error.message)])
         }
     }
 }

@@ -67,8 +67,8 @@ final class ArchiveListing: Sendable {
                 archive.forgetDamage()
                 throw DatabaseError(
                     .unavailable,
-                    "the backup has too few replicas of table \(records.table) as they were at "
-                        + "\(records.moment.utc); kvctl data-backup verify names what is damaged")
+                    "the backup has too few replicas of table \(records.table) as they were at"
+                        + " \(records.moment.utc); kvctl data-backup verify shows what is damaged")
             }
             return copies
         }

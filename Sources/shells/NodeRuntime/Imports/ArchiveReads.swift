@@ -57,7 +57,8 @@ final class ArchiveReads {
     /// Why nothing comes of the shard's records, or nothing.
     func problem(of shard: ShardID) -> String {
         guard node.settings.dataBackup != nil else {
-            return "node \(node.settings.name) cannot restore the records: it has no data-backup.to"
+            return
+                "node \(node.settings.name) cannot restore the records: data-backup.to is not set on it"
         }
         return readers.first { $0.work?.shard == shard }?.work?.problem ?? ""
     }
@@ -186,7 +187,7 @@ final class ArchiveReads {
         if work.problem != error.message {
             work.problem = error.message
             node.log.warning(
-                "the restore of a shard is waiting for the backup",
+                "a shard restore is delayed: cannot read from the backup yet",
                 [
                     LogField("shard", work.shard), LogField("group", work.group),
                     LogField("reason", error.message),

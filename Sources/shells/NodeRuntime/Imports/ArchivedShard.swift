@@ -29,7 +29,8 @@ final class ArchivedShard: Sendable {
         var records: [ShardRecords.Record] {
             blocks.flatMap { block in
                 guard let records = try? ShardBlocks.records(of: block) else {
-                    preconditionFailure("each record was validated before it was packed")
+                    preconditionFailure(
+                        "internal error: a validated backup record cannot be decoded")
                 }
                 return records
             }

@@ -119,7 +119,10 @@ extension GroupReplica {
     ) throws(DatabaseError) {
         let prefix = owned.partitioning.prefixByteCount
         guard record.routedKey.count >= prefix, owned.shard.range.contains(record.routedKey) else {
-            throw DatabaseError(.malformed, "received a record outside shard \(owned.shard.id)")
+            throw DatabaseError(
+                .malformed,
+                "invalid shard copy: received a record outside the key range of shard \(owned.shard.id)"
+            )
         }
         var writer = ByteWriter(reserving: 64 + record.routedKey.count + record.body.count)
         record.routedKey.withUnsafeBytes { routedKey in

@@ -35,7 +35,7 @@ extension GroupReplica {
             node.metrics.copyQueueFull.increment()
             throw DatabaseError(
                 .overloaded,
-                "too many lists wait for shards that are being copied")
+                "too many list requests are waiting for shards that are being copied; retry later")
         }
         copies.pages.append(
             ShardCopies.Page(

@@ -42,7 +42,8 @@ extension GroupReplica {
         else {
             node.metrics.copyQueueFull.increment()
             throw DatabaseError(
-                .overloaded, "too many transactions wait for shards that are being copied")
+                .overloaded,
+                "too many transactions are waiting for shards that are being copied; retry later")
         }
         markDirty()
         return true

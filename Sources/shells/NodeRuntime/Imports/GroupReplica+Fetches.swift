@@ -33,7 +33,9 @@ extension GroupReplica {
         guard copies.fetches.operationCount < ShardCopies.waitingOperationsMax else {
             node.metrics.copyQueueFull.increment()
             throw DatabaseError(
-                .overloaded, "too many requests wait for shard \(operation.shard)")
+                .overloaded,
+                "too many requests are waiting for shard \(operation.shard), which is being copied; retry later"
+            )
         }
         if let pending {
             copies.fetches.append(Bytes(operation.bytes), waiter, to: pending)

@@ -19,11 +19,16 @@ extension GroupReplica {
     func answer(_ request: ShardReadRequest, passesAll: Bool = false) -> ShardRecords {
         do throws(DatabaseError) {
             guard !isFailed, !isInstallingSnapshot else {
-                throw DatabaseError(.unavailable, "replica \(id) is incomplete")
+                throw DatabaseError(
+                    .unavailable,
+                    "replica \(id) cannot serve as a copy source: its data is incomplete")
             }
             let held = try store.state.readable(request.shard, request.epoch)
             guard case .fenced = held.phase else {
-                throw DatabaseError(.staleEpoch, "shard \(request.shard) is not fenced here")
+                throw DatabaseError(
+                    .staleEpoch,
+                    "cannot copy shard \(request.shard): this replica has not stopped writes to it for the move"
+                )
             }
             var range = held.shard.range
             if compareBytes(range.start, request.from) < 0 { range.start = request.from }

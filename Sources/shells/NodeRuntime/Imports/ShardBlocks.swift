@@ -70,7 +70,9 @@ struct ShardBlocks: Sendable {
             keys.allSatisfy({ covered.contains($0) })
         else {
             throw DatabaseError(
-                .malformed, "the blocks of shard \(query.shard) do not match the query")
+                .malformed,
+                "invalid shard copy: the data received for shard \(query.shard) does not match the request"
+            )
         }
         blocks = pulled.blocks
         self.summary = summary
@@ -92,7 +94,8 @@ struct ShardBlocks: Sendable {
                     routedKey: Bytes(key), sequencer: record.sequencer, body: Bytes(record.body)))
         }
         guard records.count == block.count else {
-            throw DatabaseError(.malformed, "a block contains an invalid record")
+            throw DatabaseError(
+                .malformed, "corrupt shard copy: a data block contains an invalid record")
         }
         return records
     }

@@ -18,7 +18,7 @@ final class ShardPuller {
     private(set) var sources = SliceSources()
     private var request: IORequest?
     private var task: TransferTask?
-    private var problem = "no replica of the source is known"
+    private var problem = "cannot copy the shard: no replica of the source group is known"
     /// Whether the last notice announced a copy through the log; nil if none was logged since a pull succeeded.
     private var noticedLogging: Bool?
 
@@ -106,8 +106,8 @@ final class ShardPuller {
         if exchange(&noticedLogging, with: isLogging) != isLogging {
             replica.node.log.notice(
                 isLogging
-                    ? "the rest of a shard is copied through the log"
-                    : "no replica can send the records of a shard", fields)
+                    ? "direct shard copy is not possible: copying the remaining records through the Raft log"
+                    : "a shard copy is stalled: no source replica can send its records", fields)
         }
         if query.loggedIn != Term.none { replica.fills.requestFill() }
     }

@@ -83,7 +83,8 @@ struct ShardRecords {
         func withStored<R>(_ read: (StoredRecord) -> R) -> R {
             body.withUnsafeBytes { bytes in
                 guard let record = StoredRecord(sequencer, body: bytes) else {
-                    preconditionFailure("a record that was not checked")
+                    preconditionFailure(
+                        "internal error: a copied record was used without validation")
                 }
                 return read(record)
             }
@@ -137,7 +138,8 @@ struct ShardRecords {
             body.append(flags)
             body.append(contentsOf: value)
             guard body.withUnsafeBytes({ StoredRecord(sequencer, body: $0) != nil }) else {
-                throw DatabaseError(.malformed, "a shard record has invalid flags \(flags)")
+                throw DatabaseError(
+                    .malformed, "corrupt shard copy: a record has invalid flags \(flags)")
             }
             return Record(routedKey: routedKey, sequencer: sequencer, body: body)
         }

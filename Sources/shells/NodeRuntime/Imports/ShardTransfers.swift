@@ -29,7 +29,9 @@ final class ShardTransfers: TransferParty {
 
     func open(_ query: Bytes, for asker: NodeID) throws(DatabaseError) -> any BlockSource {
         guard prepare() else {
-            throw DatabaseError(.unavailable, "replica \(replica.id) is incomplete")
+            throw DatabaseError(
+                .unavailable,
+                "replica \(replica.id) cannot serve as a copy source: its data is incomplete")
         }
         let query = try SliceQuery(decoding: query)
         let selection = try SliceSelection(

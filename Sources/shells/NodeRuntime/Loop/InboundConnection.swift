@@ -90,7 +90,8 @@ final class InboundConnection: RPCConnectionDelegate {
                 writer.write(list: disks) { writer, disk in disk.encode(into: &writer) }
             }
         default:
-            throw DatabaseError(.malformed, "a node does not accept \(kind) messages")
+            throw DatabaseError(
+                .malformed, "protocol error: a node does not accept \(kind) messages")
         }
     }
 

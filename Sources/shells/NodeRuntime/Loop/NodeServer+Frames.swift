@@ -77,7 +77,8 @@ extension NodeServer {
             let token = try reader.readUInt32()
             let operation = try ClientOperation(from: &reader)
             guard !operation.flags.contains(.previousImported) else {
-                throw DatabaseError(.malformed, "a router may not send imported records")
+                throw DatabaseError(
+                    .malformed, "protocol error: a router may not send imported records")
             }
             count += 1
             let waiter = Waiter(

@@ -88,7 +88,8 @@ extension NodeServer {
         guard let replica = replicas[operation.group], !replica.isFailed else {
             answer(
                 waiter,
-                error: DatabaseError(.notLeader, "no replica of group \(operation.group)"))
+                error: DatabaseError(
+                    .notLeader, "this node has no replica of group \(operation.group)"))
             return true
         }
         guard refusesRequests else { return replica.take(operation, waiter) }

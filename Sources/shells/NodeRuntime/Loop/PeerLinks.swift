@@ -96,7 +96,8 @@ extension PeerLink: RPCConnectionDelegate {
     func connection(
         _ connection: RPCConnection, didReceive kind: FrameKind, body: UnsafeRawBufferPointer
     ) throws(DatabaseError) {
-        throw DatabaseError(.malformed, "unexpected \(kind) message on an outgoing peer connection")
+        throw DatabaseError(
+            .malformed, "protocol error: unexpected \(kind) message on an outgoing peer connection")
     }
 
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {

@@ -116,8 +116,8 @@ struct NodeIdentity: Hashable {
                 throw DatabaseError(
                     .storageFailed,
                     "\(directory) was data directory \(own.identity.disk + 1) and is now"
-                        + " \(position + 1): keep the order of data directories; put an empty one in"
-                        + " the place of one that is gone, and a new one after the others")
+                        + " \(position + 1): keep the order of data directories; replace a lost"
+                        + " directory with an empty one, and add new directories at the end")
             }
             guard var first = common else {
                 common = (directory, own)
@@ -127,7 +127,8 @@ struct NodeIdentity: Hashable {
             guard one.node == other.node, one.cluster == other.cluster else {
                 throw DatabaseError(
                     .storageFailed,
-                    "\(directory) belongs to node \(other.node), \(first.directory) to \(one.node)")
+                    "the data directories are from different nodes: \(directory) belongs to"
+                        + " node \(other.node), \(first.directory) to \(one.node)")
             }
             first.found.levels.inForce = min(first.found.levels.inForce, own.levels.inForce)
             if first.found.levels.mark != own.levels.mark { first.found.levels.mark = nil }

@@ -143,7 +143,7 @@ final class NodeServer: LoopService {
         var opening = directories
         disks = try opening.open {
             (index, path, expectExisting) throws(DatabaseError) in
-            progress("opening the engines of \(path)")
+            progress("opening the storage engines of \(path)")
             return try Disk(
                 index: index, path: path, expectExisting: expectExisting, cache: cache,
                 recordCacheBytes: recordCacheBytes / settings.dataDirectories.count,

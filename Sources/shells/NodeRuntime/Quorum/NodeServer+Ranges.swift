@@ -172,11 +172,13 @@ extension NodeServer {
     ) {
         guard let replica = ranges[id], !replica.isFailed else {
             return finishCommand(
-                waiter, error: DatabaseError(.refused, "replica \(id) is not here"))
+                waiter, error: DatabaseError(.refused, "replica \(id) is not on this node"))
         }
         guard replica.core.canPropose else {
             return finishCommand(
-                waiter, error: DatabaseError(.unavailable, "replica \(id) has just started"))
+                waiter,
+                error: DatabaseError(
+                    .unavailable, "replica \(id) has just started and is not ready; retry shortly"))
         }
         do throws(DatabaseError) {
             let step = RangeStep(

@@ -17,7 +17,8 @@ extension ReplicaStore {
     ) throws(DatabaseError) {
         guard let ranges else {
             throw DatabaseError(
-                .malformed, "a quorum table request is in the log of a leader-based group")
+                .malformed,
+                "invalid log entry: a quorum table request is in the log of a leader-based group")
         }
         try ranges.beginChange()
         changes.stepSequencer = sequencer
@@ -113,7 +114,8 @@ extension ReplicaStore {
             }
             return floors.map { .floors($0) } ?? .key(.notTaken)
         case .compare, .kept, .page:
-            throw DatabaseError(.malformed, "the log contains a read-only request")
+            throw DatabaseError(
+                .malformed, "invalid log entry: the log contains a read-only request")
         }
     }
 

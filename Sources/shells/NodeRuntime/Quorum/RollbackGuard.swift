@@ -35,7 +35,8 @@ struct RollbackGuard {
             try DurableFile.replace(markerPath(replica), with: [])
         } catch {
             replica.node.log.error(
-                "cannot record the rollback: do not restart this node until the replica is replaced",
+                "cannot record that the disk was rolled back to an older state: do not restart"
+                    + " this node until the replica is replaced",
                 [LogField("group", replica.group), LogField("reason", error.message)])
             replica.node.loop.schedule(after: .seconds(10)) {
                 if replica.node.replica(replica.group) === replica { writeMarker(replica) }

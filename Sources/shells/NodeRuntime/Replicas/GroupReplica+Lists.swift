@@ -30,7 +30,8 @@ extension GroupReplica {
             request.parts.count <= Limits.initialShardsMax
         else {
             throw DatabaseError(
-                .invalidRequest, "the list request has no shard or an invalid limit")
+                .invalidRequest, "protocol error: the list request has no shard or an invalid limit"
+            )
         }
         if request.isRoutedCount {
             return try serveCount(operation, request, parts, overlays: overlays, waiter: waiter)

@@ -10,7 +10,8 @@ import WireProtocol
 extension GroupReplica {
     /// The router repeats the read as a transaction, which can wait for a former owner, expire records and spread
     /// slow lookups over several turns.
-    private static let needsLog = DatabaseError(.refused, "this read must go through the log")
+    private static let needsLog = DatabaseError(
+        .refused, "this read cannot be served directly and must be retried as a transaction")
 
     /// Answers now, or behind the last pending write to any of the keys. False: the operation has to come again.
     func takeMultiKeyRead(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError)
@@ -104,7 +105,8 @@ extension ClientOperation {
         let parts = try Transaction(from: &reader)
         guard parts.watched.isEmpty, parts.operations.allSatisfy({ $0.code == .look }) else {
             throw DatabaseError(
-                .invalidRequest, "a multi-key read may contain only read operations")
+                .invalidRequest, "protocol error: a multi-key read may contain only read operations"
+            )
         }
         return parts.operations
     }

@@ -78,7 +78,9 @@ extension GroupReplica {
         if isLeader {
             node.answer(
                 waiter,
-                error: DatabaseError(.unavailable, "group \(group) cannot take requests now"))
+                error: DatabaseError(
+                    .unavailable,
+                    "group \(group) is temporarily unable to accept requests; try again"))
         } else {
             node.answerNotLeader(waiter, LeaderHint(term: core.term, node: leaderNode))
         }

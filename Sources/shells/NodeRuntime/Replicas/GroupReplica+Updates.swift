@@ -36,7 +36,8 @@ extension GroupReplica {
         guard updates <= Limits.commandFieldsMax else {
             throw DatabaseError(
                 .tooLarge,
-                "\(updates) fields in one transaction, at most \(Limits.commandFieldsMax)")
+                "transaction too large: \(updates) fields in one transaction, at most"
+                    + " \(Limits.commandFieldsMax) are allowed")
         }
         let isTaken = try resolvingAbsences(in: transaction, operation).withRawBytes {
             (bytes) throws(DatabaseError) in
@@ -76,7 +77,7 @@ extension GroupReplica {
         guard node.level < .second else { return }
         throw DatabaseError(
             .unavailable,
-            "this feature requires format version 2, but the cluster is at"
+            "this feature requires cluster format version 2, but the cluster is at"
                 + " \(node.level.rawValue): see kvctl upgrade status"
         )
     }

@@ -279,7 +279,11 @@ final class GroupReplica {
     /// what was answered is in the engine of whoever led.
     func setAside() {
         committedElsewhere = core.lastPosition.index
-        end(DatabaseError(.unavailable, "group \(group) was recovered without this replica"))
+        end(
+            DatabaseError(
+                .unavailable,
+                "this replica is obsolete: group \(group) was re-formed without it by an unsafe quorum recovery"
+            ))
     }
 
     func party(_ kind: TransferKind) -> any TransferParty {

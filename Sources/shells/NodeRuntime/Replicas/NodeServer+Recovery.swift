@@ -33,7 +33,7 @@ extension NodeServer {
             replica.step(reminders.event(for: replica.id))
             guard let owed = replica.core.owed, owed != before else { continue }
             log.error(
-                "the disk was rolled back: the replica will catch up from its peers",
+                "the disk was rolled back to an older state: the replica will catch up from its peers",
                 [
                     LogField("group", replica.group), LogField("path", replica.disk.path),
                     LogField("log", replica.core.lastPosition.index),
@@ -56,7 +56,8 @@ extension NodeServer {
         for kind in EngineKind.allCases {
             let catalog = StoreCatalog(engine: disk.engine(kind))
             guard let entries = try catalog.replicas() else {
-                throw DatabaseError(.storageFailed, "the catalog in \(disk.path) is damaged")
+                throw DatabaseError(
+                    .storageFailed, "the replica catalog in \(disk.path) is damaged")
             }
             for entry in entries {
                 disk.reserveStores(through: entry.store)
@@ -107,7 +108,7 @@ extension NodeServer {
             !wasRemoved(recovered.group, recovered.replica)
         else { return }
         log.error(
-            "a replica is missing: the engine was restored from a copy that does not contain it",
+            "a replica is missing: the storage engine was restored from a copy that does not contain it",
             [LogField("group", recovered.group), LogField("path", disk.path)],
             event: .replicaStopped)
         let rest = RemovedReplica(
@@ -128,7 +129,7 @@ extension NodeServer {
         let strays = stores.filter { !known.contains($0) }
         for store in strays {
             log.notice(
-                "deleting data that belongs to no replica",
+                "deleting orphaned data that belongs to no replica",
                 [LogField("path", disk.path), LogField("store", store)])
         }
         try catalog.clear(strays)
@@ -143,7 +144,9 @@ extension NodeServer {
                 changes: changes)
         else {
             throw DatabaseError(
-                .storageFailed, "\(disk.path): group \(recovered.group) has no state")
+                .storageFailed,
+                "\(disk.path): corrupt data directory: the stored state of group \(recovered.group) is missing"
+            )
         }
         let applied = store.state.applied
         var restored = RestoredState(
@@ -161,10 +164,11 @@ extension NodeServer {
         switch restart {
         case .whole, .snapshotTaken: break
         case .engineBehind where isAlone:
-            obstacle = "its engine is older than its log, and no other replica has the rest"
+            obstacle =
+                "its storage engine is older than its log, and no other replica has the missing writes"
         case .engineBehind:
             log.error(
-                "the engine is older than the log: the replica will catch up from its peers",
+                "the storage engine is older than the log: the replica will catch up from its peers",
                 [
                     LogField("group", recovered.group), LogField("path", disk.path),
                     LogField("engine", applied.index), LogField("log", restored.last.index),
@@ -177,7 +181,7 @@ extension NodeServer {
         case .logBehind where isAlone && store.ranges == nil:
             // Nobody else has more.
             log.warning(
-                "the log is older than the engine: the replica resumes from the engine's state",
+                "the log is older than the storage engine: the replica resumes from the engine's state",
                 [LogField("group", recovered.group), LogField("path", disk.path)])
         case .logBehind:
             obstacle =

@@ -33,7 +33,10 @@ extension NodeServer {
         // is still to be answered. The controller repeats. One that is alone has nobody to wait for.
         guard !replica.isLeader || replica.isFailed || replica.core.membership.all.count == 1
         else {
-            finishCommand(waiter, error: DatabaseError(.refused, "it still leads"))
+            finishCommand(
+                waiter,
+                error: DatabaseError(
+                    .refused, "cannot remove the replica: it is still the leader of its group"))
             return
         }
         let store = replica.store
@@ -80,7 +83,8 @@ extension NodeServer {
     ) {
         if let replica = replicas[group], replica.id == id, !replica.isFailed {
             log.warning(
-                "replica set aside: its group was recovered without it",
+                "obsolete replica stopped, its data kept on disk: an unsafe quorum recovery"
+                    + " re-formed its group without it",
                 [LogField("group", group), LogField("replica", id), LogField("reason", reason)])
             replica.setAside()
             controllers.reportSoon()
@@ -91,7 +95,8 @@ extension NodeServer {
     /// A replica that stopped makes room for its successor on this node.
     func giveWay(_ replica: GroupReplica) {
         guard replica.disk.failure != nil else {
-            return remove(replica.group, replica.id, because: "it is being recreated", .noOne)
+            return remove(
+                replica.group, replica.id, because: "the replica is being recreated", .noOne)
         }
         // Should its disk come back after a restart.
         replicas.remove(replica.group)

@@ -212,7 +212,8 @@ extension ReplicaStore {
         }
         guard isPresent else {
             throw DatabaseError(
-                .malformed, "copied records of shard \(range.shard) are missing from the engine")
+                .malformed,
+                "copied records of shard \(range.shard) are missing from the storage engine")
         }
     }
 

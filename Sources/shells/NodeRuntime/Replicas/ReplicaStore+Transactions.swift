@@ -9,10 +9,13 @@ extension ReplicaStore {
     /// Most bytes of values that one transaction reads and writes: some milliseconds of the loop, on every replica.
     static let transactionWorkMax = 16 << 20
     static let transactionIsTooLarge = DatabaseError(
-        .tooLarge, "the transaction would read and write more than \(transactionWorkMax) bytes")
+        .tooLarge,
+        "transaction too large: the transaction would read and write more than \(transactionWorkMax) bytes"
+    )
     static let answersAreTooLarge = DatabaseError(
         .tooLarge,
-        "the responses to the transaction would have more than \(Limits.atomicBytesMax) bytes")
+        "transaction too large: the responses to the transaction would have more than"
+            + " \(Limits.atomicBytesMax) bytes")
 
     /// Everything that decides whether it takes effect is looked at by every replica, answered there or not.
     func applyTogether(

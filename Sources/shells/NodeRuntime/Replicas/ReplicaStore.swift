@@ -227,7 +227,8 @@ extension StorageKey {
     ) throws(DatabaseError) {
         set(store, owned.shard.table, owned.partitioning, key: key)
         guard owned.shard.range.contains(routedKey) else {
-            throw DatabaseError(.staleEpoch, "the key is not in shard \(owned.shard.id)")
+            throw DatabaseError(
+                .staleEpoch, "misrouted request: the key is not in shard \(owned.shard.id)")
         }
     }
 }

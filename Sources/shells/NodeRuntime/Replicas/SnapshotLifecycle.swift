@@ -27,7 +27,8 @@ extension GroupReplica {
         let succeeded = failure == nil
         (succeeded ? node.metrics.snapshotsSent : node.metrics.snapshotsNotSent).increment()
         node.log.notice(
-            succeeded ? "snapshot received" : "snapshot not received",
+            succeeded
+                ? "snapshot received by the follower" : "snapshot transfer to the follower failed",
             [LogField("group", group), LogField("to", target), LogField("bytes", bytes)]
                 + (failure.map { [LogField("reason", $0)] } ?? []), event: .snapshotSent)
         step(.snapshotSent(to: target, position: position, succeeded: succeeded))
@@ -80,7 +81,9 @@ extension GroupReplica {
     ) throws(DatabaseError) {
         // It may have been elected meanwhile: what it sends is of the store that goes.
         for sender in snapshotSenders.values {
-            snapshotEnded(sender, failure: "this replica is itself installing a snapshot")
+            snapshotEnded(
+                sender,
+                failure: "cannot send a snapshot: this replica is itself installing a snapshot")
         }
         fills.willSwitchStore()
         shardTransfers.reset()

@@ -42,7 +42,8 @@ extension NodeStatus {
             }
         }
         registry.counter(
-            "kvnode_load_keys_skipped_total", "Sampled requests whose key is too long to be kept."
+            "kvnode_load_keys_skipped_total",
+            "Requests left out of hot-key sampling because their key is too long."
         ) { [self] in Double(read().keysSkipped) }
     }
 

@@ -20,7 +20,7 @@ extension NodeStatus {
     private func groupsPage(_ request: AdminRequest) -> AdminResponse {
         let wanted = request.parameter("group")
         if let wanted, UInt32(wanted) == nil {
-            return .text("group must be a group id\n", status: 400)
+            return .text("the group parameter must be a numeric group id\n", status: 400)
         }
         let replicas = read().replicas.filter { wanted == nil || "\($0.group)" == wanted }
         return .json("{\"groups\":[\(replicas.map(\.json).joined(separator: ","))]}\n")

@@ -25,7 +25,10 @@ extension NodeStatus {
             "When the disk last passed a scrub; before the first scrub, when it was first"
                 + " opened."
         ) { Double($0.record.since) }
-        family("kvnode_scrub_bytes_total", .counter, "Bytes read by scrubs.") {
+        family(
+            "kvnode_scrub_bytes_total", .counter,
+            "Bytes read by scrubs (background checksum verification)."
+        ) {
             Double($0.allBytes)
         }
         family("kvnode_scrub_running", .gauge, "1 while the disk is being scrubbed.") {

@@ -368,7 +368,7 @@ final class NodeStatus: Sendable {
         ) { Double($0.log.queuedBytes) }
         family(
             "kvnode_unflushed_bytes", .gauge,
-            "Bytes applied to the engines and not yet checkpointed; durable only in the log."
+            "Bytes applied to the storage engines and not yet checkpointed; durable only in the log."
         ) { Double($0.engines.unflushedBytes) }
         family(
             "kvnode_compaction_pending_bytes", .gauge,
@@ -377,7 +377,7 @@ final class NodeStatus: Sendable {
         family(
             "kvnode_compactions_running", .gauge, "LSM compactions in progress."
         ) { Double($0.engines.compactionsRunning) }
-        family("kvnode_engine_memory_bytes", .gauge, "Memory of the engines.") {
+        family("kvnode_engine_memory_bytes", .gauge, "Memory of the storage engines.") {
             Double($0.engines.memoryBytes)
         }
         func family(
@@ -407,7 +407,7 @@ final class NodeStatus: Sendable {
         }
         family(
             "kvnode_write_stall_seconds_total", .counter,
-            "Time spent in engine write stalls.", by: "reason"
+            "Time spent in storage engine write stalls.", by: "reason"
         ) { disk in
             WriteStallReason.allCases.map { reason in
                 (reason.name, Double(disk.engines.stallTimes[reason].count) / 1e9)
@@ -415,7 +415,7 @@ final class NodeStatus: Sendable {
         }
         family(
             "kvnode_write_stalled", .gauge,
-            "1 while an engine throttles or stops writes.", by: "state"
+            "1 while a storage engine throttles or stops writes.", by: "state"
         ) { disk in
             [
                 ("slowed", disk.engines.isSlowed ? 1 : 0),

@@ -74,7 +74,7 @@ final class PullLink {
             now - heard > Self.silenceMax
                 || pulls.values.contains(where: { now - $0.heard > Self.stallMax })
         else { return }
-        close(because: "the source replica does not respond")
+        close(because: "the source replica of a data copy does not respond")
     }
 
     func close(because reason: String) {
@@ -103,7 +103,8 @@ extension PullLink: RPCConnectionDelegate {
         guard kind == .pullAnswer, let received = pulls[token]?.byteCount,
             received + body.count <= Self.answerBytesMax
         else {
-            throw DatabaseError(.malformed, "a \(kind) message matches no pending copy request")
+            throw DatabaseError(
+                .malformed, "protocol error: a \(kind) message matches no pending copy request")
         }
         heard = loop.now
         pulls[token]?.heard = heard
@@ -121,6 +122,8 @@ extension PullLink: RPCConnectionDelegate {
     func connectionDidClose(_ connection: RPCConnection, reason: DatabaseError?) {
         // The client retries in plain text where that is allowed.
         if reason?.code == .unauthenticated, connection.peer == nil { return }
-        close(because: reason?.message ?? "the connection to the source was closed")
+        close(
+            because: reason?.message
+                ?? "data copy interrupted: the connection to the source node was closed")
     }
 }

@@ -59,7 +59,9 @@ final class PullServer {
         }
         guard connection.pendingBytes < PullRequest.bytesMax else {
             return finish(
-                .failure(DatabaseError(.overloaded, "earlier responses are still unsent")))
+                .failure(
+                    DatabaseError(
+                        .overloaded, "copy request refused: the connection's send buffer is full")))
         }
         read(
             request.query, bytesMax: Int(request.bytesMax), for: asker,
@@ -105,7 +107,10 @@ final class PullServer {
             case .failure(let error): fail(error)
             // The files of an abandoned store are dropped even under open views, so records may be missing.
             case .success where replica.isFailed || replica.store.id != store:
-                fail(DatabaseError(.unavailable, "the source's replica was removed or replaced"))
+                fail(
+                    DatabaseError(
+                        .unavailable,
+                        "data copy interrupted: the source replica was removed or replaced"))
             case .success((var pulled, let bytes)):
                 disk.scheduler.didServe(bytes: bytes)
                 // A compaction would compete with the copy, and rewrite records that may be about to leave.

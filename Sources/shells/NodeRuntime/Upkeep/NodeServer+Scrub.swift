@@ -54,7 +54,7 @@ extension NodeServer {
             disk.allEngines, disk.log.scrub, totalBytes: bytes
         ) { _ = mailbox.post((number, nil)) }
         guard starts else { return surveys.forget(number) }
-        log.info("scrub started", [LogField("path", disk.path), LogField("why", why)])
+        log.info("disk scrub started", [LogField("path", disk.path), LogField("why", why)])
     }
 
     private func finishScrub(_ disk: Disk) {
@@ -63,13 +63,14 @@ extension NodeServer {
         switch disk.scrub.outcome {
         case nil, .stopped: break
         case .whole:
-            log.info("scrub found no damage", [path, LogField("bytes", status.doneBytes)])
+            log.info("disk scrub found no damage", [path, LogField("bytes", status.doneBytes)])
         case .unreadable(let error):
             disk.scrubNotBefore = now + Self.retryAfter
             log.warning(
-                "scrub could not read everything", [path, LogField("reason", error.message)])
+                "disk scrub incomplete: some data could not be read",
+                [path, LogField("reason", error.message)])
         case .damaged(let error, let inLog):
-            log.error("scrub found damage", [path, LogField("reason", error.message)])
+            log.error("disk scrub found damage", [path, LogField("reason", error.message)])
             // Of an engine's, the disk's failure counts it.
             if inLog { metrics.logChecksumFailures.increment() }
             disk.report(error)

@@ -54,7 +54,9 @@ extension RouterLoop {
         while let session = pendingLogins.evict(for: newcomer.remoteAddress.host, now: loop.now) {
             session.classifySilentClient()
             guard session.allowance != nil else { continue }
-            session.noteRefusal(.login, "not authenticated, and a new client needs its slot")
+            session.noteRefusal(
+                .login,
+                "it had not authenticated, and its connection slot was needed for a new client")
             session.disconnect()
             return true
         }
@@ -68,7 +70,7 @@ extension RouterLoop {
                 $0.inputShare.unfinished < $1.inputShare.unfinished
             })
         {
-            let cause = "the unfinished commands of all clients exceed clients.input-max"
+            let cause = "the buffered input of all clients exceeds clients.input-max"
             log.warning(
                 "client closed: \(cause)",
                 [

@@ -120,7 +120,7 @@ extension ClientSession {
         if mode != .working, !connection.lacksHandshake,
             allowance?.wait(interval, timeout: router.options.loginTimeout) == false
         {
-            noteRefusal(.login, "not authenticated within clients.login-timeout")
+            noteRefusal(.login, "the client did not authenticate within clients.login-timeout")
             return disconnect()
         }
         // A busy client has had one interval to reach the end of a pipeline.
@@ -136,7 +136,8 @@ extension ClientSession {
 
     func refuseInputBeforeLogin() {
         let cause =
-            "more than \(LoginAllowance.bytesMax >> 10) KiB or \(LoginAllowance.commandsMax) commands before authentication"
+            "the client sent more than \(LoginAllowance.bytesMax >> 10) KiB or"
+            + " \(LoginAllowance.commandsMax) commands before authentication"
         noteRefusal(isBarred ? .plainText : .login, cause)
         discardInput(
             router.access.isUntold
@@ -158,7 +159,8 @@ extension ClientSession {
             return reply(
                 DatabaseError(
                     .tooLarge,
-                    "a password has at most \(PasswordChecks.passwordBytesMax) bytes"))
+                    "password too long: at most \(PasswordChecks.passwordBytesMax) bytes are allowed"
+                ))
         }
         // Of one that is too long to be a user's no more is kept than shows that.
         let name = String(decoding: user.prefix(Limits.daemonNameBytesMax + 1), as: UTF8.self)
@@ -196,7 +198,8 @@ extension ClientSession {
         case .accepted(let match): end(self, match: match)
         case .pending: mode = .working
         case .overloaded:
-            let error = DatabaseError(.overloaded, "too many passwords are waiting to be verified")
+            let error = DatabaseError(
+                .overloaded, "too many passwords are waiting to be verified; retry later")
             noteRefusal(.password, error.message, user: name)
             mode = .working
             router.loop.schedule(after: PasswordChecks.overloadDelay) { [weak self] in

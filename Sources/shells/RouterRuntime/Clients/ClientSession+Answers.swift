@@ -49,7 +49,8 @@ struct PartCollection {
 extension ClientSession {
     static let valuesAreTooLarge = DatabaseError(
         .tooLarge,
-        "the values have more than \(wholeTableBytesMax >> 20) MiB together: ask for fewer")
+        "reply too large: the values total more than \(wholeTableBytesMax >> 20) MiB; request fewer keys"
+    )
 
     /// Calls `read` for the keys at `places`, the parts of `slot`. If the reply could exceed its limit, a repeated key is
     /// read only once: otherwise a short command could make a node send gigabytes.
@@ -129,7 +130,7 @@ extension ClientSession {
     }
 
     static let nameIsNotFree = DatabaseError(
-        .overloaded, "the table of that name was dropped just now, and the name is not free yet")
+        .overloaded, "a table with that name is still being dropped; try again")
 
     /// What a command answers that meets an inline hash where it looks for a name.
     private func answerHash(
@@ -169,7 +170,7 @@ extension ClientSession {
             + ": it is a table, which DEL drops with all its records")
 
     static let leavesUnread = DatabaseError(
-        .overloaded, "too many replies of this client are unread")
+        .overloaded, "output buffer limit reached: too many replies of this client are unread")
 
     /// Takes what the answer of an operation means for its command.
     private func settle(_ destination: Destination, _ id: CommandID, _ answer: OperationAnswer) {

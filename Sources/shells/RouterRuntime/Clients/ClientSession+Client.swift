@@ -11,19 +11,20 @@ extension CommandTable {
         container("client", .connection, "inspect and manage client connections") + [
             CommandSpec(
                 name: "client|id", arity: 2, group: .connection, access: .nothing,
-                summary: "the id of this connection"
+                summary: "return the id of this connection"
             ) { session, _ in session.reply { $0.integer(Int64(session.serial)) } },
             CommandSpec(
                 name: "client|info", arity: 2, group: .connection, access: .nothing,
-                summary: "details of this connection"
+                summary: "return details of this connection"
             ) { session, _ in session.reply { $0.bulk(session.listEntry + "\n") } },
             CommandSpec(
                 name: "client|list", arity: -2, group: .connection, access: .clients(.viewer),
-                form: "[TYPE type] [ID id [id ...]]", summary: "the connections of this router"
+                form: "[TYPE type] [ID id [id ...]]",
+                summary: "list the client connections of this router"
             ) { $0.listClients($1) },
             CommandSpec(
                 name: "client|getname", arity: 2, group: .connection, access: .nothing,
-                summary: "the name of this connection, or nil"
+                summary: "return the name of this connection, or nil"
             ) { session, _ in
                 let name = session.clientName
                 session.reply { name.isEmpty ? $0.null() : $0.bulk(name) }
@@ -31,7 +32,7 @@ extension CommandTable {
             CommandSpec(
                 name: "client|setname", arity: 3, group: .connection, access: .nothing,
                 form: "name",
-                summary: "name this connection"
+                summary: "set the name of this connection"
             ) { $0.setName($1) },
             CommandSpec(
                 name: "client|setinfo", arity: 4, group: .connection, access: .nothing,
@@ -52,12 +53,12 @@ extension CommandTable {
             CommandSpec(
                 name: "client|no-evict", arity: 3, group: .connection, access: .nothing,
                 form: "ON|OFF",
-                summary: "accepted, but has no effect"
+                summary: "accepted for Redis compatibility, but has no effect"
             ) { $0.acceptSwitch($1) },
             CommandSpec(
                 name: "client|no-touch", arity: 3, group: .connection, access: .nothing,
                 form: "ON|OFF",
-                summary: "no effect: access times are not tracked"
+                summary: "accepted, but has no effect: key access times are not tracked"
             ) { $0.acceptSwitch($1) },
             CommandSpec(
                 name: "client|tracking", arity: -3, group: .connection, access: .nothing,
@@ -66,21 +67,21 @@ extension CommandTable {
             ) { $0.switchTracking($1) },
             CommandSpec(
                 name: "client|trackinginfo", arity: 2, group: .connection, access: .nothing,
-                summary: "reports that tracking is off"
+                summary: "report the client-side caching state, which is always off"
             ) { session, _ in session.reply { Self.writeNoTracking(&$0) } },
             CommandSpec(
                 name: "client|caching", arity: 3, group: .connection, access: .nothing,
                 form: "YES|NO",
-                summary: "refused: tracking is off"
+                summary: "not supported: client-side caching is not available"
             ) { session, _ in session.refuseTracking() },
             CommandSpec(
                 name: "client|getredir", arity: 2, group: .connection, access: .nothing,
-                summary: "-1: tracking is off"
+                summary: "always returns -1: client-side caching is not supported"
             ) { session, _ in session.reply { $0.integer(-1) } },
             CommandSpec(
                 name: "client|pause", arity: -3, group: .connection, access: .nothing,
                 form: "milliseconds [WRITE|ALL]",
-                summary: "not supported: other routers would keep serving"
+                summary: "not supported: pausing one router would not stop clients of other routers"
             ) { session, _ in
                 session.reply(
                     DatabaseError(
@@ -90,12 +91,12 @@ extension CommandTable {
             },
             CommandSpec(
                 name: "client|unpause", arity: 2, group: .connection, access: .nothing,
-                summary: "no effect: clients are never paused"
+                summary: "accepted, but has no effect: clients are never paused"
             ) { session, _ in session.reply { $0.ok() } },
             CommandSpec(
                 name: "client|unblock", arity: -3, group: .connection, access: .nothing,
                 form: "id [TIMEOUT|ERROR]",
-                summary: "0: no command blocks"
+                summary: "always returns 0: there are no blocking commands to unblock"
             ) { session, _ in session.reply { $0.integer(0) } },
         ]
 

@@ -75,8 +75,8 @@ extension ClientSession {
         reply(
             DatabaseError(
                 .tooLarge,
-                "key of \(key.count) and value of \(value.count) bytes; each may have at most "
-                    + "\(Limits.valueBytesMax)"))
+                "record too large: key of \(key.count) and value of \(value.count) bytes; each"
+                    + " may have at most \(Limits.valueBytesMax) bytes"))
         return false
     }
 
@@ -86,8 +86,8 @@ extension ClientSession {
             reply(
                 DatabaseError(
                     .tooLarge,
-                    "a key or value of \(command[place].count) bytes; each may have at most "
-                        + "\(Limits.valueBytesMax)"))
+                    "argument too large: a key or value of \(command[place].count) bytes; each"
+                        + " may have at most \(Limits.valueBytesMax) bytes"))
             return false
         }
         return true
@@ -116,7 +116,9 @@ extension ClientSession {
     func refuseTooMany(_ fields: Int) {
         reply(
             DatabaseError(
-                .tooLarge, "\(fields) fields; one command has at most \(Limits.commandFieldsMax)"))
+                .tooLarge,
+                "too many fields: \(fields) given, but one command can have at most \(Limits.commandFieldsMax)"
+            ))
     }
 
     func refuseSequencer() {
@@ -129,7 +131,7 @@ extension ClientSession {
 
     static let needsSecondLevel = DatabaseError(
         .unavailable,
-        "plain keys, counters, TTLs and transactions require cluster format version 2: see"
+        "string keys, counters, TTLs and transactions require cluster format version 2: see"
             + " kvctl upgrade status")
 
     func refuseLevel(_ command: ParsedCommand) {

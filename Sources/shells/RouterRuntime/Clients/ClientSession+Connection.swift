@@ -9,11 +9,11 @@ extension CommandTable {
     static let connectionCommands: [CommandSpec] = [
         .init(
             name: "ping", arity: -1, group: .connection, access: .nothing, form: "[text]",
-            summary: "PONG, or the text"
+            summary: "test the connection; returns PONG, or the given text"
         ) { $0.ping($1) },
         .init(
             name: "echo", arity: 2, group: .connection, access: .nothing, form: "text",
-            summary: "return the text"
+            summary: "return the given text"
         ) {
             session, command in
             session.reply { $0.bulk(command[1]) }
@@ -48,7 +48,8 @@ extension CommandTable {
         ) { session, _ in session.reset() },
         .init(
             name: "kv.ready", arity: 1, group: .rangekeeper, access: .nothing, isOpen: true,
-            summary: "READY, or an error while this router cannot serve requests; needs no password"
+            summary:
+                "return READY, or an error while this router cannot serve requests; needs no password"
         ) { session, _ in session.tellReadiness() },
     ]
 }

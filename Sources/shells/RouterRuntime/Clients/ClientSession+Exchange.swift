@@ -120,7 +120,10 @@ extension ClientSession {
             guard
                 let value = try? StoredValue(
                     flags: record[0], UnsafeRawBufferPointer(rebasing: record[1...]))
-            else { return endExchange(DatabaseError(.malformed, "cannot decode the record")) }
+            else {
+                return endExchange(
+                    DatabaseError(.malformed, "corrupt record: cannot decode the stored value"))
+            }
             if id == .copy {
                 let replaces = (3..<command.count).contains { command.argument($0, is: "REPLACE") }
                 return submit(

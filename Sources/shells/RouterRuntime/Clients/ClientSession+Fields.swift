@@ -66,7 +66,9 @@ extension CommandTable {
             summary:
                 "set a TTL on records; returns for each 1, 0 if the condition failed, -2 if it"
                 + " is missing, 2 if it expired at once"),
-        expire(.hpexpire, isMoment: false, inSeconds: false, summary: "the same in milliseconds"),
+        expire(
+            .hpexpire, isMoment: false, inSeconds: false,
+            summary: "like HEXPIRE, but with the TTL in milliseconds"),
         expire(
             .hexpireat, isMoment: true, inSeconds: true,
             summary: "set the expiry time of records, in Unix seconds"),
@@ -112,13 +114,14 @@ extension CommandTable {
         ) { $0.setFields($1) },
         deadline(
             .httl,
-            summary: "seconds until records expire, -1 for one that does not, -2 when it is missing"
+            summary:
+                "return the TTL of records in seconds; -1 if a record has no TTL, -2 if it does not exist"
         ),
-        deadline(.hpttl, summary: "the same in milliseconds"),
+        deadline(.hpttl, summary: "like HTTL, but returns milliseconds"),
         deadline(
             .hexpiretime,
-            summary: "the expiry time of records in Unix seconds; -1 and -2 as for HTTL"),
-        deadline(.hpexpiretime, summary: "the same in milliseconds"),
+            summary: "return the expiry time of records in Unix seconds; -1 and -2 as for HTTL"),
+        deadline(.hpexpiretime, summary: "like HEXPIRETIME, but returns Unix milliseconds"),
     ]
 }
 
@@ -177,7 +180,8 @@ extension ClientSession {
             guard conditions.isEmpty || fields.count == 1 else {
                 throw DatabaseError(
                     .refused,
-                    "records of a table are written one by one: FNX and FXX take a single key")
+                    "on a table, FNX and FXX accept only a single key, because its records are"
+                        + " not written atomically together")
             }
             let slot = openSlot(.hsetex, parts: fields.count)
             for (part, field) in fields.enumerated() {

@@ -8,23 +8,25 @@ import SecurityCore
 extension CommandTable {
     static let commandCommands: [CommandSpec] = [
         .init(
-            name: "command", arity: -1, group: .server, access: .nothing, summary: "all commands"
+            name: "command", arity: -1, group: .server, access: .nothing,
+            summary: "describe all supported commands"
         ) { session, command in
             guard command.count == 1 else { return session.refuseSubcommand(command) }
             session.describe(commands)
         },
         .init(
             name: "command|count", arity: 2, group: .server, access: .nothing,
-            summary: "how many commands there are"
+            summary: "return the number of supported commands"
         ) { session, _ in session.reply { $0.integer(Int64(commands.count)) } },
         .init(
             name: "command|list", arity: -2, group: .server, access: .nothing,
-            form: "[FILTERBY MODULE|ACLCAT|PATTERN text]", summary: "names of commands"
+            form: "[FILTERBY MODULE|ACLCAT|PATTERN text]",
+            summary: "list the names of the supported commands"
         ) { $0.listCommands($1) },
         .init(
             name: "command|info", arity: -2, group: .server, access: .nothing,
             form: "[name [name ...]]",
-            summary: "arguments and flags, for programs"
+            summary: "return the arity, flags and key positions of commands"
         ) { session, command in
             guard session.checkNames(command) else { return }
             session.describe(
@@ -33,25 +35,27 @@ extension CommandTable {
         .init(
             name: "command|docs", arity: -2, group: .server, access: .nothing,
             form: "[name [name ...]]",
-            summary: "command documentation, as shown by redis-cli"
+            summary: "return command documentation, as shown by redis-cli"
         ) { $0.documentCommands($1) },
         .init(
             name: "command|getkeys", arity: -3, group: .server, access: .nothing,
             form: "command [argument [argument ...]]",
-            summary: "the keys and tables that a command names"
+            summary: "extract the key and table names from a given command"
         ) { $0.findKeys($1, hasFlags: false) },
         .init(
             name: "command|getkeysandflags", arity: -3, group: .server, access: .nothing,
             form: "command [argument [argument ...]]",
-            summary: "the keys and tables of a command, with access flags"
+            summary: "return the keys and tables of a command, with access flags"
         ) { $0.findKeys($1, hasFlags: true) },
         .init(
-            name: "command|help", arity: 2, group: .server, access: .nothing, summary: "this text"
+            name: "command|help", arity: 2, group: .server, access: .nothing,
+            summary: "show this help"
         ) {
             $0.listSubcommands($1)
         },
         .init(
-            name: "kv.help", arity: 1, group: .rangekeeper, access: .nothing, summary: "this text"
+            name: "kv.help", arity: 1, group: .rangekeeper, access: .nothing,
+            summary: "show this help"
         ) {
             session, _ in
             session.replyLines(

@@ -14,11 +14,11 @@ extension CommandTable {
         .init(
             name: "info", arity: -1, group: .server, access: .allNames,
             form: "[section [section ...]]",
-            summary: "statistics of this router"
+            summary: "return statistics of this router"
         ) { $0.tellInfo($1) },
         .init(
             name: "time", arity: 1, group: .server, access: .nothing,
-            summary: "seconds since 1970, and microseconds"
+            summary: "return the server time as Unix seconds and microseconds"
         ) { session, _ in
             let time = EventLoop.wallClockNanoseconds() / 1_000
             session.reply { writer in

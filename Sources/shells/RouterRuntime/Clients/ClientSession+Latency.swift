@@ -10,16 +10,18 @@ import ShardCore
 
 extension CommandTable {
     static let latencyCommands: [CommandSpec] =
-        container("slowlog", .server, "commands that took longer than slow.request") + [
+        container(
+            "slowlog", .server, "inspect the log of commands that took longer than slow.request")
+        + [
             CommandSpec(
                 name: "slowlog|get", arity: -2, group: .server, access: .role(.viewer),
                 form: "[count]",
                 summary:
-                    "the latest entries: id, time, microseconds, command with table and key, client"
+                    "return the latest slow log entries: id, time, microseconds, command, client"
             ) { $0.tellSlowest($1) },
             CommandSpec(
                 name: "slowlog|len", arity: 2, group: .server, access: .nothing,
-                summary: "the number of slow log entries"
+                summary: "return the number of slow log entries"
             ) { session, _ in
                 let count = session.router.slowLog.entries.count
                 session.reply { $0.integer(Int64(count)) }
@@ -32,23 +34,24 @@ extension CommandTable {
                 session.reply { $0.ok() }
             },
         ]
-        + container("latency", .server, "how long commands take") + [
+        + container("latency", .server, "inspect command latency") + [
             CommandSpec(
                 name: "latency|histogram", arity: -2, group: .server, access: .nothing,
                 form: "[kind [kind ...]]",
-                summary: "cumulative latency histograms: get, put, delete, list, table, other"
+                summary:
+                    "return cumulative latency histograms: get, put, delete, list, table, other"
             ) { $0.tellDurations($1) },
             CommandSpec(
                 name: "latency|latest", arity: 2, group: .server, access: .nothing,
-                summary: "nothing: events are not recorded"
+                summary: "always returns an empty list: latency events are not recorded"
             ) { session, _ in session.reply { $0.array(count: 0) } },
             CommandSpec(
                 name: "latency|history", arity: 3, group: .server, access: .nothing, form: "event",
-                summary: "nothing: events are not recorded"
+                summary: "always returns an empty list: latency events are not recorded"
             ) { session, _ in session.reply { $0.array(count: 0) } },
             CommandSpec(
                 name: "latency|graph", arity: 3, group: .server, access: .nothing, form: "event",
-                summary: "refused: events are not recorded"
+                summary: "not supported: latency events are not recorded"
             ) { session, command in
                 let event = command.text(2).prefix(32)
                 session.reply(
@@ -58,16 +61,16 @@ extension CommandTable {
             CommandSpec(
                 name: "latency|reset", arity: -2, group: .server, access: .nothing,
                 form: "[event [event ...]]",
-                summary: "0: events are not recorded"
+                summary: "always returns 0: latency events are not recorded"
             ) { session, _ in session.reply { $0.integer(0) } },
             CommandSpec(
                 name: "latency|doctor", arity: 2, group: .server, access: .nothing,
-                summary: "advice on diagnosing latency"
+                summary: "return advice on diagnosing latency"
             ) { session, _ in
                 session.reply {
                     $0.bulk(
-                        "SLOWLOG GET shows what took longer than slow.request, this router's log where "
-                            + "its time went, and kvctl doctor what is wrong with the cluster.\n")
+                        "SLOWLOG GET lists slow commands, the router's log has their timings, and kvctl doctor checks the cluster.\n"
+                    )
                 }
             },
         ]

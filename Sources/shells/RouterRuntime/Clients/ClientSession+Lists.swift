@@ -114,7 +114,7 @@ extension ClientSession {
     func begin(_ id: CommandID, _ scan: (page: ScanPage, options: ScanOptions)) {
         var scan = scan
         guard case .ask(let first) = scan.page.next(&router.cursors) else {
-            preconditionFailure("a page without records")
+            preconditionFailure("internal error: a new scan page has nothing to request")
         }
         begin(id, Self.query(first, for: id)) { $0.scan = scan }
     }
@@ -187,8 +187,8 @@ extension ClientSession {
                     destination,
                     DatabaseError(
                         .tooLarge,
-                        "the bounds of the list are too long for cluster format version 1: see"
-                            + " kvctl upgrade status"))
+                        "the start and end keys of the scan are too long for cluster format"
+                            + " version 1: see kvctl upgrade status"))
                 continue
             }
             let route = ClusterMap.Route(table: request.table, location: request.location)
@@ -266,9 +266,9 @@ extension ClientSession {
             return failWalk(
                 DatabaseError(
                     .refused,
-                    "more than \(Self.wholeTableRecordsMax) records or "
-                        + "\(Self.wholeTableBytesMax >> 20) MiB: read page by page, "
-                        + "with KV.LIST or HSCAN"))
+                    "reply too large: more than \(Self.wholeTableRecordsMax) records or"
+                        + " \(Self.wholeTableBytesMax >> 20) MiB: read page by page, with KV.LIST or"
+                        + " HSCAN"))
         }
         count(.list, nil, slot: walk.slot)
         finish(walk.slot) { write(walk, &$0) }
@@ -405,7 +405,7 @@ extension ClientSession {
             return failWalk(
                 DatabaseError(
                     .refused,
-                    "more than \(Self.wholeTableRecordsMax) keys or"
+                    "reply too large: more than \(Self.wholeTableRecordsMax) keys or"
                         + " \(Self.wholeTableBytesMax >> 20) MiB match: read page by page, with SCAN"
                 ))
         }
@@ -449,7 +449,7 @@ extension ClientSession {
     }
 
     private static let choiceIsTooLarge = DatabaseError(
-        .tooLarge, "the selected records exceed \(wholeTableBytesMax >> 20) MiB")
+        .tooLarge, "reply too large: the selected records exceed \(wholeTableBytesMax >> 20) MiB")
 
     /// The reply of HRANDFIELD for an inline hash.
     func writeSample(

@@ -184,7 +184,7 @@ extension ClientSession {
         case .tooLarge: queued.method = .perKey
         case .unknownOutcome where id.readsManyKeys:
             guard hasTime else {
-                return fail(queued, DatabaseError(.unavailable, "the read was not answered"))
+                return fail(queued, DatabaseError(.unavailable, "the read timed out without a response from the node; try again"))
             }
         case .isTable where hasTime:
             guard let table = error.table, router.core.claimant(table) == .gone else {
@@ -210,7 +210,7 @@ extension ClientSession {
         guard let parts = try? OperationAnswer.found(payload).parts(),
             parts.count == ring[queued.slot].remaining
         else {
-            return fail(queued, DatabaseError(.malformed, "the node did not answer for each key"))
+            return fail(queued, DatabaseError(.malformed, "protocol error: the node's response does not cover every requested key"))
         }
         kept.multiKey.removeFirst()
         for (part, answer) in parts.enumerated() {

@@ -51,21 +51,21 @@ extension CommandTable {
         spec(
             .del, "unlink", arity: -2, .names(.write, perhaps: .drop), last: -1,
             isOfSecondLevel: false,
-            form: "key [key ...]", summary: "as DEL"
+            form: "key [key ...]", summary: "delete keys and tables; an alias of DEL"
         ) { $0.delete(names: $1) },
         spec(
             .exists, "exists", arity: -2, .names(.read), last: -1, isOfSecondLevel: false,
             form: "key [key ...]",
-            summary: "how many of the keys and tables there are"
+            summary: "count how many of the given keys and tables exist"
         ) { $0.look($1, .exists, $1.names, .withoutValue) },
         spec(
             .touch, "touch", arity: -2, .names(.read), last: -1, isOfSecondLevel: false,
             form: "key [key ...]",
-            summary: "as EXISTS: access times are not tracked"
+            summary: "count the given keys that exist, like EXISTS; access times are not tracked"
         ) { $0.look($1, .touch, $1.names, .withoutValue) },
         spec(
             .type, "type", arity: 2, .names(.read), isOfSecondLevel: false,
-            summary: "string, hash or none"
+            summary: "return the type of a key: string, hash or none"
         ) { $0.look($1, .type, 1..<2, .withoutValue) },
         expire(.expire, isMoment: false, inSeconds: true, summary: "set a key's TTL"),
         expire(.pexpire, isMoment: false, inSeconds: false, summary: "set a key's TTL"),
@@ -87,18 +87,18 @@ extension CommandTable {
         },
         spec(
             .ttl, "ttl", arity: 2, .names(.read),
-            summary: "seconds until a key expires, -1 when it does not, -2 when it is missing"
+            summary: "return the TTL of a key in seconds; -1 if it has no TTL, -2 if it does not exist"
         ) { $0.look($1, .ttl, 1..<2, .withoutValue) },
-        spec(.pttl, "pttl", arity: 2, .names(.read), summary: "the same in milliseconds") {
+        spec(.pttl, "pttl", arity: 2, .names(.read), summary: "return a key's TTL in milliseconds") {
             $0.look($1, .pttl, 1..<2, .withoutValue)
         },
         spec(
             .expiretime, "expiretime", arity: 2, .names(.read),
-            summary: "a key's expiry time in Unix seconds; -1 and -2 as for TTL"
+            summary: "return a key's expiry time in Unix seconds; -1 and -2 as for TTL"
         ) { $0.look($1, .expiretime, 1..<2, .withoutValue) },
         spec(
             .pexpiretime, "pexpiretime", arity: 2, .names(.read),
-            summary: "the same in milliseconds"
+            summary: "return a key's expiry time in Unix milliseconds"
         ) {
             $0.look($1, .pexpiretime, 1..<2, .withoutValue)
         },

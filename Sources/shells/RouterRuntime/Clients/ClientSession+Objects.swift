@@ -15,19 +15,19 @@ extension CommandTable {
                 access: .names(.read),
                 keyPosition: 2, form: "key",
                 summary:
-                    "hashtable for a table, listpack for an inline hash, else int, embstr or"
-                    + " raw; nil when it is missing"
+                    "return a key's encoding: hashtable for a table, listpack for an inline"
+                        + " hash, else int, embstr or raw; nil when it is missing"
             ) { $0.look($1, .objectEncoding, 2..<3) },
             CommandSpec(
                 id: .objectRefcount, name: "object|refcount", arity: 3, group: .generic,
                 access: .names(.read),
-                keyPosition: 2, form: "key", summary: "1, or nil when it is missing"
+                keyPosition: 2, form: "key", summary: "return a key's reference count: always 1, or nil if the key does not exist"
             ) { $0.look($1, .objectRefcount, 2..<3, .withoutValue) },
             CommandSpec(
                 id: .objectIdletime, name: "object|idletime", arity: 3, group: .generic,
                 access: .names(.read),
                 keyPosition: 2, form: "key",
-                summary: "always 0: access times are not tracked"
+                summary: "return a key's idle time: always 0, because access times are not tracked"
             ) { $0.look($1, .objectIdletime, 2..<3, .withoutValue) },
             CommandSpec(
                 id: .objectFreq, name: "object|freq", arity: 3, group: .generic,
@@ -35,26 +35,27 @@ extension CommandTable {
                 form: "key", summary: "not supported: access frequency is not tracked"
             ) { $0.look($1, .objectFreq, 2..<3, .withoutValue) },
         ]
-        + container("memory", .server, "memory and storage usage") + [
+        + container("memory", .server, "inspect memory and storage usage") + [
             CommandSpec(
                 id: .memoryUsage, name: "memory|usage", arity: -3, group: .server,
                 access: .names(.read), keyPosition: 2,
                 isBarrier: true, form: "key [SAMPLES count]",
                 summary:
-                    "bytes of a key and its value; of a table's keys and values, estimated from its "
-                    + "first records"
+                    "return the size in bytes of a key and its value; for a table, an estimate"
+                        + " from its first records"
             ) { $0.measure($1) },
             CommandSpec(
                 name: "memory|stats", arity: 2, group: .server, access: .nothing,
-                summary: "memory of this router"
+                summary: "return the memory usage of this router"
             ) { session, _ in session.tellMemory() },
             CommandSpec(
                 name: "memory|doctor", arity: 2, group: .server, access: .nothing,
-                summary: "advice on diagnosing latency"
+                summary: "return advice on diagnosing latency"
             ) { session, _ in
                 session.reply {
                     $0.bulk(
-                        "Values are on the disks of the nodes: kvctl doctor shows what is wrong there.\n"
+                        "Values are stored on the nodes' disks, not in this router's memory:"
+                            + " run kvctl doctor to diagnose storage problems.\n"
                     )
                 }
             },
@@ -66,7 +67,7 @@ extension CommandTable {
             },
             CommandSpec(
                 name: "memory|purge", arity: 2, group: .server, access: .nothing,
-                summary: "accepted, but has no effect"
+                summary: "accepted for Redis compatibility, but has no effect"
             ) { session, _ in session.reply { $0.ok() } },
         ]
 }

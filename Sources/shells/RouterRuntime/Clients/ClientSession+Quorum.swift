@@ -52,7 +52,7 @@ extension ClientSession {
         guard let key = router.core.map.tables[route.table]?.partitioning.routedKey(command[2]),
             context.isOf(key, in: route.table)
         else {
-            return reply(DatabaseError(.invalidRequest, "the context belongs to another key"))
+            return reply(DatabaseError(.invalidRequest, "invalid CONTEXT argument: the context belongs to another key"))
         }
         let slot = openSlot(value == nil ? .kvDel : .kvPut)
         submit(
@@ -95,11 +95,12 @@ extension ClientSession {
 
     static let knowsNoAge = DatabaseError(
         .refused,
-        "reads of this table may miss writes (SLOPPY or WEAK), so their staleness cannot be bounded"
+        "STALE is not supported: reads of this table may miss writes (SLOPPY or WEAK), so their"
+            + " staleness cannot be bounded"
     )
 
     static let takesNoContext = DatabaseError(
-        .invalidRequest, "CONTEXT is for tables with CONFLICTS KEEP")
+        .invalidRequest, "CONTEXT applies only to tables created with CONFLICTS KEEP")
 
     // MARK: Answers
 
@@ -178,7 +179,7 @@ extension QuorumTableOptions {
         guard place + 1 < command.count else { return 0 }
         func count(_ name: String) throws(DatabaseError) -> Int {
             guard let count = command.integer(place + 1), count > 0 else {
-                throw DatabaseError(.invalidRequest, "\(name) is a number of replicas")
+                throw DatabaseError(.invalidRequest, "\(name) must be a number of replicas")
             }
             return Int(clamping: count)
         }
@@ -189,7 +190,7 @@ extension QuorumTableOptions {
         } else if command.argument(place, is: "CONFLICTS") {
             conflicts = command.argument(place + 1, is: "KEEP") ? .keep : .last
             guard conflicts == .keep || command.argument(place + 1, is: "LAST") else {
-                throw DatabaseError(.invalidRequest, "CONFLICTS is LAST or KEEP")
+                throw DatabaseError(.invalidRequest, "CONFLICTS must be LAST or KEEP")
             }
         } else {
             return 0

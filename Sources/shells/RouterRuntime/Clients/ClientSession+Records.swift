@@ -58,8 +58,8 @@ extension ClientSession {
     func kvPut(_ command: ParsedCommand) {
         let usage = DatabaseError(
             .invalidRequest,
-            "KV.PUT table key value [IF sequencer|ABSENT] [ACKS LEADER|MAJORITY|ALL] "
-                + "[CONTEXT context]")
+            "syntax error; usage: KV.PUT table key value [IF sequencer|ABSENT] [ACKS"
+                + " LEADER|MAJORITY|ALL] [CONTEXT context]")
         guard command.count >= 4 else { return reply(usage) }
         var context: ReadContext?
         var expected: Sequencer?
@@ -156,7 +156,7 @@ extension ClientSession {
         } else if command.count != 3 {
             return reply(
                 DatabaseError(
-                    .invalidRequest, "KV.DEL table key [IF sequencer] [CONTEXT context]"))
+                    .invalidRequest, "syntax error; usage: KV.DEL table key [IF sequencer] [CONTEXT context]"))
         }
         guard checkSizes(key: command[2], value: Self.nothing) else { return }
         guard let route = route(command, key: command[2]) else {
@@ -215,7 +215,7 @@ extension ClientSession {
         guard command.count == 3 || isQuorum || ageMax != nil else {
             return reply(
                 DatabaseError(
-                    .invalidRequest, "KV.GET table key [QUORUM] [STALE age], such as STALE 500ms"))
+                    .invalidRequest, "syntax error; usage: KV.GET table key [QUORUM] [STALE age], such as STALE 500ms"))
         }
         guard checkSizes(key: command[2], value: Self.nothing) else { return }
         guard let route = route(command, key: command[2]) else {
@@ -301,7 +301,7 @@ extension ClientSession {
                 destination,
                 DatabaseError(
                     .tooLarge,
-                    "a key of \(key.count) bytes; it may have at most \(Limits.keyBytesMax)"))
+                    "key too large: \(key.count) bytes; at most \(Limits.keyBytesMax) are allowed"))
         }
         guard case nil = collecting else {
             if router.quotas.hasQuotas {

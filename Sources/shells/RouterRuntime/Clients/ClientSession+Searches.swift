@@ -12,28 +12,28 @@ extension CommandTable {
         .init(
             id: .scan, name: "scan", arity: -2, group: .generic, access: .allNames, isBarrier: true,
             form: "cursor [MATCH pattern] [COUNT n] [TYPE type]",
-            summary: "a page of the names of keys and tables, and the cursor of the next"
+            summary: "iterate over key and table names; returns one page and the next cursor"
         ) { $0.search($1, .scan) },
         .init(
             id: .keys, name: "keys", arity: 2, group: .generic, access: .allNames, isBarrier: true,
             form: "pattern",
-            summary: "names of keys and tables that match"
+            summary: "list the names of keys and tables that match a pattern"
         ) { $0.search($1, .keys) },
         .init(
             id: .dbsize, name: "dbsize", arity: 1, group: .server, access: .allNames,
             isBarrier: true,
-            summary: "number of keys and tables; counts them"
+            summary: "return the number of keys and tables (counted by scanning them)"
         ) { $0.search($1, .dbsize) },
         .init(
             id: .randomkey, name: "randomkey", arity: 1, group: .generic, access: .allNames,
             isBarrier: true,
-            summary: "a random key or table name, or nil"
+            summary: "return a random key or table name, or nil"
         ) { $0.search($1, .randomkey) },
         .init(
             id: .hrandfield, name: "hrandfield", arity: -2, group: .hash, access: .names(.read),
             keyPosition: 1,
             isBarrier: true, form: "table [count [WITHVALUES]]",
-            summary: "random keys of a table; a negative count allows repeats"
+            summary: "return random keys of a table; a negative count allows repeats"
         ) { $0.chooseFields($1) },
     ]
 }
@@ -98,7 +98,7 @@ extension ClientSession {
         guard count >= -Int64(Self.wholeTableRecordsMax) else {
             return reply(
                 DatabaseError(
-                    .tooLarge, "at most \(Self.wholeTableRecordsMax) keys are returned at once"))
+                    .tooLarge, "count too large: at most \(Self.wholeTableRecordsMax) keys are returned at once"))
         }
         let name = command[1]
         let table = router.core.map.clientTable(named: name)

@@ -10,25 +10,26 @@ extension CommandTable {
             CommandSpec(
                 name: "config|get", arity: -3, group: .server, access: .nothing,
                 form: "pattern [pattern ...]",
-                summary: "settings by name"
+                summary: "return the settings whose names match a pattern"
             ) { $0.tellSettings($1) },
             CommandSpec(
                 name: "config|set", arity: -4, group: .server, access: .nothing,
                 form: "name value [name value ...]",
-                summary: "refused: settings come from the configuration file and flags"
+                summary: "not supported: change settings in the configuration file or with flags"
             ) { session, _ in session.refuseSettings() },
             CommandSpec(
                 name: "config|rewrite", arity: 2, group: .server, access: .nothing,
-                summary: "refused, as CONFIG SET"
+                summary: "not supported: the router never rewrites its configuration file"
             ) { session, _ in session.refuseSettings() },
             CommandSpec(
                 name: "config|resetstat", arity: 2, group: .server, access: .nothing,
-                summary: "not supported: monitoring would mistake it for a restart"
+                summary: "not supported: statistics cannot be reset while the router is running"
             ) { session, _ in
                 session.reply(
                     DatabaseError(
                         .invalidRequest,
-                        "counters are not reset: monitoring systems compute rates from them"))
+                        "CONFIG RESETSTAT is not supported: counters are not reset, because"
+                            + " monitoring systems compute rates from them"))
             },
         ]
 }
@@ -84,7 +85,7 @@ extension ClientSession {
 
     fileprivate func refuseSettings() {
         reply {
-            $0.error("ERR", "CONFIG GET only; settings come from the configuration file and flags")
+            $0.error("ERR", "only CONFIG GET is supported; settings come from the configuration file and flags")
         }
     }
 }

@@ -165,7 +165,7 @@ extension ClientSession {
             let isKept =
                 !isRead && !id.answersFormerValue || admitsValue(of: answer.payload.count)
             guard isKept || !isRead else {
-                throw DatabaseError(.overloaded, "too many replies of this client are unread")
+                throw DatabaseError(.overloaded, "output buffer limit reached: too many replies of this client are unread")
             }
             if isRead {
                 let fields = try answer.hashFields()
@@ -330,7 +330,7 @@ extension ClientSession {
     /// How long to wait before looking again whether a table has appeared.
     static let tablePatience = Nanoseconds.milliseconds(5)
     static let tableIsNotThere = DatabaseError(
-        .unavailable, "the hash is being converted to a table, which is not ready yet")
+        .unavailable, "the hash is being converted to a table, which is not ready yet; try again")
 
     /// Has the command at hand run alone: nothing more is taken until it is answered.
     func holdClient() {
@@ -474,7 +474,7 @@ extension CommandReader {
                 }
             }
         } catch {
-            preconditionFailure("a command that was read before: \(error.message)")
+            preconditionFailure("internal error: cannot parse a previously parsed command: \(error.message)")
         }
     }
 }

@@ -34,54 +34,54 @@ extension CommandTable {
 
     static let stringCommands: [CommandSpec] = [
         spec(
-            .get, "get", arity: 2, .read, form: "key", summary: "the value, or nil"
+            .get, "get", arity: 2, .read, form: "key", summary: "return the value of a key, or nil if it does not exist"
         ) { $0.get($1) },
         spec(
             .mget, "mget", arity: -2, .read, last: -1, form: "key [key ...]",
-            summary: "the values, nil for those that are missing"
+            summary: "return the values of several keys, with nil for each missing key"
         ) { $0.look($1, .mget, $1.names) },
         spec(
             .strlen, "strlen", arity: 2, .read, form: "key",
-            summary: "bytes of the value, 0 when it is missing"
+            summary: "return the length of a key's value in bytes, or 0 if the key does not exist"
         ) { $0.look($1, .strlen) },
         spec(
             .getrange, "getrange", arity: 4, .read, form: "key first last",
-            summary: "a substring of the value; negative offsets count from its end"
+            summary: "return a substring of the value; negative offsets count from its end"
         ) { $0.getRange($1) },
         spec(
             .getrange, "substr", arity: 4, .read, form: "key first last",
-            summary: "as GETRANGE"
+            summary: "return a substring of the value; an alias of GETRANGE"
         ) { $0.getRange($1) },
         spec(
             .set, "set", arity: -3, .write, perhaps: .read,
             form: "key value [NX|XX] [GET] [EX seconds] [PX milliseconds] [EXAT seconds] "
                 + "[PXAT milliseconds] [KEEPTTL]",
-            summary: "write a value; nil when NX or XX did not hold"
+            summary: "set the value of a key; returns nil if the NX or XX condition is not met"
         ) { $0.set($1) },
         update(
             .setex, "setex", arity: 4, .write, form: "key seconds value",
-            summary: "write a value that expires"
+            summary: "set the value of a key with a TTL"
         ) { (command) throws(DatabaseError) in
             try ValueArguments.setWithLifetime(command, inSeconds: true)
         },
         update(
             .psetex, "psetex", arity: 4, .write, form: "key milliseconds value",
-            summary: "write a value that expires"
+            summary: "set the value of a key with a TTL"
         ) { (command) throws(DatabaseError) in
             try ValueArguments.setWithLifetime(command, inSeconds: false)
         },
         update(
             .setnx, "setnx", arity: 3, .write, form: "key value",
-            summary: "write unless there is a value"
+            summary: "set the value of a key only if the key does not exist"
         ) { ValueUpdate(.set($0[2]), nil, .ifAbsent) },
         spec(
             .mset, "mset", arity: -3, .write, last: -1, step: 2, form: "key value [key value ...]",
-            summary: "write values"
+            summary: "set the values of several keys"
         ) { $0.setMany($1) },
         spec(
             .msetnx, "msetnx", arity: -3, .write, last: -1, step: 2, isBarrier: true,
             form: "key value [key value ...]",
-            summary: "write values at once, unless one of the keys exists"
+            summary: "set several keys atomically, only if none of them exists"
         ) { session, command in
             guard command.count % 2 == 1 else { return session.refuseArity("msetnx") }
             session.exchange(command, .msetnx, Array(stride(from: 1, to: command.count, by: 2)))

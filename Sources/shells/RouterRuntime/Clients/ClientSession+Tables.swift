@@ -27,11 +27,11 @@ extension CommandTable {
         .init(
             id: .kvDescribe, name: "kv.describe", arity: 2, group: .rangekeeper,
             access: .names(.read), keyPosition: 1,
-            form: "table", summary: "partitioning, engine, replicas, shards, groups"
+            form: "table", summary: "describe a table: partitioning, engine, replicas, shards, groups"
         ) { $0.describe($1) },
         .init(
             id: .kvTables, name: "kv.tables", arity: 1, group: .rangekeeper, access: .allNames,
-            summary: "names of all tables"
+            summary: "list the names of all tables"
         ) { $0.listTables($1) },
     ]
 }
@@ -113,26 +113,26 @@ extension ClientSession {
             if command.argument(place, is: "PARTITION") {
                 partition = command.text(value).uppercased()
                 guard partition == "HASH" || partition == "RANGE" else {
-                    return refuse("PARTITION is RANGE or HASH")
+                    return refuse("PARTITION must be RANGE or HASH")
                 }
             } else if command.argument(place, is: "CONSISTENCY") {
                 isLed = command.argument(value, is: "LEADER")
                 guard isLed || command.argument(value, is: "QUORUM") else {
-                    return refuse("CONSISTENCY is LEADER or QUORUM")
+                    return refuse("CONSISTENCY must be LEADER or QUORUM")
                 }
             } else if command.argument(place, is: "ENGINE") {
                 engine = command.argument(value, is: "BTREE") ? .btree : .lsm
                 guard engine == .btree || command.argument(value, is: "LSM") else {
-                    return refuse("ENGINE is LSM or BTREE")
+                    return refuse("ENGINE must be LSM or BTREE")
                 }
             } else if command.argument(place, is: "REPLICAS") {
                 guard let count = command.integer(value), [1, 3, 5].contains(count) else {
-                    return refuse("REPLICAS is 1, 3 or 5")
+                    return refuse("REPLICAS must be 1, 3 or 5")
                 }
                 replicas = UInt8(count)
             } else if command.argument(place, is: "ACKS") {
                 guard let given = WriteAcks(name: command.text(value)) else {
-                    return refuse("ACKS is LEADER, MAJORITY or ALL")
+                    return refuse("ACKS must be LEADER, MAJORITY or ALL")
                 }
                 acks = given
                 hasAcks = true
@@ -141,7 +141,7 @@ extension ClientSession {
                 guard let count = command.integer(value).flatMap({ UInt16(exactly: $0) }),
                     bounds.contains(count)
                 else {
-                    return refuse("VRANGES is from \(bounds.lowerBound) to \(bounds.upperBound)")
+                    return refuse("VRANGES must be from \(bounds.lowerBound) to \(bounds.upperBound)")
                 }
                 ranges = count
             } else if command.argument(place, is: "SPLIT") {
@@ -163,16 +163,16 @@ extension ClientSession {
         }
         let isHash = partition.map { $0 == "HASH" } ?? !isLed
         guard isLed || isHash else {
-            return refuse("CONSISTENCY QUORUM is for PARTITION HASH")
+            return refuse("CONSISTENCY QUORUM requires PARTITION HASH")
         }
         guard isLed || !hasAcks else {
-            return refuse("ACKS is for CONSISTENCY LEADER; WRITE is a number of replicas")
+            return refuse("ACKS requires CONSISTENCY LEADER; for a quorum table, set the number of acknowledgements with WRITE")
         }
         guard !isLed || quorum == QuorumTableOptions() else {
-            return refuse("WRITE, READ, CONFLICTS, SLOPPY and WEAK are for CONSISTENCY QUORUM")
+            return refuse("WRITE, READ, CONFLICTS, SLOPPY and WEAK require CONSISTENCY QUORUM")
         }
-        guard isHash || ranges == nil else { return refuse("VRANGES is for PARTITION HASH") }
-        guard !isHash || splits.isEmpty else { return refuse("SPLIT is for PARTITION RANGE") }
+        guard isHash || ranges == nil else { return refuse("VRANGES requires PARTITION HASH") }
+        guard !isHash || splits.isEmpty else { return refuse("SPLIT requires PARTITION RANGE") }
         if !isLed, let replicas {
             do throws(DatabaseError) {
                 _ = try quorum.terms(copies: Int(replicas))
@@ -187,11 +187,12 @@ extension ClientSession {
         func refuseSize(_ message: String) { reply(DatabaseError(.tooLarge, message)) }
         guard splits.count < Limits.initialShardsMax else {
             return refuseSize(
-                "\(splits.count) split keys; a table starts with at most \(Limits.initialShardsMax) shards"
+                "too many split keys: \(splits.count) given, but a table starts with at most"
+                    + " \(Limits.initialShardsMax) shards"
             )
         }
         guard splits.allSatisfy({ $0.count <= Limits.keyBytesMax }) else {
-            return refuseSize("a key has at most \(Limits.keyBytesMax) bytes")
+            return refuseSize("key too large: at most \(Limits.keyBytesMax) bytes are allowed")
         }
         let splitBytes = splits.reduce(0) { $0 + $1.count }
         guard splitBytes <= Limits.splitBytesMax else {

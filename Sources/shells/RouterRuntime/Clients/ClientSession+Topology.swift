@@ -12,7 +12,7 @@ extension CommandTable {
         [
             CommandSpec(
                 name: "role", arity: 1, group: .server, access: .nothing,
-                summary: "master, without replicas"
+                summary: "return the Redis replication role: always master, with no replicas listed"
             ) { session, _ in
                 session.reply { writer in
                     writer.array(count: 3)
@@ -24,7 +24,7 @@ extension CommandTable {
             CommandSpec(
                 name: "wait", arity: 3, group: .generic, access: .nothing, isBarrier: true,
                 form: "replicas milliseconds",
-                summary: "the minimum number of other replicas that have all earlier writes"
+                summary: "return the minimum number of other replicas that have all earlier writes"
             ) { session, command in
                 guard session.checkWait(command) else { return }
                 let count = session.replicasBeyondOne
@@ -33,7 +33,7 @@ extension CommandTable {
             CommandSpec(
                 name: "waitaof", arity: 4, group: .generic, access: .nothing, isBarrier: true,
                 form: "local replicas milliseconds",
-                summary: "as WAIT, for writes on disk: the local count and the replica count"
+                summary: "like WAIT, but for durable writes; returns the number of local and of replica copies on disk"
             ) { session, command in
                 guard session.checkWait(command) else { return }
                 let count = session.replicasBeyondOne
@@ -50,7 +50,7 @@ extension CommandTable {
         ].map { name, arity, form in
             CommandSpec(
                 name: name, arity: arity, group: .cluster, access: .nothing, form: form,
-                summary: "refused: clients see one server, not a Redis cluster"
+                summary: "not supported: this is not a Redis Cluster; connect as to a standalone server"
             ) { session, _ in
                 session.reply(
                     DatabaseError(

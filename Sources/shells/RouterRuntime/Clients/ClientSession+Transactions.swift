@@ -170,7 +170,7 @@ extension ClientSession {
     }
 
     static let lacksTableOfNames = DatabaseError(
-        .unavailable, "the cluster map lacks the internal table of plain keys; nothing was applied")
+        .unavailable, "string keys are not available yet: their internal table is not in the cluster map; nothing was applied")
 
     static let keepsTables = DatabaseError(
         .refused,
@@ -178,9 +178,9 @@ extension ClientSession {
 
     private static let tooMuchAtOnce = DatabaseError(
         .tooLarge,
-        "a transaction has at most \(Limits.atomicOperationsMax) requests and "
-            + "\(Limits.atomicBytesMax >> 20) MiB: send less at once, or without MULTI "
-            + "(redis-py: pipeline(transaction=False))")
+        "transaction too large: a transaction has at most \(Limits.atomicOperationsMax)"
+            + " requests and \(Limits.atomicBytesMax >> 20) MiB: send less at once, or without MULTI"
+            + " (redis-py: pipeline(transaction=False))")
 
     func forgetTransaction() {
         transaction = nil
@@ -344,7 +344,7 @@ extension ClientSession {
             let parts = try answer.parts()
             guard parts.count == gathered.count else {
                 throw DatabaseError(
-                    .malformed, "received \(parts.count) responses to \(gathered.count) requests")
+                    .malformed, "protocol error: received \(parts.count) responses to \(gathered.count) requests")
             }
             transactionDidEnd(parts)
         } catch {

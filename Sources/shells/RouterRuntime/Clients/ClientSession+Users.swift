@@ -7,17 +7,17 @@ import SecurityCore
 
 extension CommandTable {
     static let userCommands: [CommandSpec] =
-        container("acl", .server, "users and their permissions") + [
+        container("acl", .server, "inspect users and their permissions") + [
             CommandSpec(
                 name: "acl|whoami", arity: 2, group: .server, access: .nothing,
-                summary: "the user of this connection"
+                summary: "return the user of this connection"
             ) { session, _ in
                 let name = session.userName
                 session.reply { $0.bulk(name) }
             },
             CommandSpec(
                 name: "acl|users", arity: 2, group: .server, access: .clients(.viewer),
-                summary: "names of users"
+                summary: "list all user names"
             ) { session, _ in
                 let users = session.knownUsers
                 session.reply { writer in
@@ -27,7 +27,7 @@ extension CommandTable {
             },
             CommandSpec(
                 name: "acl|list", arity: 2, group: .server, access: .clients(.viewer),
-                summary: "users with their permissions, without passwords"
+                summary: "list users with their permissions, without passwords"
             ) { session, _ in
                 let users = session.knownUsers
                 session.reply { writer in
@@ -37,11 +37,11 @@ extension CommandTable {
             },
             CommandSpec(
                 name: "acl|getuser", arity: 3, group: .server, access: .clients(.viewer),
-                form: "user", summary: "a user's permissions, or nil"
+                form: "user", summary: "return a user's permissions, or nil"
             ) { $0.describeUser($1) },
             CommandSpec(
                 name: "acl|cat", arity: -2, group: .server, access: .nothing, form: "[category]",
-                summary: "the categories of commands, or the commands of one"
+                summary: "list the command categories, or the commands in one category"
             ) { $0.listCategories($1) },
         ]
         + [("setuser", "user [rule [rule ...]]"), ("deluser", "user [user ...]")].map {
@@ -52,8 +52,9 @@ extension CommandTable {
                 session.reply(
                     DatabaseError(
                         .invalidRequest,
-                        "users belong to the cluster, not to one router: make, change and drop them with "
-                            + "'kvctl user', which takes effect at all routers within a second"))
+                        "users belong to the cluster, not to one router: create, change and"
+                            + " drop them with 'kvctl user', which takes effect at all routers within"
+                            + " a second"))
             }
         }
 }

@@ -250,8 +250,8 @@ final class ClientSession {
             reply(
                 DatabaseError(
                     .tooLarge,
-                    "argument \(command.argumentIndex) has \(command.argumentBytes) bytes; keys "
-                        + "and values have at most \(Limits.valueBytesMax)"))
+                    "argument \(command.argumentIndex) has \(command.argumentBytes) bytes; keys"
+                        + " and values can have at most \(Limits.valueBytesMax) bytes"))
         }
         if replies == .skipping { endSkip() }
         if mode == .open,
@@ -334,7 +334,7 @@ final class ClientSession {
             deferredAttempts = 0
             return reply(
                 DatabaseError(
-                    .unavailable, "the table was created but has not appeared; nothing applied"))
+                    .unavailable, "the table was created, but this router does not see it yet; nothing applied, try again"))
         }
         postpone(command, .waitingForTable)
         router.controllers.ensureTable(name, isHash: isHash) { [weak self] error in
@@ -355,7 +355,7 @@ final class ClientSession {
             let told = error.code == .refused ? error : failure(ofCreation: error)
             giveUp(
                 told.code == .unknownOutcome
-                    ? DatabaseError(.unavailable, "no table to write to: \(error.message)") : told)
+                    ? DatabaseError(.unavailable, "cannot create the table for this write: \(error.message)") : told)
         }
     }
 
@@ -387,7 +387,7 @@ final class ClientSession {
                 hasAskedInVain = true
                 giveUp(
                     DatabaseError(
-                        .unavailable, "no controller to ask about the table: \(error.message)"))
+                        .unavailable, "cannot look up the table: no controller is available: \(error.message)"))
             } else if isAppearing(claimant) {
                 awaitAppearance(of: claimant)
             } else {
@@ -818,8 +818,9 @@ final class ClientSession {
         reply(
             DatabaseError(
                 .overloaded,
-                "too many replies are unread: \(Self.unreadBytesMax >> 20) MiB of one client, "
-                    + "\(RouterLoop.unreadBytesMax >> 20) MiB of all; read them, or send less at once"
+                "too many replies are unread: the limits are \(Self.unreadBytesMax >> 20) MiB"
+                    + " per client and \(RouterLoop.unreadBytesMax >> 20) MiB for all clients; read"
+                    + " the replies, or pipeline fewer commands"
             ))
         return true
     }

@@ -133,16 +133,16 @@ enum CommandTable {
         .init(
             id: .hsetnx, name: "hsetnx", arity: 4, group: .hash,
             access: .names(.write, perhaps: .create), keyPosition: 1,
-            form: "table key value", summary: "write a record unless there is one"),
+            form: "table key value", summary: "write a record only if its key does not exist"),
         .init(
             id: .hget, name: "hget", arity: 3, group: .hash, access: .names(.read), keyPosition: 1,
             form: "table key",
-            summary: "the value of a key, or nil"),
+            summary: "return the value of a key, or nil"),
         .init(
             id: .hmget, name: "hmget", arity: -3, group: .hash, access: .names(.read),
             keyPosition: 1,
             form: "table key [key ...]",
-            summary: "the values of keys, nil for those that are missing"),
+            summary: "return the values of keys, nil for those that are missing"),
         .init(
             id: .hdel, name: "hdel", arity: -3, group: .hash, access: .names(.write),
             keyPosition: 1,
@@ -151,12 +151,13 @@ enum CommandTable {
             id: .hexists, name: "hexists", arity: 3, group: .hash, access: .names(.read),
             keyPosition: 1,
             form: "table key",
-            summary: "1 when there is a record, else 0"),
+            summary: "return 1 if the record exists, otherwise 0"),
         .init(
             id: .hstrlen, name: "hstrlen", arity: 3, group: .hash, access: .names(.read),
             keyPosition: 1,
             form: "table key",
-            summary: "bytes of a value, 0 when it is missing"),
+            summary:
+                "return the length of a record's value in bytes, or 0 if the record does not exist"),
         .init(
             id: .kvPut, name: "kv.put", arity: -4, group: .rangekeeper,
             access: .names(.write, perhaps: .create),
@@ -164,14 +165,14 @@ enum CommandTable {
             form:
                 "table key value [IF sequencer|ABSENT] [ACKS LEADER|MAJORITY|ALL] [CONTEXT context]",
             summary:
-                "write a record, with IF as a compare-and-set; returns the sequencer, and with ACKS"
-                + " the acknowledgement level"),
+                "write a record (with IF, as a compare-and-set); returns its sequencer"
+                + " (version), and with ACKS the acknowledgement level"),
         .init(
             id: .kvGet, name: "kv.get", arity: -3, group: .rangekeeper, access: .names(.read),
             keyPosition: 1,
             form: "table key [QUORUM] [STALE age]",
             summary:
-                "value and sequencer, or nil; with STALE from any replica, and how old it may be in ms"
+                "return a record's value and sequencer, or nil; STALE reads any replica and adds its staleness in ms"
         ),
         .init(
             id: .kvDel, name: "kv.del", arity: -3, group: .rangekeeper, access: .names(.write),
@@ -181,31 +182,33 @@ enum CommandTable {
         .init(
             id: .hlen, name: "hlen", arity: 2, group: .hash, access: .names(.read), keyPosition: 1,
             isBarrier: true,
-            form: "table", summary: "number of records; counts them"),
+            form: "table",
+            summary: "return the number of records in a table (counted by scanning it)"),
         .init(
             id: .hkeys, name: "hkeys", arity: 2, group: .hash, access: .names(.read),
             keyPosition: 1, isBarrier: true,
-            form: "table", summary: "all keys, sorted"),
+            form: "table", summary: "return all keys of a table, sorted"),
         .init(
             id: .hvals, name: "hvals", arity: 2, group: .hash, access: .names(.read),
             keyPosition: 1, isBarrier: true,
-            form: "table", summary: "all values, sorted by key"),
+            form: "table", summary: "return all values of a table, sorted by key"),
         .init(
             id: .hgetall, name: "hgetall", arity: 2, group: .hash, access: .names(.read),
             keyPosition: 1, isBarrier: true,
-            form: "table", summary: "all keys and values, sorted by key"),
+            form: "table", summary: "return all keys and values of a table, sorted by key"),
         .init(
             id: .hscan, name: "hscan", arity: -3, group: .hash, access: .names(.read),
             keyPosition: 1, isBarrier: true,
             form: "table cursor [MATCH pattern] [COUNT n] [NOVALUES]",
-            summary: "a page of records, and the cursor of the next"),
+            summary: "iterate over a table; returns one page of records and the next cursor"),
         .init(
             id: .kvList, name: "kv.list", arity: -2, group: .rangekeeper, access: .names(.read),
             keyPosition: 1,
             isBarrier: true,
             form: "table [FROM key] [TO key] [LIMIT n] [CURSOR c] [QUORUM]",
-            summary: "cursor (nil at the end), then key, value, sequencer of each record in "
-                + "order of key"
+            summary:
+                "scan a key range in order; returns the next cursor (nil at the end), then the key,"
+                + " value and sequencer (version) of each record"
         ) { $0.kvList($1) },
     ]
 
@@ -258,7 +261,7 @@ enum CommandTable {
             },
             CommandSpec(
                 name: "\(name)|help", arity: 2, group: group, access: .nothing,
-                summary: "this text"
+                summary: "show this help"
             ) {
                 $0.listSubcommands($1)
             },

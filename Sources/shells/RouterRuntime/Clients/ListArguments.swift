@@ -25,7 +25,7 @@ extension ListWalk.Query {
             } else if command.argument(place, is: "LIMIT") {
                 guard let given = command.integer(place + 1),
                     (1...Int64(Limits.listPageMax)).contains(given)
-                else { throw invalid("LIMIT is a number from 1 to \(Limits.listPageMax)") }
+                else { throw invalid("LIMIT must be a number from 1 to \(Limits.listPageMax)") }
                 limit = Int(given)
             } else if command.argument(place, is: "CURSOR") {
                 if command[place + 1].count > 0 {
@@ -36,12 +36,12 @@ extension ListWalk.Query {
                     isFromExclusive = true
                 }
             } else {
-                throw invalid("KV.LIST table [FROM key] [TO key] [LIMIT n] [CURSOR c] [QUORUM]")
+                throw invalid("syntax error; usage: KV.LIST table [FROM key] [TO key] [LIMIT n] [CURSOR c] [QUORUM]")
             }
             place += 2
         }
         guard max(from.count, to?.count ?? 0) <= Limits.keyBytesMax else {
-            throw DatabaseError(.tooLarge, "a key has at most \(Limits.keyBytesMax) bytes")
+            throw DatabaseError(.tooLarge, "key too large: at most \(Limits.keyBytesMax) bytes are allowed")
         }
     }
 

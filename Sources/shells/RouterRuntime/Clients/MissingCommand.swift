@@ -5,12 +5,12 @@ enum MissingCommand {
         (
             "LPUSH RPUSH LPUSHX RPUSHX LPOP RPOP LLEN LRANGE LINDEX LSET LINSERT LREM LTRIM LMOVE "
                 + "RPOPLPUSH LMPOP LPOS BLPOP BRPOP BLMOVE BLMPOP BRPOPLPUSH SORT SORT_RO",
-            "there are no lists: keep the elements in a table, which is sorted by key (HSET, KV.LIST)"
+            "lists are not supported: keep the elements in a table, which is sorted by key (HSET, KV.LIST)"
         ),
         (
             "SADD SREM SMEMBERS SISMEMBER SMISMEMBER SCARD SPOP SRANDMEMBER SMOVE SUNION SINTER SDIFF "
                 + "SUNIONSTORE SINTERSTORE SDIFFSTORE SINTERCARD SSCAN",
-            "there are no sets: keep the members as keys of a table (HSETNX, HEXISTS, HKEYS)"
+            "sets are not supported: keep the members as keys of a table (HSETNX, HEXISTS, HKEYS)"
         ),
         (
             "ZADD ZREM ZSCORE ZMSCORE ZCARD ZCOUNT ZINCRBY ZRANK ZREVRANK ZRANGE ZREVRANGE "
@@ -19,31 +19,31 @@ enum MissingCommand {
                 + "BZPOPMAX BZMPOP ZRANDMEMBER ZUNION ZINTER ZDIFF ZUNIONSTORE ZINTERSTORE ZDIFFSTORE "
                 + "ZINTERCARD ZSCAN GEOADD GEODIST GEOHASH GEOPOS GEOSEARCH GEOSEARCHSTORE GEORADIUS "
                 + "GEORADIUSBYMEMBER",
-            "there are no sorted sets: a table is sorted by key, so begin keys with the score,"
-                + " padded to a fixed width (HSET, KV.LIST)"
+            "sorted sets are not supported: a table is sorted by key, so begin keys with the"
+                + " score, padded to a fixed width (HSET, KV.LIST)"
         ),
         (
             "XADD XLEN XRANGE XREVRANGE XREAD XREADGROUP XDEL XTRIM XACK XGROUP XCLAIM XAUTOCLAIM "
                 + "XPENDING XINFO XSETID",
-            "there are no streams: keep the entries in a table with keys that begin with the time, and "
-                + "read on from the last one (HSET, KV.LIST)"
+            "streams are not supported: keep the entries in a table with keys that begin with"
+                + " the time, and continue reading from the last one (HSET, KV.LIST)"
         ),
         (
             "EVAL EVALSHA EVAL_RO EVALSHA_RO SCRIPT FUNCTION FCALL FCALL_RO",
-            "there are no scripts: for compare-and-set use WATCH, MULTI and EXEC, or KV.PUT"
-                + " with IF"
+            "scripts are not supported: for compare-and-set use WATCH, MULTI and EXEC, or"
+                + " KV.PUT with IF"
         ),
         (
             "PUBLISH SUBSCRIBE PSUBSCRIBE UNSUBSCRIBE PUNSUBSCRIBE PUBSUB SPUBLISH SSUBSCRIBE "
                 + "SUNSUBSCRIBE MONITOR",
-            "clients are not notified of others' writes: have them read on from the last key that they saw "
-                + "(KV.LIST), or use a message broker"
+            "Pub/Sub and MONITOR are not supported: poll for new keys (KV.LIST), or use a"
+                + " message broker"
         ),
         (
             "SETBIT GETBIT BITCOUNT BITPOS BITOP BITFIELD BITFIELD_RO",
-            "there are no operations on bits: GETRANGE and SETRANGE work on bytes"
+            "bit operations are not supported: GETRANGE and SETRANGE work on bytes"
         ),
-        ("PFADD PFCOUNT PFMERGE", "there is no HyperLogLog: HSET and HLEN count distinct fields"),
+        ("PFADD PFCOUNT PFMERGE", "HyperLogLog is not supported: HSET and HLEN count distinct fields"),
         (
             "FLUSHALL FLUSHDB SWAPDB",
             "deleting all keys at once is not supported: use SCAN and DEL"

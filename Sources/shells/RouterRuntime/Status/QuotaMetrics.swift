@@ -11,7 +11,7 @@ enum QuotaMetrics {
             "kvrouter_quota_limit", .gauge, "A quota's limit per second, over all routers."
         ) { samples(status) { Double($0.share.quota.limits[$1]) } }
         registry.collector(
-            "kvrouter_quota_share_ratio", .gauge, "This router's share of the limit."
+            "kvrouter_quota_share_ratio", .gauge, "This router's share of a quota's limit."
         ) { samples(status) { Double($0.share.parts[$1]) / Double(QuotaShare.whole) } }
         registry.collector(
             "kvrouter_quota_used_total", .counter, "Requests or bytes charged to a quota."

@@ -33,8 +33,8 @@ enum RouterMetrics {
         OperationClass.allCases.map { operation in
             registry.histogram(
                 "kvrouter_request_duration_seconds",
-                "Time from reading a client command to its reply; commands that the router answers "
-                    + "by itself are not in it.",
+                "Time from reading a client command to its reply; commands that the router"
+                    + " answers by itself are excluded.",
                 MetricLabel("op", operation.name))
         }
     }
@@ -80,18 +80,18 @@ enum RouterMetrics {
             "kvrouter_operations_total", "Requests accepted from clients, retries not counted."
         ) { Double(status.current.core.submitted) }
         registry.counter(
-            "kvrouter_operations_sent_total", "Requests put into frames, retries counted."
+            "kvrouter_operations_sent_total", "Requests sent to nodes, including retries."
         ) { Double(status.current.core.sent) }
         registry.counter(
             "kvrouter_frames_total",
-            "Frames of requests sent; requests per frame is the quotient."
+            "Request batches (network frames) sent to nodes."
         ) { Double(status.current.core.frames) }
         registry.counter(
             "kvrouter_turns_total",
             "Event loop iterations that sent requests or replies."
         ) { Double(status.current.statistics.busyTurns) }
         registry.gauge(
-            "kvrouter_requests_in_flight", "Requests sent or held and not answered."
+            "kvrouter_requests_in_flight", "Requests in flight: queued or sent to a node, and awaiting a response."
         ) { Double(status.current.pendingOperations) }
         registry.gauge("kvrouter_pending_bytes", "Bytes of the requests in flight.") {
             Double(status.current.pendingBytes)
@@ -102,7 +102,7 @@ enum RouterMetrics {
     static func registerUsage(_ registry: MetricsRegistry, _ status: RouterStatus) {
         registry.collector(
             "kvrouter_table_operations_total", .counter,
-            "Requests of clients, of the 32 busiest tables."
+            "Client requests, for the 32 busiest tables."
         ) {
             status.usage.tableSums.map {
                 MetricSample(
@@ -111,7 +111,7 @@ enum RouterMetrics {
         }
         registry.collector(
             "kvrouter_table_bytes_total", .counter,
-            "Keys and values that went to and came from nodes, of the 32 busiest tables."
+            "Bytes of keys and values sent to and received from nodes, for the 32 busiest tables."
         ) {
             status.usage.tableSums.flatMap {
                 Self.samples(MetricLabel("table", $0.name), $0.usage)
@@ -119,7 +119,7 @@ enum RouterMetrics {
         }
         registry.collector(
             "kvrouter_user_operations_total", .counter,
-            "Requests of clients, of the 32 busiest users."
+            "Client requests, for the 32 busiest users."
         ) {
             status.usage.userSums.map {
                 MetricSample(
@@ -128,7 +128,7 @@ enum RouterMetrics {
         }
         registry.collector(
             "kvrouter_user_bytes_total", .counter,
-            "Keys and values that went to and came from nodes, of the 32 busiest users."
+            "Bytes of keys and values sent to and received from nodes, for the 32 busiest users."
         ) { status.usage.userSums.flatMap { Self.samples(MetricLabel("user", $0.key), $0.usage) } }
     }
 
@@ -165,8 +165,8 @@ enum RouterMetrics {
         }
         registry.gauge(
             "kvrouter_route_epoch",
-            "Revision of the cluster map in use: the controller term times 2^32, plus the revision's "
-                + "number in that term. Compare it for being equal, or newer."
+            "Revision of the cluster map in use: the controller term times 2^32, plus the"
+                + " revision's number in that term. A higher value means a newer map."
         ) {
             Double(status.current.revision.rawValue)
         }
@@ -233,7 +233,7 @@ enum RouterMetrics {
                     labels: [MetricLabel("side", "node")], value: Double(current.nodesOpen)),
             ]
         }
-        registry.collector("kvrouter_backends", .gauge, "Nodes of the cluster map.") {
+        registry.collector("kvrouter_backends", .gauge, "Number of nodes in the router's cluster map.") {
             let current = status.current
             return [
                 MetricSample(
