@@ -140,7 +140,7 @@ def test_forecasts_have_bounds(open_browser):
     for question in ({}, {"added": most}, {"added": -1}, {"seconds": most}, {"away": most}, {"seconds": 0},
                      {"load": [{"percent": most}]}, {"data": [{"percent": most}]}):
         assert answer(**question)["code"] == "invalidRequest", question
-    assert "there is no node" in answer(lose=["node-99"])["message"]
+    assert "there is no running node" in answer(lose=["node-99"])["message"]
     assert {one["name"]: one["state"] for one in answer(lose=["node-1"])["result"]["nodes"]}["node-1"] == "lost"
 
 

@@ -16,7 +16,7 @@ extension ControllerServer {
             session.requestsWaiting + session.held.count < ControllerSession.requestsWaitingMax
         else {
             return session.answer(
-                token, DatabaseError(.overloaded, "too many table requests wait"))
+                token, DatabaseError(.overloaded, "too many table requests are pending"))
         }
         // Another controller may have created tables since this one was last alone.
         guard isActing else { return session.answer(token, notActing) }
