@@ -130,7 +130,7 @@ def test_an_unknown_metadata_record_ends_who_comes_to_act(single):
     Log(data_of(single, "controller-1") / "quorum/log").append(1, b"\1" + struct.pack("<II", 0, 1) + change)
     for _ in range(2):
         assert not start_again(single, "controller-1")
-    assert "metadata record user/somebody: unknown record type" in log_of(single, "controller-1")
+    assert "metadata record user/somebody: not a record of this version" in log_of(single, "controller-1")
 
 
 def test_an_unknown_metadata_command_ends_every_controller(single):
@@ -138,7 +138,7 @@ def test_an_unknown_metadata_command_ends_every_controller(single):
     Log(data_of(single, "controller-1") / "quorum/log").append(1, b"\x63")
     for _ in range(2):
         assert not start_again(single, "controller-1")
-    assert "unknown metadata command type 99" in log_of(single, "controller-1")
+    assert "metadata command of kind 99" in log_of(single, "controller-1")
 
 
 def test_a_newer_identity_is_refused_before_anything_is_written(single):
