@@ -26,7 +26,7 @@ def leader(cluster):
 
 
 def test_wrong_names_are_refused_with_those_that_there_are(cluster):
-    for words, known in ((("--lose", "node-9"), "node-1, node-2"), (("--lose", "zone:attic"), "no zone named attic"),
+    for words, known in ((("--lose", "node-9"), "node-1, node-2"), (("--lose", "zone:attic"), "no running zone named attic"),
                          (("--load", "carts=2x"), "orders"), (("--set", "speed=9"), "split.rate")):
         refused = cluster.kvctl("whatif", *words)
         assert refused.returncode == 7 and known in refused.stderr, (words, refused)

@@ -77,7 +77,7 @@ struct ControllerMetrics: Sendable {
         fsyncDuration = registry.histogram(
             "kvcontroller_metadata_fsync_duration_seconds", "Syncs of the metadata log.")
         tickDuration = registry.histogram(
-            "kvcontroller_reconcile_duration_seconds", "Cluster health checks performed.")
+            "kvcontroller_reconcile_duration_seconds", "Duration of one reconciliation pass.")
         lastTick = registry.gauge(
             "kvcontroller_reconcile_last_success_timestamp_seconds",
             "When the cluster was last checked, in seconds since 1970.", shownBy: acting)

@@ -108,7 +108,7 @@ extension ControllerServer {
         else {
             return caller.adminFailure(
                 token,
-                DatabaseError(.tableNotFound, "table \(table) was dropped during the restore drill")
+                DatabaseError(.tableNotFound, "table \(table) was dropped during the request")
             )
         }
         caller.adminSuccess(token, CreatedView(table: view))
