@@ -49,7 +49,7 @@ extension Command {
             path: ["list"], summary: "list records in key order",
             positionals: [Positional(name: "TABLE", kind: .table)],
             flags: [
-                .option("from", "KEY", "first key to export; default: the start of the table"),
+                .option("from", "KEY", "first key to list; default: the start of the table"),
                 .option("to", "KEY", "end key, exclusive"),
                 .option("limit", "N", "maximum number of records; default: 100"),
                 .toggle("all", "list all records, without a limit"),

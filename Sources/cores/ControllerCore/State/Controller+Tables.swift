@@ -241,7 +241,7 @@ extension Controller {
                 reason
                 ?? DatabaseError(
                     .tableNotFound,
-                    "table \(procedure.table.name) was dropped during the restore drill")
+                    "table \(procedure.table.name) was dropped during the request")
         }
         beginDrop(
             procedure.table, shards: procedure.shards, refused + procedure.dropWaiters,

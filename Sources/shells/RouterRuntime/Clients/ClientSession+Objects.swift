@@ -50,7 +50,7 @@ extension CommandTable {
             ) { session, _ in session.tellMemory() },
             CommandSpec(
                 name: "memory|doctor", arity: 2, group: .server, access: .nothing,
-                summary: "return advice on diagnosing latency"
+                summary: "return advice on memory and storage"
             ) { session, _ in
                 session.reply {
                     $0.bulk(
