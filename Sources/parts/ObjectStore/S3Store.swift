@@ -157,7 +157,7 @@ public final class S3Store: ObjectStore {
         guard !next.isEmpty, next != former else {
             throw DatabaseError(
                 .refused,
-                "cannot list \(description): the listing is truncated and has no continuation token"
+                "cannot list \(description): the listing is truncated and has no new continuation token"
             )
         }
         return next

@@ -184,7 +184,9 @@ extension ClientSession {
         case .tooLarge: queued.method = .perKey
         case .unknownOutcome where id.readsManyKeys:
             guard hasTime else {
-                return fail(queued, DatabaseError(.unavailable, "the read timed out without a response from the node; try again"))
+                return fail(
+                    queued,
+                    DatabaseError(.unavailable, "the read did not complete in time; try again"))
             }
         case .isTable where hasTime:
             guard let table = error.table, router.core.claimant(table) == .gone else {
@@ -210,7 +212,11 @@ extension ClientSession {
         guard let parts = try? OperationAnswer.found(payload).parts(),
             parts.count == ring[queued.slot].remaining
         else {
-            return fail(queued, DatabaseError(.malformed, "protocol error: the node's response does not cover every requested key"))
+            return fail(
+                queued,
+                DatabaseError(
+                    .malformed,
+                    "protocol error: the node's response does not cover every requested key"))
         }
         kept.multiKey.removeFirst()
         for (part, answer) in parts.enumerated() {

@@ -16,12 +16,14 @@ extension CommandTable {
                 keyPosition: 2, form: "key",
                 summary:
                     "return a key's encoding: hashtable for a table, listpack for an inline"
-                        + " hash, else int, embstr or raw; nil when it is missing"
+                    + " hash, else int, embstr or raw; nil when it is missing"
             ) { $0.look($1, .objectEncoding, 2..<3) },
             CommandSpec(
                 id: .objectRefcount, name: "object|refcount", arity: 3, group: .generic,
                 access: .names(.read),
-                keyPosition: 2, form: "key", summary: "return a key's reference count: always 1, or nil if the key does not exist"
+                keyPosition: 2, form: "key",
+                summary:
+                    "return a key's reference count: always 1, or nil if the key does not exist"
             ) { $0.look($1, .objectRefcount, 2..<3, .withoutValue) },
             CommandSpec(
                 id: .objectIdletime, name: "object|idletime", arity: 3, group: .generic,
@@ -42,7 +44,7 @@ extension CommandTable {
                 isBarrier: true, form: "key [SAMPLES count]",
                 summary:
                     "return the size in bytes of a key and its value; for a table, an estimate"
-                        + " from its first records"
+                    + " from its first records"
             ) { $0.measure($1) },
             CommandSpec(
                 name: "memory|stats", arity: 2, group: .server, access: .nothing,
