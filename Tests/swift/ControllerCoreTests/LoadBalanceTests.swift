@@ -67,7 +67,7 @@ import Testing
         #expect(simulation.store.durable.groups.count == 3)
         #expect(simulation.store.durable.nodes.count(where: \.isSpare) == 2)
         #expect(
-            simulation.store.durable.decisions.contains { $0.check?.verdict == .met },
+            HotShardTests.why(simulation).contains { $0.contains("met its prediction") },
             why(simulation))
         let done = HotShardTests.operations(simulation)
         #expect(done.allSatisfy { $0.origin == "split.hot" && $0.step == .done })
