@@ -129,7 +129,8 @@ import Testing
     func refusalsSayWhy(words: [String], code: Int32) throws {
         let run = try CommandRun("kvctl", words)
         #expect(run.exitCode == code)
-        #expect(Golden.mismatch(run.errors, (["kvctl"] + words).joined(separator: " ")) == nil)
+        let errors = run.errors.replacing(CommandRun.directory.path, with: "BIN")
+        #expect(Golden.mismatch(errors, (["kvctl"] + words).joined(separator: " ")) == nil)
         #expect(run.output.isEmpty)
     }
 

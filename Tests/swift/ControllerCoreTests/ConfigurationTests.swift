@@ -236,7 +236,8 @@ import Testing
         #expect(again.map(\.step) == [.cancelled])
         let other = simulation.store.durable.operations.filter { $0.group != repair.group }
         #expect(other.map(\.step) == [.done])
-        #expect(Golden.mismatch(simulation.store.notices(), "cancelled repair") == nil)
+        let log = simulation.store.texts { $0.operation == repair.id }
+        #expect(log.contains { $0.contains("repair will not retry this for 10m") })
         simulation.run(for: .seconds(60))
         #expect(
             simulation.store.durable.operations.contains {

@@ -232,7 +232,8 @@ import Testing
         simulation.run(for: .seconds(300))
         let after = Self.operations(simulation)
         #expect(after.map(\.step) == [.cancelled])
-        #expect(Golden.mismatch(simulation.store.notices(), "cancelled split") == nil)
+        let log = simulation.store.texts { $0.operation == operation.id }
+        #expect(log.contains { $0.contains("split.hot will not retry this for 10m") })
         simulation.run(for: .seconds(400))
         #expect(Self.operations(simulation).count > 1, "ten minutes later it looks again")
     }

@@ -193,7 +193,7 @@ import ValueCore
         simulation.operate(3, .drill(table: nil))
         simulation.run(for: .seconds(1))
         for request in 1...3 as ClosedRange<UInt64> {
-            #expect(simulation.refusal(request).contains("level 4"))
+            #expect(simulation.refusal(request).contains("format version 4"))
         }
         #expect(simulation.store.durable.operations.isEmpty)
     }

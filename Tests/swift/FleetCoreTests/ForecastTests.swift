@@ -162,7 +162,7 @@ import Testing
         }
         let move = try #require(doubled.advice.first)
         #expect(move.verb == "move" && move.table == "table-0")
-        #expect(move.reason.contains("rated 2,000"))
+        #expect(Golden.mismatch(move.reason, "move reason") == nil)
         let after = doubled.nodes.compactMap { $0.after?.operations }
         #expect(after.reduce(0, +) >= 3_100 && after.max() ?? 0 <= 2_400, "\(after)")
     }

@@ -99,7 +99,7 @@ private final class Silent: TCPConnectionDelegate {
         loop.run()
         withExtendedLifetime(client) {}
         #expect(observer.opened == 0)
-        #expect(observer.reasons.first??.message == "node-9 is not node 7")
+        #expect(Golden.mismatch(observer.reasons.first??.message, "wrong node") == nil)
     }
 
     /// Who hears of what when `client` dials `server`.

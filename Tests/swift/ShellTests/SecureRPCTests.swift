@@ -174,7 +174,8 @@ private final class Talker: RPCConnectionDelegate {
             }
             talker.onChange = { [unowned talker] in
                 if let reason = talker.reasons.first {
-                    #expect(reason?.message == "\(row) is not allowed")
+                    let message = reason?.message.replacing("\(row)", with: "ROW")
+                    #expect(Golden.mismatch(message, "forbidden frame") == nil)
                     finish(false)
                 } else if let connection = talker.connection {
                     // The answer shows that the frame before it was taken.
