@@ -175,7 +175,10 @@ final class ControllerLink {
             if error == nil, requests[id]?.request == .number { number = try reader.read() }
             finish(id, error, from: place)
         default:
-            throw DatabaseError(.malformed, "protocol error: the router received an unexpected \(kind) message from a controller")
+            throw DatabaseError(
+                .malformed,
+                "protocol error: the router received an unexpected \(kind) message from a controller"
+            )
         }
     }
 

@@ -90,7 +90,10 @@ final class NodeClient: RPCConnectionDelegate {
             var reader = ByteReader(body)
             router.observe(try GroupLeader(from: &reader))
         case .finished: router.nodeDidFinish(node)
-        default: throw DatabaseError(.malformed, "protocol error: the router received an unexpected \(kind) message from a node")
+        default:
+            throw DatabaseError(
+                .malformed,
+                "protocol error: the router received an unexpected \(kind) message from a node")
         }
     }
 

@@ -256,7 +256,9 @@ final class RouterLoop: LoopService {
         let isByChoice = sessionCount >= options.clientsMax
         log.warning(
             "client refused: "
-                + (isByChoice ? "clients.max is reached" : "the open file limit is reached; raise it (LimitNOFILE=)"),
+                + (isByChoice
+                    ? "clients.max is reached"
+                    : "the open file limit is reached; raise it (LimitNOFILE=)"),
             [LogField("clients", sessionCount), LogField("open_files_allowed", descriptorsMax)])
     }
 

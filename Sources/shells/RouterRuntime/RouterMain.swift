@@ -41,8 +41,8 @@ public enum RouterMain {
             "clients.max", .integer(1...1_000_000), default: "10000", reloads: true,
             help:
                 "Maximum number of client connections. At the limit, a new connection replaces"
-                    + " a connection that has yet to authenticate, or is answered with an error and"
-                    + " closed."),
+                + " a connection that has yet to authenticate, or is answered with an error and"
+                + " closed."),
         Setting(
             "clients.login-timeout", .duration(.seconds(1)...(.seconds(3_600))), default: "10s",
             reloads: true,
@@ -66,7 +66,8 @@ public enum RouterMain {
                 + " addresses with the PROXY protocol. They may terminate TLS for their clients."),
         Setting(
             "slow.request", .duration(.zero...(.seconds(3_600))), default: "500ms", reloads: true,
-            help: "Log commands that take longer than this, with the time spent in each stage; 0 disables the log."
+            help:
+                "Log commands that take longer than this, with the time spent in each stage; 0 disables the log."
         ),
         Setting(
             "log.redact-keys", .boolean, default: "false",
@@ -112,7 +113,8 @@ public enum RouterMain {
             var options = try RouterOptions(daemon.settings, adminPort: adminPort)
             guard inherited.count <= 1 else {
                 throw DatabaseError(
-                    .invalidRequest, "socket activation: systemd passed \(inherited.count) sockets, but exactly"
+                    .invalidRequest,
+                    "socket activation: systemd passed \(inherited.count) sockets, but exactly"
                         + " one is expected; check the socket unit")
             }
             options.inheritedSocket = inherited.first?.descriptor
@@ -156,7 +158,8 @@ extension RouterOptions {
         name = settings.string("name")
         zone = settings.string("zone")
         guard let address = try settings.address("listen.resp") else {
-            throw DatabaseError(.invalidRequest, "listen.resp is empty: set it to the host:port to listen on")
+            throw DatabaseError(
+                .invalidRequest, "listen.resp is empty: set it to the host:port to listen on")
         }
         listen = address
         announced = try settings.address("announce.resp")

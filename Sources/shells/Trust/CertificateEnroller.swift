@@ -159,7 +159,7 @@ extension CertificateEnroller: ConnectionSecurity {
             "the certificate of \(hello.name) "
                 + (isEarly ? "is not valid yet" : "has expired")
                 + " by this machine's clock: compare the clocks of both machines and correct the"
-                    + " wrong one; if it was the controller's, then restart that controller"
+                + " wrong one; if it was the controller's, then restart that controller"
         )
     }
 }

@@ -150,7 +150,8 @@ public struct Credentials: Sendable {
     /// Why a daemon with the same authorities would not take it now; nil when it would.
     private static func objection(to shown: Shown) -> String? {
         guard shown.chain[0].isForBothSides else {
-            return "the certificate's extended key usage must include both serverAuth and clientAuth"
+            return
+                "the certificate's extended key usage must include both serverAuth and clientAuth"
         }
         do throws(DatabaseError) {
             return try TLSContext(
@@ -258,7 +259,8 @@ extension Credentials {
                     + " letters, digits and -_.@~: rename this daemon")
         }
         guard !settings.directories.isEmpty else {
-            return .stuck("this daemon has no directory to store its certificate in: set security.dir")
+            return .stuck(
+                "this daemon has no directory to store its certificate in: set security.dir")
         }
         return wanted
     }
@@ -402,7 +404,10 @@ extension Credentials {
 
     private mutating func takeCertificate(of signer: Signer, at now: UInt64) {
         _ = prepareKey()
-        guard let key = content.key else { preconditionFailure("internal error: the private key for the certificate request is missing") }
+        guard let key = content.key else {
+            preconditionFailure(
+                "internal error: the private key for the certificate request is missing")
+        }
         let seconds = Int64(now / 1_000)
         let validity = seconds - Self.tolerance...seconds + Self.lifetime
         func serial() -> UInt64 { CertificateSerial.make(at: now, drawn: SecureRandom.number()) }
@@ -492,7 +497,10 @@ extension Credentials {
 
     /// Precondition: there is a key.
     func request(_ claim: Claim) -> AdmissionRequest {
-        guard let key = content.key else { preconditionFailure("cannot install the certificate: no private key was generated for it") }
+        guard let key = content.key else {
+            preconditionFailure(
+                "cannot install the certificate: no private key was generated for it")
+        }
         let proof: AdmissionRequest.Credential =
             switch claim {
             case .token(let token): .token(number: token.number, secret: token.secret)

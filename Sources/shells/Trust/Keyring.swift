@@ -404,7 +404,8 @@ public final class Keyring {
             credentials.unsaved.formUnion([.state, .host, .certificate])
             problem = nil
             log.notice(
-                before.certificate == nil ? "this daemon now has a certificate" : "this daemon has a new certificate",
+                before.certificate == nil
+                    ? "this daemon now has a certificate" : "this daemon has a new certificate",
                 [LogField("identity", identity)], event: .certificateRenewed)
             didChange()
             nextStep = loop.now + Self.restInterval
@@ -444,7 +445,8 @@ public final class Keyring {
             guard credentials.join(neighbour, at: clock()) else { return }
             problem = nil
             log.notice(
-                "this daemon now has a certificate", [LogField("identity", identity)], event: .certificateRenewed)
+                "this daemon now has a certificate", [LogField("identity", identity)],
+                event: .certificateRenewed)
             didChange()
         }
     }

@@ -87,9 +87,11 @@ extension CommandTable {
         },
         spec(
             .ttl, "ttl", arity: 2, .names(.read),
-            summary: "return the TTL of a key in seconds; -1 if it has no TTL, -2 if it does not exist"
+            summary:
+                "return the TTL of a key in seconds; -1 if it has no TTL, -2 if it does not exist"
         ) { $0.look($1, .ttl, 1..<2, .withoutValue) },
-        spec(.pttl, "pttl", arity: 2, .names(.read), summary: "return a key's TTL in milliseconds") {
+        spec(.pttl, "pttl", arity: 2, .names(.read), summary: "return a key's TTL in milliseconds")
+        {
             $0.look($1, .pttl, 1..<2, .withoutValue)
         },
         spec(

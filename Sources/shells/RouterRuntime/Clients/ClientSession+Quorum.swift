@@ -52,7 +52,10 @@ extension ClientSession {
         guard let key = router.core.map.tables[route.table]?.partitioning.routedKey(command[2]),
             context.isOf(key, in: route.table)
         else {
-            return reply(DatabaseError(.invalidRequest, "invalid CONTEXT argument: the context belongs to another key"))
+            return reply(
+                DatabaseError(
+                    .invalidRequest, "invalid CONTEXT argument: the context belongs to another key")
+            )
         }
         let slot = openSlot(value == nil ? .kvDel : .kvPut)
         submit(

@@ -156,7 +156,8 @@ extension ClientSession {
         } else if command.count != 3 {
             return reply(
                 DatabaseError(
-                    .invalidRequest, "syntax error; usage: KV.DEL table key [IF sequencer] [CONTEXT context]"))
+                    .invalidRequest,
+                    "syntax error; usage: KV.DEL table key [IF sequencer] [CONTEXT context]"))
         }
         guard checkSizes(key: command[2], value: Self.nothing) else { return }
         guard let route = route(command, key: command[2]) else {
@@ -215,7 +216,9 @@ extension ClientSession {
         guard command.count == 3 || isQuorum || ageMax != nil else {
             return reply(
                 DatabaseError(
-                    .invalidRequest, "syntax error; usage: KV.GET table key [QUORUM] [STALE age], such as STALE 500ms"))
+                    .invalidRequest,
+                    "syntax error; usage: KV.GET table key [QUORUM] [STALE age], such as STALE 500ms"
+                ))
         }
         guard checkSizes(key: command[2], value: Self.nothing) else { return }
         guard let route = route(command, key: command[2]) else {

@@ -98,7 +98,9 @@ extension ClientSession {
         guard count >= -Int64(Self.wholeTableRecordsMax) else {
             return reply(
                 DatabaseError(
-                    .tooLarge, "count too large: at most \(Self.wholeTableRecordsMax) keys are returned at once"))
+                    .tooLarge,
+                    "count too large: at most \(Self.wholeTableRecordsMax) keys are returned at once"
+                ))
         }
         let name = command[1]
         let table = router.core.map.clientTable(named: name)

@@ -85,7 +85,9 @@ extension ClientSession {
 
     fileprivate func refuseSettings() {
         reply {
-            $0.error("ERR", "only CONFIG GET is supported; settings come from the configuration file and flags")
+            $0.error(
+                "ERR",
+                "only CONFIG GET is supported; settings come from the configuration file and flags")
         }
     }
 }

@@ -165,7 +165,9 @@ extension ClientSession {
             let isKept =
                 !isRead && !id.answersFormerValue || admitsValue(of: answer.payload.count)
             guard isKept || !isRead else {
-                throw DatabaseError(.overloaded, "output buffer limit reached: too many replies of this client are unread")
+                throw DatabaseError(
+                    .overloaded,
+                    "output buffer limit reached: too many replies of this client are unread")
             }
             if isRead {
                 let fields = try answer.hashFields()
@@ -474,7 +476,8 @@ extension CommandReader {
                 }
             }
         } catch {
-            preconditionFailure("internal error: cannot parse a previously parsed command: \(error.message)")
+            preconditionFailure(
+                "internal error: cannot parse a previously parsed command: \(error.message)")
         }
     }
 }

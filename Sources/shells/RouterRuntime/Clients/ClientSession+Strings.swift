@@ -34,7 +34,8 @@ extension CommandTable {
 
     static let stringCommands: [CommandSpec] = [
         spec(
-            .get, "get", arity: 2, .read, form: "key", summary: "return the value of a key, or nil if it does not exist"
+            .get, "get", arity: 2, .read, form: "key",
+            summary: "return the value of a key, or nil if it does not exist"
         ) { $0.get($1) },
         spec(
             .mget, "mget", arity: -2, .read, last: -1, form: "key [key ...]",

@@ -27,7 +27,8 @@ extension CommandTable {
         .init(
             id: .kvDescribe, name: "kv.describe", arity: 2, group: .rangekeeper,
             access: .names(.read), keyPosition: 1,
-            form: "table", summary: "describe a table: partitioning, engine, replicas, shards, groups"
+            form: "table",
+            summary: "describe a table: partitioning, engine, replicas, shards, groups"
         ) { $0.describe($1) },
         .init(
             id: .kvTables, name: "kv.tables", arity: 1, group: .rangekeeper, access: .allNames,
@@ -141,7 +142,8 @@ extension ClientSession {
                 guard let count = command.integer(value).flatMap({ UInt16(exactly: $0) }),
                     bounds.contains(count)
                 else {
-                    return refuse("VRANGES must be from \(bounds.lowerBound) to \(bounds.upperBound)")
+                    return refuse(
+                        "VRANGES must be from \(bounds.lowerBound) to \(bounds.upperBound)")
                 }
                 ranges = count
             } else if command.argument(place, is: "SPLIT") {
@@ -166,7 +168,9 @@ extension ClientSession {
             return refuse("CONSISTENCY QUORUM requires PARTITION HASH")
         }
         guard isLed || !hasAcks else {
-            return refuse("ACKS requires CONSISTENCY LEADER; for a quorum table, set the number of acknowledgements with WRITE")
+            return refuse(
+                "ACKS requires CONSISTENCY LEADER; for a quorum table, set the number of acknowledgements with WRITE"
+            )
         }
         guard !isLed || quorum == QuorumTableOptions() else {
             return refuse("WRITE, READ, CONFLICTS, SLOPPY and WEAK require CONSISTENCY QUORUM")

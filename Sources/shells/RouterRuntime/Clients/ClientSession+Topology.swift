@@ -33,7 +33,8 @@ extension CommandTable {
             CommandSpec(
                 name: "waitaof", arity: 4, group: .generic, access: .nothing, isBarrier: true,
                 form: "local replicas milliseconds",
-                summary: "like WAIT, but for durable writes; returns the number of local and of replica copies on disk"
+                summary:
+                    "like WAIT, but for durable writes; returns the number of local and of replica copies on disk"
             ) { session, command in
                 guard session.checkWait(command) else { return }
                 let count = session.replicasBeyondOne
@@ -50,7 +51,8 @@ extension CommandTable {
         ].map { name, arity, form in
             CommandSpec(
                 name: name, arity: arity, group: .cluster, access: .nothing, form: form,
-                summary: "not supported: this is not a Redis Cluster; connect as to a standalone server"
+                summary:
+                    "not supported: this is not a Redis Cluster; connect as to a standalone server"
             ) { session, _ in
                 session.reply(
                     DatabaseError(

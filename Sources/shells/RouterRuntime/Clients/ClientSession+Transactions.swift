@@ -170,7 +170,9 @@ extension ClientSession {
     }
 
     static let lacksTableOfNames = DatabaseError(
-        .unavailable, "string keys are not available yet: their internal table is not in the cluster map; nothing was applied")
+        .unavailable,
+        "string keys are not available yet: their internal table is not in the cluster map; nothing was applied"
+    )
 
     static let keepsTables = DatabaseError(
         .refused,
@@ -344,7 +346,9 @@ extension ClientSession {
             let parts = try answer.parts()
             guard parts.count == gathered.count else {
                 throw DatabaseError(
-                    .malformed, "protocol error: received \(parts.count) responses to \(gathered.count) requests")
+                    .malformed,
+                    "protocol error: received \(parts.count) responses to \(gathered.count) requests"
+                )
             }
             transactionDidEnd(parts)
         } catch {

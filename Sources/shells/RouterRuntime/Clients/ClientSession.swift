@@ -334,7 +334,9 @@ final class ClientSession {
             deferredAttempts = 0
             return reply(
                 DatabaseError(
-                    .unavailable, "the table was created, but this router does not see it yet; nothing applied, try again"))
+                    .unavailable,
+                    "the table was created, but this router does not see it yet; nothing applied, try again"
+                ))
         }
         postpone(command, .waitingForTable)
         router.controllers.ensureTable(name, isHash: isHash) { [weak self] error in
@@ -355,7 +357,9 @@ final class ClientSession {
             let told = error.code == .refused ? error : failure(ofCreation: error)
             giveUp(
                 told.code == .unknownOutcome
-                    ? DatabaseError(.unavailable, "cannot create the table for this write: \(error.message)") : told)
+                    ? DatabaseError(
+                        .unavailable, "cannot create the table for this write: \(error.message)")
+                    : told)
         }
     }
 
@@ -387,7 +391,8 @@ final class ClientSession {
                 hasAskedInVain = true
                 giveUp(
                     DatabaseError(
-                        .unavailable, "cannot look up the table: no controller is available: \(error.message)"))
+                        .unavailable,
+                        "cannot look up the table: no controller is available: \(error.message)"))
             } else if isAppearing(claimant) {
                 awaitAppearance(of: claimant)
             } else {

@@ -36,12 +36,15 @@ extension ListWalk.Query {
                     isFromExclusive = true
                 }
             } else {
-                throw invalid("syntax error; usage: KV.LIST table [FROM key] [TO key] [LIMIT n] [CURSOR c] [QUORUM]")
+                throw invalid(
+                    "syntax error; usage: KV.LIST table [FROM key] [TO key] [LIMIT n] [CURSOR c] [QUORUM]"
+                )
             }
             place += 2
         }
         guard max(from.count, to?.count ?? 0) <= Limits.keyBytesMax else {
-            throw DatabaseError(.tooLarge, "key too large: at most \(Limits.keyBytesMax) bytes are allowed")
+            throw DatabaseError(
+                .tooLarge, "key too large: at most \(Limits.keyBytesMax) bytes are allowed")
         }
     }
 

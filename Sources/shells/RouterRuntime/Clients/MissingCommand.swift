@@ -43,7 +43,10 @@ enum MissingCommand {
             "SETBIT GETBIT BITCOUNT BITPOS BITOP BITFIELD BITFIELD_RO",
             "bit operations are not supported: GETRANGE and SETRANGE work on bytes"
         ),
-        ("PFADD PFCOUNT PFMERGE", "HyperLogLog is not supported: HSET and HLEN count distinct fields"),
+        (
+            "PFADD PFCOUNT PFMERGE",
+            "HyperLogLog is not supported: HSET and HLEN count distinct fields"
+        ),
         (
             "FLUSHALL FLUSHDB SWAPDB",
             "deleting all keys at once is not supported: use SCAN and DEL"

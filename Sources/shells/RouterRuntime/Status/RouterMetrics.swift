@@ -91,7 +91,8 @@ enum RouterMetrics {
             "Event loop iterations that sent requests or replies."
         ) { Double(status.current.statistics.busyTurns) }
         registry.gauge(
-            "kvrouter_requests_in_flight", "Requests in flight: queued or sent to a node, and awaiting a response."
+            "kvrouter_requests_in_flight",
+            "Requests in flight: queued or sent to a node, and awaiting a response."
         ) { Double(status.current.pendingOperations) }
         registry.gauge("kvrouter_pending_bytes", "Bytes of the requests in flight.") {
             Double(status.current.pendingBytes)
@@ -233,7 +234,9 @@ enum RouterMetrics {
                     labels: [MetricLabel("side", "node")], value: Double(current.nodesOpen)),
             ]
         }
-        registry.collector("kvrouter_backends", .gauge, "Number of nodes in the router's cluster map.") {
+        registry.collector(
+            "kvrouter_backends", .gauge, "Number of nodes in the router's cluster map."
+        ) {
             let current = status.current
             return [
                 MetricSample(
