@@ -588,7 +588,7 @@ def test_to_the_service_manager_it_is_a_reload(tmp_path, etcd, manager):  # noqa
                     configuration=f"name = controller-1\ndata = {tmp_path / 'data'}\n"
                                   f"[listen]\nrpc = 127.0.0.1:{port}\n")
     try:
-        manager.wait("STATUS=active: ")
+        manager.wait("STATUS=acting: ")
         moved = run("kvctl", "metadata", "migrate", "--to", "etcd", "--etcd-endpoints",
                     etcd.endpoints, "--controllers", f"127.0.0.1:{port}")
         assert moved.returncode == 0, moved.stderr

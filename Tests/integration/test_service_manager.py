@@ -136,7 +136,7 @@ def test_life_of_a_service(program, start, manager):
     # Ready is who can be reached: without controller, map and quorum.
     assert daemon.page("/metrics")[0] == 200
     status = {"kvnode": "waiting to be admitted", "kvrouter": "waiting for the cluster map",
-              "kvcontrollerd": "active: "}[program]
+              "kvcontrollerd": "acting: "}[program]
     manager.wait("STATUS=" + status)
     assert not any("WATCHDOG" in message for message in manager.messages[:ready])
     pinged = manager.wait("WATCHDOG=1", since=ready)
@@ -307,7 +307,7 @@ def test_controllers_found_their_group_once_there_is_room(tmp_path):
                 "kvcontrollerd", directory, Manager(directory), configuration=f"name = {name}\n"
                 f"data = {directory / 'data'}\npeers = {peers}\n[listen]\nrpc = 127.0.0.1:{port}\n"))
         wait_for(lambda: "No space left on device" in daemons[0].log.read_text(), what="a full disk")
-        wait_for(lambda: any(daemon.manager.lines("STATUS=active") for daemon in daemons),
+        wait_for(lambda: any(daemon.manager.lines("STATUS=acting") for daemon in daemons),
                  what="a controller that acts")
         assert daemons[0].process.poll() is None
     finally:

@@ -334,7 +334,7 @@ def status_lines_have_live_figures():
                                status("kvnode@node-1")), "the node's status")
     wait_for(lambda: re.search(r"^serving \d+ clients?, 3 of 3 nodes connected, map \d+\.\d+",
                                status("kvrouter")), "the router's status")
-    wait_for(lambda: re.search(r"^active: nodes 3 up; shards .*; metadata revision \d+",
+    wait_for(lambda: re.search(r"^acting: nodes 3 up; shards .*; metadata revision \d+",
                                status("kvcontrollerd")), "the controller's status")
 
 

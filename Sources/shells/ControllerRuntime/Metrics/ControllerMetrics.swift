@@ -214,7 +214,7 @@ struct ControllerMetrics: Sendable {
             let parts = zip(gauges, names).filter { $0.0.value > 0 }.map { "\($0.0.value) \($0.1)" }
             return parts.isEmpty ? "none" : parts.joined(separator: " ")
         }
-        return "active: nodes \(listed(nodes, Self.nodeStates)); shards "
+        return "acting: nodes \(listed(nodes, Self.nodeStates)); shards "
             + listed(shards, Self.shardHealths)
             + "; metadata revision \(revision.value)"
     }
