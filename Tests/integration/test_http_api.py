@@ -262,8 +262,8 @@ def test_every_call_matches_the_document(tmp_path):
     with secure_cluster(tmp_path) as (_, api):
         examples = {"split": plan_split(api, "t"), "table.describe": {"name": "t"}, "heat": {"table": "t"},
                     "replace": {"node": "node-1", "dryRun": True}}
-        # These turn authentication off, and the coverage phase expects 401 without a token, so they run last.
-        last = ("security.accept", "security.open")
+        # These run separately: they would turn authentication off, or revoke the token that `api-token.list` names.
+        last = ("security.accept", "security.open", "api-token.revoke")
         schemathesis(api, tmp_path, examples, "--phases", "examples,coverage,fuzzing", "--max-examples", "15",
                      *(f"--exclude-operation-id={verb}" for verb in last))
         schemathesis(api, tmp_path, {}, "--phases", "fuzzing", "--max-examples", "15",
