@@ -37,7 +37,7 @@ public enum ControllerEffect: Hashable, Sendable {
     case verifyData(OperationID)
     /// That verification is not wanted any more.
     case verifyNoMore(OperationID)
-    /// Tell every daemon again which level is in force, and whether one is about to be.
+    /// Announce the cluster format version again, and whether a newer one is being finalized.
     case levels
     /// Tell every daemon that this is the cluster's security now.
     case security(SecurityState)

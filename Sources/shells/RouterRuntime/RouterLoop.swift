@@ -204,7 +204,7 @@ final class RouterLoop: LoopService {
         if self.cluster == 0 { self.cluster = cluster }
     }
 
-    /// A controller tells which level is in force.
+    /// A controller announces the cluster format version.
     func hear(_ levels: ControllerStanding.Levels) {
         level = max(level, levels.inForce)
         if level >= .second { core.numberWrites(as: name) }

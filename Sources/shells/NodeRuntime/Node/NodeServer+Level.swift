@@ -12,7 +12,7 @@ extension NodeServer {
     /// In force in the cluster, as far as this node knows: it writes no form of a higher level. Never falls.
     var level: FormatVersion { cluster.levels.onDisk.inForce }
 
-    /// An active controller tells which level is in force, and whether one is about to be.
+    /// The active controller announces the format version, and whether a newer one is pending.
     func hear(_ news: ControllerStanding.Levels) {
         cluster.levels.hear(news.inForce, closing: news.closing, term: news.term)
         markDisks()
