@@ -274,7 +274,7 @@ def test_a_start_without_a_thread_goes_on_once_there_is_one(program, thread, sta
             deaf.bind(("127.0.0.1", 0))
             flags = ["--metadata=etcd", f"--etcd-endpoints=http://127.0.0.1:{deaf.getsockname()[1]}"]
         daemon = start(program, *flags, environment=environment)
-        manager.wait(f"STATUS=waiting to start: thread {thread}: Resource temporarily unavailable")
+        manager.wait(f"STATUS=waits to start: thread {thread}: Resource temporarily unavailable")
         file.unlink()
         manager.wait("READY=1")
     assert daemon.process.poll() is None
@@ -286,7 +286,7 @@ def test_a_start_without_any_thread_can_be_stopped(start, manager, refused):
     file, environment = refused
     file.write_text("signals")
     daemon = start("kvrouter", environment=environment)
-    manager.wait("STATUS=waiting to start: thread signals: ")
+    manager.wait("STATUS=waits to start: thread signals: ")
     assert daemon.end() == 0
 
 
@@ -320,7 +320,7 @@ def test_a_start_without_memory_goes_on_once_there_is_some(start, manager):
     """A node maps the file of its B+ tree, of which no less than 1 GiB will do."""
     daemon = start("kvnode", through=["prlimit", f"--as={900 << 20}:"],
                    environment={"MALLOC_ARENA_MAX": "1"})
-    waiting = manager.wait("STATUS=waiting to start: ")
+    waiting = manager.wait("STATUS=waits to start: ")
     assert "Cannot allocate memory" in manager.messages[waiting - 1]
     resource.prlimit(daemon.process.pid, resource.RLIMIT_AS, (resource.RLIM_INFINITY,) * 2)
     manager.wait("READY=1")
@@ -426,7 +426,7 @@ def test_a_router_with_a_socket_that_cannot_start_yet_uses_up_no_restarts(fake, 
     """It ends for the next one to get the socket, and systemd starts 20 in 10 minutes."""
     file, environment = refused
     file.write_text("loop")
-    router = Listening(fake, tmp_path, manager).start("STATUS=waiting to start: ", environment)
+    router = Listening(fake, tmp_path, manager).start("STATUS=waits to start: ", environment)
     with pytest.raises(subprocess.TimeoutExpired):
         router.wait(5)
     assert end(router) == 0

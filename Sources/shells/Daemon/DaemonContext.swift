@@ -308,7 +308,8 @@ public final class DaemonContext: Sendable {
     private func wait(for lack: DatabaseError) -> Never {
         let daemonLog = log.component("daemon")
         daemonLog.error("cannot start yet: \(lack.message)", event: .startFailed)
-        _ = reporter.startupAdvanced("waiting to start: \(lack.message)")
+        // Scripts may match this prefix, which is documented.
+        _ = reporter.startupAdvanced("waits to start: \(lack.message)")
         // Sockets that were handed over are closed by now: the service manager has them still.
         let canBeginAnew = ServiceManager.listeningSockets.isEmpty
         let pause = canBeginAnew ? Self.startInterval : Self.restartInterval
