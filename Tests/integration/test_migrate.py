@@ -215,7 +215,7 @@ def test_there_and_back_under_load(tmp_path):
             wait_for(lambda: len(creator.created) > made + 3, what="tables in etcd")
             check_backup(cluster, backup)
             again = cluster.kvctl("metadata", "migrate", "--to", "etcd", *where)
-            assert again.returncode != 0 and "in etcd already" in again.stderr, again.stderr
+            assert again.returncode != 0 and "is already etcd" in again.stderr, again.stderr
             run("kvctl", "playground", "stop", "controller-1", "--dir", cluster.directory)
             cluster.migrate("embedded")
             cluster.wait_for_form("embedded", count=2)
@@ -572,7 +572,7 @@ def test_what_cannot_be_done_is_refused_before_anything_stops(tmp_path, etcd):
         assert refused.returncode == 7 and "metadata below rangekeeper/" in refused.stderr, \
             refused.stderr
         refused = cluster.kvctl("metadata", "migrate", "--to", "embedded")
-        assert refused.returncode == 7 and "embedded already" in refused.stderr, refused.stderr
+        assert refused.returncode == 7 and "is already embedded" in refused.stderr, refused.stderr
         assert [c["term"] for c in cluster.json("status")["controllers"]] == \
             [c["term"] for c in term]
         assert "nothing is moved" in cluster.audit()

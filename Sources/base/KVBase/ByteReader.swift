@@ -26,7 +26,8 @@ public struct ByteReader {
         switch try readUInt8() {
         case 0: return false
         case 1: return true
-        case let other: throw DatabaseError(.malformed, "invalid boolean byte \(other)")
+        case let other:
+            throw DatabaseError(.malformed, "cannot decode data: invalid boolean byte \(other)")
         }
     }
 
@@ -61,7 +62,7 @@ public struct ByteReader {
     public mutating func readString() throws(DatabaseError) -> String {
         let slice = try readSlice()
         guard let text = String(validating: slice, as: UTF8.self) else {
-            throw DatabaseError(.malformed, "text is not UTF-8")
+            throw DatabaseError(.malformed, "cannot decode data: text is not UTF-8")
         }
         return text
     }
@@ -88,7 +89,8 @@ public struct ByteReader {
     /// Throws unless everything was read: trailing bytes mean another version or damage.
     public func expectEnd() throws(DatabaseError) {
         guard isAtEnd else {
-            throw DatabaseError(.malformed, "\(remaining) unexpected trailing bytes")
+            throw DatabaseError(
+                .malformed, "cannot decode data: \(remaining) unexpected trailing bytes")
         }
     }
 
@@ -109,7 +111,9 @@ public struct ByteReader {
 
     @usableFromInline
     func lack(ofElements count: Int) -> DatabaseError {
-        DatabaseError(.malformed, "a list of \(count) elements does not fit in \(remaining) bytes")
+        DatabaseError(
+            .malformed,
+            "truncated data: a list of \(count) elements does not fit in \(remaining) " + "bytes")
     }
 }
 
@@ -146,7 +150,7 @@ extension ByteReader {
         let raw = try readUInt8()
         if raw == 0 { return nil }
         guard let code = ErrorCode(rawValue: raw) else {
-            throw DatabaseError(.malformed, "unknown error code \(raw)")
+            throw DatabaseError(.malformed, "protocol error: unknown error code \(raw)")
         }
         return DatabaseError(code, try readString())
     }

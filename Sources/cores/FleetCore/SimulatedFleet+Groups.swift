@@ -30,7 +30,13 @@ extension SimulatedFleet {
             guard let group = groups[id],
                 let next = group.voters.first(where: { $0.replica == replica }),
                 let other = placeOfNode[next.node], !nodes[other].isDead
-            else { return (DatabaseError(.refused, "no replica there can lead"), .zero) }
+            else {
+                return (
+                    DatabaseError(
+                        .refused, "the target node has no replica that can become the leader"),
+                    .zero
+                )
+            }
             if group.leader != replica { transferCount += 1 }
             lead(id, replica, group.term.next())
         case .addLearner(let id, let placement):

@@ -220,7 +220,8 @@ extension GroupState {
         guard let gone = released[shard.id], shard.epoch <= gone.epoch else { return }
         throw DatabaseError(
             .fenced,
-            "stale command: shard \(shard.id) was already released by this group at epoch \(gone.epoch)"
+            "stale command: this group already gave up ownership of shard \(shard.id) "
+                + "at epoch \(gone.epoch)"
         )
     }
 

@@ -24,8 +24,8 @@ extension GroupState {
         else {
             throw DatabaseError(
                 .refused,
-                "cannot convert the hash to a table: it has moved out of the group of shard"
-                    + " \(id), or that shard does not cover all of table \(table); try again")
+                "cannot convert the hash to a table: a concurrent split or move affected "
+                    + "the hash or shard \(id) of the new table \(table); try again")
         }
         return heir
     }

@@ -85,7 +85,9 @@ public struct GroupState: Sendable {
         let id = owned.shard.id
         guard owned.phase == .owned else {
             throw DatabaseError(
-                .malformed, "invalid command: shard \(id) cannot be created in phase \(owned.phase)"
+                .malformed,
+                "invalid command: shard \(id) cannot be created with the initial state "
+                    + "\(owned.phase)"
             )
         }
         if let present = shards[id] {
@@ -100,7 +102,8 @@ public struct GroupState: Sendable {
         if let gone = released[id], owned.shard.epoch <= gone.epoch {
             throw DatabaseError(
                 .fenced,
-                "stale command: shard \(id) was already released by this group at epoch \(gone.epoch)"
+                "stale command: this group already gave up ownership of shard \(id) at "
+                    + "epoch \(gone.epoch)"
             )
         }
         try checkRoom(adding: owned.shard.range.byteCount)

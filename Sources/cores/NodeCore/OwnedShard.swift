@@ -186,8 +186,8 @@ extension OwnedShard {
         guard case .importing(_, let floor, _) = phase, sequencer <= floor else { return nil }
         return DatabaseError(
             .unavailable,
-            "write rejected during a shard move: it was logged before shard \(shard.id) became"
-                + " active in this group")
+            "write not applied: it arrived before this group took ownership of shard "
+                + "\(shard.id); retry")
     }
 
     /// Why an operation cannot rest on what this group has of the key, or nil.

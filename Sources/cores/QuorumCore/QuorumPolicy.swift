@@ -218,8 +218,8 @@ extension QuorumPlacement {
         else {
             throw DatabaseError(
                 .malformed,
-                "invalid membership change for a quorum table: replica sets \(sets) are not a"
-                    + " valid step of a replacement")
+                "corrupt or unsupported data: the replica membership of a quorum table is "
+                    + "inconsistent: \(sets)")
         }
         self.init(epoch: epoch, owners: sets[0], substitutes: substitutes)
         self.sets = sets

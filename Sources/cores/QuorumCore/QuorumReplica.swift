@@ -128,7 +128,9 @@ public struct QuorumReplica: Hashable, Sendable {
         guard context.allSatisfy({ $0.time < 1 << 63 }) else {
             return (
                 .refused(
-                    DatabaseError(.invalidRequest, "invalid context: use one returned by KV.GET")),
+                    DatabaseError(
+                        .invalidRequest,
+                        "invalid context (version token): use one returned by KV.GET")),
                 held
             )
         }
@@ -145,8 +147,9 @@ public struct QuorumReplica: Hashable, Sendable {
                 .refused(
                     DatabaseError(
                         .tooLarge,
-                        "the key has \(record.values.count - 1) conflicting values: read them,"
-                            + " then write with the context of that read")), held
+                        "the key has \(record.values.count - 1) conflicting values: read them, "
+                            + "then write with the context of that read (the version token from KV.GET)"
+                    )), held
             )
         }
         return (.put(record, sequencer), record)

@@ -36,7 +36,8 @@ extension Replica {
         }
         var next = membership
         if next.isJoint || memberships.currentIndex > commit {
-            throw DatabaseError(.refused, "another membership change is in flight; repeat after it")
+            throw DatabaseError(
+                .refused, "another membership change is in flight; retry when it has finished")
         }
         switch change {
         case .addLearner(let member):

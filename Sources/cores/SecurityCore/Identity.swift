@@ -69,7 +69,9 @@ extension Identity {
     public init(from reader: inout ByteReader) throws(DatabaseError) {
         let text = try reader.readString()
         guard let identity = Identity(uri: text) else {
-            throw DatabaseError(.malformed, "'\(text)' is not a valid identity")
+            throw DatabaseError(
+                .malformed,
+                "protocol error: '\(text)' is not a valid identity URI of a daemon or user")
         }
         self = identity
     }

@@ -71,7 +71,8 @@ public struct QuotaAmounts: Hashable, Sendable {
         bytes = try reader.readUInt64()
         guard range.contains(requests), range.contains(bytes) else {
             throw DatabaseError(
-                .malformed, "invalid quota: the limit must be in the range \(range)")
+                .malformed,
+                "invalid quota message: request and byte counts must be in the range " + "\(range)")
         }
     }
 }

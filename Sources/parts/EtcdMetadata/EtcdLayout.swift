@@ -207,7 +207,7 @@ struct EtcdHead: Hashable, Sendable {
                 count == 0 || head.revision != .none
             else {
                 throw DatabaseError(
-                    .storageFailed, "the metadata head record in etcd is invalid")
+                    .storageFailed, "corrupt metadata: the metadata head record in etcd is invalid")
             }
             if version == Self.markedVersion {
                 let mark = try FormatVersionMarker(try reader.readBytes())

@@ -23,7 +23,8 @@ enum ChecksummedFile {
             let magic = try reader.readUInt64()
             guard magics.contains(magic) else {
                 throw magics.last.flatMap { EncodingVersion.newer(place, magic: magic, known: $0) }
-                    ?? DatabaseError(.malformed, "the file is not in the expected format")
+                    ?? DatabaseError(
+                        .malformed, "the file is not in the expected format (unrecognized header)")
             }
             let value = try body(&reader, magic)
             try reader.expectEnd()

@@ -253,7 +253,8 @@ public final class MetadataRaftFiles: Sendable {
             guard image.position.index == index else {
                 throw DatabaseError(
                     .malformed,
-                    "the snapshot unexpectedly ends at log entry \(image.position.index)")
+                    "corrupt metadata: the snapshot unexpectedly ends at log entry "
+                        + "\(image.position.index)")
             }
             return image
         }

@@ -110,7 +110,8 @@ public struct SecurityDirectory: Sendable {
             guard let key = content.key else {
                 throw DatabaseError(
                     .damaged,
-                    "\(directory) has \(File.certificate.rawValue) without its key: \(anew)")
+                    "the directory \(directory) has \(File.certificate.rawValue) without its "
+                        + "key: \(anew)")
             }
             // A different key means that the daemon was about to rejoin, and the certificate is
             // stale.

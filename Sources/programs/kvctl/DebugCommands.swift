@@ -25,7 +25,7 @@ extension Command {
             ],
             run: debugBundle),
         Command(
-            path: ["debug", "page"], summary: "show a page of a daemon's admin server",
+            path: ["debug", "page"], summary: "fetch a page from a daemon's admin HTTP server",
             details: """
                 PATH is /debug for the list of pages, or /metrics, /readyz and the like. DAEMON
                 is a name, or the address of an admin server. If authentication is required,
@@ -56,7 +56,8 @@ extension Command {
             guard let identity else {
                 throw Failure(
                     .refused,
-                    "no client certificate is in use for this cluster: no header is needed")
+                    "no client certificate is in use for this cluster: no header is needed to "
+                        + "authenticate HTTP requests")
             }
             let page = String(path.prefix { $0 != "?" })
             let proof = identity.proof(of: invocation.has("post") ? "POST" : "GET", page)

@@ -103,7 +103,8 @@ extension Command {
         let name = invocation.positionals[0]
         guard invocation.has("end") else {
             throw invocation.usage(
-                "--end is required: probation starts automatically and can only be ended")
+                "--end is required: probation starts automatically when a node keeps "
+                    + "failing, and can only be ended")
         }
         return try change(
             API.EndProbation(node: name), "the probation of \(name) is over",

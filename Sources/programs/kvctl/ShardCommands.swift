@@ -102,7 +102,8 @@ extension Command {
         }
         guard !invocation.has("dry-run") else {
             throw invocation.usage(
-                "--dry-run applies to a proposal ID, not to a plan file")
+                "--dry-run cannot be used with a plan file, which is already the result of "
+                    + "a dry run; omit the flag to apply the plan")
         }
         let plan = try PlanFile.read(source)
         return try start(API.ApplyPlan(plan: plan), invocation)

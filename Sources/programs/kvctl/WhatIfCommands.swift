@@ -105,7 +105,10 @@ extension Command {
             question.seconds = max(1, seconds)
         }
         if let away = try invocation.seconds("for") {
-            guard invocation.has("lose") else { throw invocation.usage("--for requires --lose") }
+            guard invocation.has("lose") else {
+                throw invocation.usage(
+                    "--for requires --lose: it is the duration of the simulated failure")
+            }
             question.away = max(1, UInt64(away))
         }
         let isAsked = !list("lose", invocation).isEmpty || !list("fill", invocation).isEmpty

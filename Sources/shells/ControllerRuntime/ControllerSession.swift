@@ -104,7 +104,7 @@ final class ControllerSession: RPCConnectionDelegate {
             server.adminRequest(Bytes(try reader.readRaw(reader.remaining)), token, of: self)
         case .admission:
             guard connection.speaker != .nobody else {
-                throw DatabaseError(.refused, "certificate requests are accepted by TLS only")
+                throw DatabaseError(.refused, "certificate requests are accepted over TLS only")
             }
             server.admission(try AdmissionRequest(from: &reader), of: self)
         default:

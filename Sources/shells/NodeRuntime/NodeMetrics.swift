@@ -141,10 +141,11 @@ struct NodeMetrics: Sendable {
         snapshotBytesSent = snapshotBytes("sent")
         snapshotBytesReceived = snapshotBytes("received")
         spilledBytes = registry.gauge(
-            "kvnode_log_spill_bytes", "Log entries kept on disk for replicas that are behind.")
+            "kvnode_log_spill_bytes",
+            "Bytes of log entries kept on disk for replicas that are behind.")
         spillBytesRead = registry.counter(
             "kvnode_log_spill_read_bytes_total",
-            "Log entries read back from disk for lagging followers.")
+            "Bytes of log entries read back from disk for lagging followers.")
         func shed(_ reason: String) -> Counter {
             registry.counter(
                 "kvnode_requests_shed_total", "Requests refused because a queue was full.",

@@ -275,7 +275,7 @@ public final class RPCConnection {
         if let refusal = transport.security?.refusal(of: greeting, certificate) { throw refusal }
         if greeting.role == .joiner {
             guard tcp.isSecure else {
-                throw DatabaseError(.refused, "\(hello.name) issues certificates by TLS only")
+                throw DatabaseError(.refused, "\(hello.name) issues certificates over TLS only")
             }
             speaker = .joiner
         } else if let identity = certificate?.identity {

@@ -235,7 +235,7 @@ private final class Talker: RPCConnectionDelegate {
         let server = try member(.controller)
         server.takesPlainText = true
         let dialling = try meet(server, nil, as: .joiner)
-        #expect(dialling.reasons.first??.message.contains("by TLS only") == true)
+        #expect(dialling.reasons.first??.message.contains("over TLS only") == true)
     }
 
     @Test func aPortWithoutTLSIsNamed() throws {

@@ -109,8 +109,8 @@ extension Controller {
                 guard let cut = HashTagFamily.cut(near: wanted, in: shard.range) else {
                     throw DatabaseError(
                         .refused,
-                        "all keys in shard \(shard.id) share the prefix up to the first }, so "
-                            + "they must stay together"
+                        "all keys in shard \(shard.id) share a hash tag (the prefix up to the "
+                            + "first }), so they must stay together"
                     )
                 }
                 wanted = cut
@@ -120,7 +120,8 @@ extension Controller {
                 throw DatabaseError(
                     .refused,
                     "table \(table.name) is a HASH table and can be split between virtual "
-                        + "ranges only; shard \(shard.id) has \(rangeText(shard, table))"
+                        + "ranges only (hash buckets); shard \(shard.id) has "
+                        + "\(rangeText(shard, table))"
                         + (cuts.middleVirtualRange.map {
                             ", split it with: \(splitAdvice($0, of: table.id))"
                         } ?? "; move it as it is with: kvctl move \(shard.id)"))
@@ -242,7 +243,8 @@ extension Controller {
             }
             throw DatabaseError(
                 .refused,
-                "shard \(id) is the last one of table \(table.name) and has no right neighbour"
+                "shard \(id) is the last one of table \(table.name) and has no right "
+                    + "neighbour to merge with"
                     + (left.map { "; merge it from the left with: kvctl merge \($0.id)" }
                         ?? ": it is the only one, there is nothing to merge"))
         }

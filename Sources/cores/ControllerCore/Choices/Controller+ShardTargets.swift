@@ -162,7 +162,7 @@ extension Controller {
         let reasons = skipped.map { "group \($0.group): \($0.reason)" }
         throw DatabaseError(
             .refused,
-            "no other group can take it"
+            "no other group can take the shard"
                 + (reasons.isEmpty
                     ? " (there are no other \(kind(table)))"
                     : " (\(reasons.joined(separator: ", ")))") + ", and \(lack.message)")

@@ -62,7 +62,10 @@ extension Controller {
     ) throws(DatabaseError) {
         let node = try find(node: name)
         guard node.probation.isActive else {
-            throw DatabaseError(.refused, "\(name) is not on probation")
+            throw DatabaseError(
+                .refused,
+                "\(name) is not on probation (the restriction of a node that failed "
+                    + "repeatedly)")
         }
         nodes.update(node.record.id) { $0.probation = Probation() }
         decide(

@@ -63,7 +63,8 @@ extension Controller {
         if let place = members.first(where: { nodes[$0.node].map(mayComeBack) == true }) {
             throw DatabaseError(
                 .unavailable,
-                "\(name(place.node)) may come back: retry once it is reported as up or down")
+                "\(name(place.node)) may come back online, so unsafe recovery may be "
+                    + "unnecessary: retry once it is reported as up or down")
         }
         guard !left.isEmpty else {
             throw DatabaseError(

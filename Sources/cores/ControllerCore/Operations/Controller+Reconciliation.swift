@@ -249,8 +249,8 @@ extension Controller {
                 (part.range, part.group, part.epoch) = (piece.range, piece.group, epoch)
                 change.shards.append(part)
                 decide(
-                    "operation \(record.id): the keys from "
-                        + "'\(keyText(part.range.start, of: part.table))' on are shard \(part.id) "
+                    "operation \(record.id): recovery assigned the keys from "
+                        + "'\(keyText(part.range.start, of: part.table))' onward to shard \(part.id) "
                         + "in group \(part.group), which has their newest records",
                     event: .plain(.operationProgress),
                     group: part.group, operation: record.id, shard: part.id, now: now,

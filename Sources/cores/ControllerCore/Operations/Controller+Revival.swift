@@ -55,8 +55,8 @@ extension Controller {
         guard level >= .second else {
             throw DatabaseError(
                 .refused,
-                "needs format version 2, but the cluster is at \(level.rawValue): see kvctl "
-                    + "upgrade status")
+                "unsafe quorum recovery needs format version 2, but the cluster is at "
+                    + "\(level.rawValue): see kvctl upgrade status")
         }
         guard group.record.state == .active else {
             throw DatabaseError(
@@ -69,7 +69,9 @@ extension Controller {
         }
         if let node = awaitedNode(of: group) {
             throw DatabaseError(
-                .unavailable, "\(name(node)) may come back: retry once it is reported as up or down"
+                .unavailable,
+                "\(name(node)) may come back online, so unsafe recovery may be "
+                    + "unnecessary: retry once it is reported as up or down"
             )
         }
         if let (follower, _) = unheardLeader(of: group) {

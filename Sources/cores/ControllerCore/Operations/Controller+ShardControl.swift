@@ -62,8 +62,8 @@ extension Controller {
             record.step = .declining
             record.outcome = ""
             decide(
-                "operation \(record.id) is being cancelled: asking group \(work.target) to reject "
-                    + "the shard",
+                "operation \(record.id) is being cancelled: aborting the shard move on the "
+                    + "target group \(work.target)",
                 event: .plain(.operationAborting),
                 group: work.source, operation: record.id, shard: work.moving, now: now,
                 into: &effects)
@@ -170,7 +170,8 @@ extension Controller {
         guard shards[work.moving]?.group == work.target else {
             throw DatabaseError(
                 .refused,
-                "shard \(work.moving) is no longer where operation \(id) put it"
+                "shard \(work.moving) is no longer where operation \(id) put it, so the "
+                    + "operation cannot be undone"
                     + (shards[work.moving].map {
                         ": it is in group \($0.group); move it with: kvctl move \(work.moving) "
                             + "--to \(work.source)"

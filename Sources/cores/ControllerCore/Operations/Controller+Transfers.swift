@@ -35,7 +35,7 @@ extension Controller {
             throw DatabaseError(
                 .refused,
                 "the clock of \(name) is ahead: it may lead only groups that have no other "
-                    + "candidate")
+                    + "candidate for leader")
         }
         guard node.isLive, group.reports[index]?.state == .active else {
             throw DatabaseError(.refused, "the replica of group \(id) on \(name) is not active")

@@ -87,8 +87,8 @@ public struct AuditAnchor: Hashable, Sendable {
         else {
             throw DatabaseError(
                 .invalidRequest,
-                "a recorded head must be NUMBER:SEAL (entry number and hash), as printed by "
-                    + "kvctl audit verify")
+                "the expected head of the audit log must be NUMBER:SEAL (entry number and "
+                    + "hash), as printed by kvctl audit verify")
         }
         self.number = number
         self.seal = seal

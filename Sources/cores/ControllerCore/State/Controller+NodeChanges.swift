@@ -222,7 +222,8 @@ extension Controller {
             $0.kind.bringsReplica && $0.new.node == id && $0.step != .proposed && !$0.isFinished
         }
         return isChosen
-            ? DatabaseError(.unavailable, "\(name) has just been chosen for a replica; retry")
+            ? DatabaseError(
+                .unavailable, "\(name) has just been chosen to host a new replica; retry")
             : nil
     }
 }

@@ -87,7 +87,10 @@ extension Controller {
         guard let before = nodes[id] else { return }
         if let old = before.connection, old != admission.connection {
             effects.append(
-                .reject(old, DatabaseError(.fenced, "a newer connection of node \(id) took over")))
+                .reject(
+                    old,
+                    DatabaseError(
+                        .fenced, "connection closed: a newer connection of node \(id) took over")))
         }
         let isRestart = before.incarnation != admission.incarnation
         if isRestart { forget(reportsOf: id, now: now, into: &effects) }

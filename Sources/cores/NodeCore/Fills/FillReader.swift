@@ -200,7 +200,8 @@ public struct FillReader {
         guard reached >= progress.round?.through ?? progress.position.next() else {
             throw DatabaseError(
                 .unavailable,
-                "cannot continue the snapshot transfer: the change journal has a gap after entry \(reached)"
+                "cannot continue the snapshot transfer: the source's journal of concurrent "
+                    + "writes has a gap after entry \(reached)"
             )
         }
         return (

@@ -51,7 +51,8 @@ public struct JournalHeader: Sendable {
         guard lower <= upper else {
             throw DatabaseError(
                 .malformed,
-                "cannot continue the snapshot transfer: a record of the change journal is corrupt")
+                "cannot continue the snapshot transfer: the source's journal of concurrent "
+                    + "writes is corrupt")
         }
         written = lower..<upper
     }

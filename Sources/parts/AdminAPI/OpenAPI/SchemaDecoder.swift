@@ -53,7 +53,9 @@ final class SchemaDecoder: Decoder {
 
     private var unsupported: DatabaseError {
         DatabaseError(
-            .malformed, "\(ancestors.joined(separator: " > ")) must conform to CustomSchema")
+            .malformed,
+            "internal error: cannot generate the API schema: "
+                + "\(ancestors.joined(separator: " > ")) must conform to CustomSchema")
     }
 
     func container<Key: CodingKey>(keyedBy type: Key.Type) -> KeyedDecodingContainer<Key> {

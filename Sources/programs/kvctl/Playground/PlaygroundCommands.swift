@@ -302,7 +302,7 @@ extension Command {
         guard let state = try directory.state() else {
             guard !wipe || !directory.exists else {
                 throw Failure(
-                    .refused, "\(directory.path) holds no playground: nothing there is removed")
+                    .refused, "\(directory.path) holds no playground: nothing was removed")
             }
             Terminal.say("there is no playground in \(directory.path): nothing to stop")
             return .ok

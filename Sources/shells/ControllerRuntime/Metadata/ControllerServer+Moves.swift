@@ -103,7 +103,9 @@ extension ControllerServer {
         let to = try form(arguments.to)
         guard to != settings.form else {
             throw DatabaseError(
-                .refused, "the metadata is kept \(to == .etcd ? "in etcd" : "embedded") already")
+                .refused,
+                "nothing to migrate: the metadata backend is already "
+                    + "\(to == .etcd ? "etcd" : "embedded")")
         }
         if let running = moves.migration, running.failure == nil {
             throw DatabaseError(.refused, "a migration to \(running.to) is in progress")

@@ -174,7 +174,7 @@ extension ControllerServer {
     func recordFailedLogin(of user: String, from address: SocketAddress, tool: String) {
         securityMetrics.failedLogins.increment()
         log.warning(
-            "login failed: wrong password, or unknown or disabled user",
+            "login failed: wrong password or API token, or unknown or disabled user",
             [LogField("user", user), LogField("address", address), LogField("tool", tool)])
         auditBook.failedLogins.record(user: user, address: address, tool: tool)
     }
@@ -239,7 +239,9 @@ extension ControllerServer {
     ) throws(DatabaseError) -> Admission {
         guard let signer = signers[grant.authority] else {
             throw DatabaseError(
-                .unavailable, "\(settings.core.name) cannot sign for CA \(grant.authority)")
+                .unavailable,
+                "\(settings.core.name) cannot sign for CA \(grant.authority): it lacks the "
+                    + "signing key")
         }
         func serial() -> UInt64 {
             CertificateSerial.make(at: grant.issuedAt, drawn: SecureRandom.number())

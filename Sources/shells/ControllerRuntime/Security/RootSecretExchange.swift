@@ -98,7 +98,9 @@ extension ControllerServer {
             identity.kind == .controller
         else {
             throw DatabaseError(
-                .refused, "only a controller, authenticated by mTLS, may call security.keep")
+                .refused,
+                "only a controller, authenticated by mTLS, may call security.keep to store "
+                    + "the CA root secret")
         }
         let offered = try HexText.decode(call.request.secret)
         let own = keyring.seal ?? []

@@ -45,7 +45,7 @@ extension ControllerServer {
         if call.isDry, verb.effect == .changes {
             return caller.adminFailure(
                 token,
-                DatabaseError(.refused, "\(verb.name) has no plan, so it refuses dry runs"))
+                DatabaseError(.refused, "\(verb.name) does not support dry runs"))
         }
         let prepared = Result { () throws(DatabaseError) in try verb.prepare(bytes) }
         var entry: UInt64?

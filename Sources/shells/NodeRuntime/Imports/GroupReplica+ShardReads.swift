@@ -27,7 +27,8 @@ extension GroupReplica {
             guard case .fenced = held.phase else {
                 throw DatabaseError(
                     .staleEpoch,
-                    "cannot copy shard \(request.shard): this replica has not stopped writes to it for the move"
+                    "cannot copy shard \(request.shard) yet: it is not read-only on this "
+                        + "source replica"
                 )
             }
             var range = held.shard.range

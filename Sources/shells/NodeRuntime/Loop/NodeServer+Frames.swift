@@ -78,7 +78,8 @@ extension NodeServer {
             let operation = try ClientOperation(from: &reader)
             guard !operation.flags.contains(.previousImported) else {
                 throw DatabaseError(
-                    .malformed, "protocol error: a router may not send imported records")
+                    .malformed, "protocol error: a router may not send records of a shard migration"
+                )
             }
             count += 1
             let waiter = Waiter(

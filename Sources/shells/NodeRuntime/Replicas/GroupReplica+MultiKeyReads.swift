@@ -11,7 +11,7 @@ extension GroupReplica {
     /// The router repeats the read as a transaction, which can wait for a former owner, expire records and spread
     /// slow lookups over several turns.
     private static let needsLog = DatabaseError(
-        .refused, "this read cannot be served directly and must be retried as a transaction")
+        .refused, "this multi-key read must be retried as a transaction to be consistent")
 
     /// Answers now, or behind the last pending write to any of the keys. False: the operation has to come again.
     func takeMultiKeyRead(_ operation: ClientOperation, _ waiter: Waiter) throws(DatabaseError)

@@ -25,7 +25,10 @@ extension NodeServer {
         }
         guard replica.disk.failure == nil else {
             finishCommand(
-                waiter, error: DatabaseError(.storageFailed, "its disk \(replica.disk.path) failed")
+                waiter,
+                error: DatabaseError(
+                    .storageFailed,
+                    "cannot remove the replica: its disk \(replica.disk.path) failed")
             )
             return
         }

@@ -22,7 +22,7 @@ extension NodeStatus {
         }
         family(
             "kvnode_scrub_last_success_timestamp_seconds", .gauge,
-            "When the disk last passed a scrub; before the first scrub, when it was first"
+            "When the disk last passed a scrub; if it never has, when it was first"
                 + " opened."
         ) { Double($0.record.since) }
         family(
