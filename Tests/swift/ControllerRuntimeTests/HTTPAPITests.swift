@@ -43,12 +43,18 @@ struct SampleTree: Codable {
         (#"{"table":"t","dryRun":null}"#, "dryRun"), (#"{"table":"t","shard":-1}"#, "shard"),
         (#"{"table":"t","shard":4294967296}"#, "shard"), (#"{"table":"t","shard":1.5}"#, "shard"),
         ("{}", "table"), ("[]", "body"), ("{", "JSON"),
+        (#"{"table":"t","dryRun":false,"dryRun":true}"#, "duplicate"),
     ])
     func anInvalidArgumentIsNamed(body: String, name: String) throws {
         let call = try PublishedCall(API.Split.self)
         let error = #expect(throws: DatabaseError.self) { try call.arguments(in: Bytes(body.utf8)) }
         #expect(error?.code == .invalidRequest)
         #expect(error?.message.contains(name) == true)
+    }
+
+    @Test func colonsInStringsAreNotMembers() throws {
+        let body = Bytes(#"{"table":"a\":b\\","dryRun":true}"#.utf8)
+        #expect(try PublishedCall(API.Split.self).arguments(in: body)["dryRun"].bool == true)
     }
 
     @Test func freeFormArgumentsHaveABoundedDepth() throws {

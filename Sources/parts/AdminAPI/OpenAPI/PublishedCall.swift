@@ -34,7 +34,37 @@ public struct PublishedCall: Sendable {
                 .invalidRequest, "the request body is not valid JSON; send {} for no arguments")
         }
         try request.validate(arguments)
+        // Parsers disagree on which duplicate counts, so `"dryRun": false, "dryRun": true` has no safe meaning.
+        guard arguments.memberCount == Self.memberCount(in: body) else {
+            throw DatabaseError(.invalidRequest, "the request body has a duplicate JSON key")
+        }
         return arguments
+    }
+
+    /// Valid JSON has one colon outside strings for each object member.
+    private static func memberCount(in json: Bytes) -> Int {
+        var (count, isInString, isEscaped) = (0, false, false)
+        for byte in json {
+            switch byte {
+            case _ where isEscaped: isEscaped = false
+            case UInt8(ascii: "\\"): isEscaped = true
+            case UInt8(ascii: "\""): isInString.toggle()
+            case UInt8(ascii: ":") where !isInString: count += 1
+            default: break
+            }
+        }
+        return count
+    }
+}
+
+extension JSONValue {
+    /// Of all objects, at any depth.
+    fileprivate var memberCount: Int {
+        switch self {
+        case .object(let members): members.values.reduce(members.count) { $0 + $1.memberCount }
+        case .array(let elements): elements.reduce(0) { $0 + $1.memberCount }
+        default: 0
+        }
     }
 }
 
