@@ -141,7 +141,7 @@ def _annotations():
         return {"name": name, "datasource": DATASOURCE, "enable": True, "hide": False,
                 "iconColor": color, "expr": expression, "step": "30s"} | more
     return [
-        marks("Alerts", "red", 'ALERTS{alertstate="firing", alertname!="KVWatchdog"}',
+        marks("Alerts", "red", 'ALERTS{alertstate="firing", alertname=~"KV[A-Z][a-z].*", alertname!="KVWatchdog"}',
               titleFormat="{{alertname}}", textFormat="{{instance}} {{severity}}"),
         marks("Starts", "blue",
               'process_start_time_seconds{job=~"kvnode|kvrouter|kvcontrollerd"} * 1000',
