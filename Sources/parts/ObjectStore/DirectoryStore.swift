@@ -6,6 +6,8 @@ import KVBase
 public final class DirectoryStore: ObjectStore {
     public let path: String
     public var description: String { path }
+    /// A network mount has round trips too.
+    public let pool = RequestPool(width: 4)
 
     private let creates: Bool
     private static let partialSuffix = ".partial"

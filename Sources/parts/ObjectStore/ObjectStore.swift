@@ -17,12 +17,26 @@ public enum ObjectPart: Hashable, Sendable {
     }
 }
 
-/// A flat set of immutable objects. Calls block: they belong on a thread of their own.
+/// Object names in order, and which of these objects are offline.
+public struct ObjectInventory: Hashable, Sendable {
+    public var names: [String]
+    /// In an archive storage class, and unreadable until an operator restores them.
+    public var archived: Set<String>
+
+    public init(names: [String], archived: Set<String> = []) {
+        self.names = names
+        self.archived = archived
+    }
+}
+
+/// A flat set of immutable objects. Calls block, and may come from several threads at once.
 public protocol ObjectStore: AnyObject, Sendable {
     /// For messages: a path or a URL, without secrets.
     var description: String { get }
     /// Seconds since 1970 by the store's own clock, when it last answered; nil where it has none.
     var clock: UInt64? { get }
+    /// Runs requests to this store concurrently.
+    var pool: RequestPool { get }
     /// Durable when it returns. An object of that name is replaced. `progress` is told how many bytes went, as far
     /// as that is known.
     func put(_ name: String, _ bytes: Bytes, progress: (Int) -> Void) throws(DatabaseError)
@@ -33,6 +47,8 @@ public protocol ObjectStore: AnyObject, Sendable {
     func list() throws(DatabaseError) -> [String]
     /// Every name that begins with `prefix` and comes behind `name`, in order.
     func list(prefix: String, after name: String) throws(DatabaseError) -> [String]
+    /// Like `list`, and finds archived objects, which may take a request for each of them.
+    func inventory(prefix: String) throws(DatabaseError) -> ObjectInventory
     /// No error when there is none of that name.
     func delete(_ name: String) throws(DatabaseError)
     /// Removes what puts that were interrupted left behind; never that of one under way.
@@ -43,6 +59,7 @@ public protocol ObjectStore: AnyObject, Sendable {
 
 extension ObjectStore {
     public var clock: UInt64? { nil }
+    public var pool: RequestPool { .serial }
     public func put(_ name: String, _ bytes: Bytes) throws(DatabaseError) {
         try put(name, bytes) { _ in }
     }
@@ -53,6 +70,9 @@ extension ObjectStore {
     }
     public func list(prefix: String, after name: String = "") throws(DatabaseError) -> [String] {
         try list().filter { $0.hasPrefix(prefix) && $0 > name }
+    }
+    public func inventory(prefix: String) throws(DatabaseError) -> ObjectInventory {
+        ObjectInventory(names: try list(prefix: prefix, after: ""))
     }
     public func sweep() {}
     public func abort() {}

@@ -32,7 +32,7 @@ public enum ObjectStoreLocation {
         }
     }
 
-    static func settings(_ text: String) throws(DatabaseError) -> S3Store.Settings {
+    public static func settings(_ text: String) throws(DatabaseError) -> S3Store.Settings {
         let parts = text.dropFirst(5).split(separator: "?", maxSplits: 1)
         let path = (parts.first ?? "").split(
             separator: "/", maxSplits: 1, omittingEmptySubsequences: false)

@@ -10,10 +10,16 @@ public struct S3Keys: Hashable, Sendable {
     /// Of the keys of a role, which end.
     public var token: String?
 
+    public init(access: String, secret: String, token: String? = nil) {
+        self.access = access
+        self.secret = secret
+        self.token = token
+    }
+
     /// From `file`; when that is nil from `$CREDENTIALS_DIRECTORY/backup`, the environment's
     /// AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or the files of the AWS
     /// tools.
-    static func find(_ file: String?) throws(DatabaseError) -> S3Keys {
+    public static func find(_ file: String?) throws(DatabaseError) -> S3Keys {
         if let file { return try read(file, profile: profile, isOwn: true) }
         if let directory = variable("CREDENTIALS_DIRECTORY"),
             Glibc.access("\(directory)/backup", F_OK) == 0
