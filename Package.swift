@@ -164,6 +164,7 @@ package.targets += libraries(
         "ObjectStore": ["KVBase", "Checksum", "Cryptography", "HTTPClient"],
         "MetadataBackup": [
             "KVBase", "Checksum", "Compression", "ObjectStore", "ControllerCore", "AdminAPI",
+            "DataBackup",
         ],
         "DataBackup": [
             "KVBase", "ReplicationCore", "QuorumCore", "ShardCore", "BackupCore", "NodeCore",
@@ -297,7 +298,9 @@ package.targets += tests([
         "HTTPClient", "EtcdMetadata", "TestKit",
     ],
     "HTTPClientTests": ["KVBase", "HTTPClient", "TestKit"],
-    "MetadataBackupTests": ["KVBase", "Checksum", "ObjectStore", "MetadataBackup", "TestKit"],
+    "MetadataBackupTests": [
+        "KVBase", "Checksum", "ObjectStore", "MetadataBackup", "DataBackup", "TestKit",
+    ],
     "DataBackupTests": [
         "KVBase", "ReplicationCore", "ShardCore", "BackupCore", "ObjectStore", "DataBackup",
     ],

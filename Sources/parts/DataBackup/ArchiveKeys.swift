@@ -4,8 +4,7 @@ import Cryptography
 import KVBase
 import ObjectStore
 
-/// Master keys, of which each object's own key is derived. Several while they are exchanged: the last one encrypts, all of
-/// them open what they have encrypted.
+/// Master keys, from which each object's key is derived. The last one encrypts, and all decrypt.
 public struct ArchiveKeys: Sendable {
     private struct Master {
         var id: UInt64
@@ -21,11 +20,11 @@ public struct ArchiveKeys: Sendable {
 
     public var isEmpty: Bool { masters.isEmpty }
 
-    /// One key a line, 64 hexadecimal digits; empty lines and those that begin with `#` mean nothing.
+    /// One key of 64 hexadecimal digits per line. Blank lines and `#` comments are ignored.
     public init(text: String) throws(DatabaseError) {
-        for (number, line) in text.split(separator: "\n", omittingEmptySubsequences: false)
-            .enumerated()
-        {
+        let lines = text.trimmingPrefix("\u{FEFF}")
+            .split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+        for (number, line) in lines.enumerated() {
             let digits = line.filter { !$0.isWhitespace }
             guard !digits.isEmpty, !digits.hasPrefix("#") else { continue }
             guard digits.utf8.count == 2 * EncryptedBlock.keyByteCount,
@@ -43,18 +42,27 @@ public struct ArchiveKeys: Sendable {
         }
     }
 
-    /// Nil: nothing is encrypted.
-    public init(file: String?) throws(DatabaseError) {
+    /// Without a file nothing is encrypted. Errors name `setting` as the origin of the path.
+    public init(file: String?, setting: String = "data-backup.key") throws(DatabaseError) {
         guard let file else {
             self = .none
             return
         }
         do throws(DatabaseError) {
             let bytes = try DirectoryStore.read(file: file)
+            guard !bytes.starts(with: [0xFF, 0xFE]), !bytes.starts(with: [0xFE, 0xFF]) else {
+                throw DatabaseError(
+                    .invalidRequest, "the backup key file is in UTF-16; save it as UTF-8")
+            }
             try self.init(text: String(decoding: bytes, as: UTF8.self))
         } catch {
-            throw DatabaseError(error.code, "data-backup.key = \"\(file)\": \(error.message)")
+            throw DatabaseError(error.code, "\(setting) = \"\(file)\": \(error.message)")
         }
+    }
+
+    /// The secret keys, as `init(text:)` reads them; nil if there are none.
+    public var text: String? {
+        isEmpty ? nil : masters.map { HexText.encode($0.secret) }.joined(separator: "\n")
     }
 
     /// A new line for such a file.
@@ -70,6 +78,49 @@ public struct ArchiveKeys: Sendable {
         masters.last { $0.id == id }.map {
             SecureBytes.authenticationCode(of: salt, key: $0.secret)
         }
+    }
+
+    // MARK: Objects of one block
+
+    public enum Decryption: Sendable {
+        case plain(Bytes)
+        case unknownKey
+        case damaged
+    }
+
+    private static let prefixByteCount = 8 + Trailer.saltByteCount
+    /// OpenSSL takes lengths as 32-bit integers.
+    private static let blockBytesMax = Int(Int32.max) - 1_024
+
+    /// Returns the master key's ID (8 bytes), a salt (32) and the ciphertext, which also
+    /// authenticates `header`. Requires a key and at least one byte.
+    public func encrypt(_ plain: Bytes, header: Bytes) throws(DatabaseError) -> Bytes {
+        guard plain.count <= Self.blockBytesMax else {
+            throw DatabaseError(
+                .tooLarge, "cannot encrypt an object of \(plain.count) bytes: the limit is 2 GiB")
+        }
+        let salt = SecureRandom.bytes(Trailer.saltByteCount)
+        guard let key = key(newest, salt: salt) else {
+            preconditionFailure("internal error: encryption needs a key")
+        }
+        var writer = ByteWriter()
+        writer.write(newest)
+        writer.writeRaw(salt)
+        writer.writeRaw(EncryptedBlock.seal(plain, key: key, number: 0, bound: header))
+        return writer.take()
+    }
+
+    public func decrypt(_ stored: Bytes, header: Bytes) -> Decryption {
+        guard (Self.prefixByteCount...Int(Int32.max)).contains(stored.count) else {
+            return .damaged
+        }
+        let id = stored[..<8].reversed().reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
+        guard let key = key(id, salt: Bytes(stored[8..<Self.prefixByteCount])) else {
+            return .unknownKey
+        }
+        let block = Bytes(stored[Self.prefixByteCount...])
+        return EncryptedBlock.open(block, key: key, number: 0, bound: header)
+            .map(Decryption.plain) ?? .damaged
     }
 
     /// Tells keys apart, and nothing about them.

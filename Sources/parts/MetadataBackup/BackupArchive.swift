@@ -1,5 +1,6 @@
 // A backup at its destination: writing, reading back, and the states that it leads to.
 
+import DataBackup
 import KVBase
 import ObjectStore
 
@@ -26,12 +27,19 @@ public enum BackupProgress: Hashable, Sendable {
 
 public struct BackupArchive: Sendable {
     public let destination: any ObjectStore
+    let keys: ArchiveKeys
     /// Objects may go while they are read: how often to start over.
     static let attemptsMax = 3
     /// Milliseconds between the clocks of two machines that are in order.
     private static let clockDifferenceMax: UInt64 = 60_000
 
-    public init(_ destination: any ObjectStore) { self.destination = destination }
+    public init(_ destination: any ObjectStore, keys: ArchiveKeys = .none) {
+        self.destination = destination
+        self.keys = keys
+    }
+
+    /// Whether new objects are encrypted.
+    public var isEncrypted: Bool { !keys.isEmpty }
 
     public func catalog() throws(DatabaseError) -> BackupCatalog {
         BackupCatalog(listing: try destination.list())
@@ -44,7 +52,7 @@ public struct BackupArchive: Sendable {
         _ object: BackupObject, progress: (BackupProgress) -> Void = { _ in }
     ) throws(DatabaseError) -> Int {
         let records = if case .snapshot(let records) = object.contents { records.count } else { 0 }
-        let bytes = try object.encoded { progress(.encoding(records: $0, of: records)) }
+        let bytes = try object.encoded(keys: keys) { progress(.encoding(records: $0, of: records)) }
         let (name, size) = (object.name.text, bytes.count)
         progress(.storing(bytes: 0, of: size))
         try destination.put(name, bytes) { progress(.storing(bytes: $0, of: size)) }
@@ -60,7 +68,7 @@ public struct BackupArchive: Sendable {
     }
 
     public func read(_ name: BackupName) throws(DatabaseError) -> BackupObject {
-        try BackupObject(try destination.get(name.text), named: name)
+        try BackupObject(try destination.get(name.text), named: name, keys: keys)
     }
 
     /// The first of these objects that is not damaged.

@@ -3,12 +3,15 @@
 // Object, little-endian: magic 8, kind 1, cluster 8, from 8, to 8, wall clock of `to` in milliseconds
 // since 1970 8, body bytes 8, CRC32C of the stored body 4, CRC32C of the 53 bytes before 4; then the
 // body, one zstd frame. `from` of a snapshot is the first revision that no log held, or `to`.
+// An encrypted object has its own magic. Its frame passes through `ArchiveKeys.encrypt`, which also
+// authenticates the header up to the checksums.
 //
 // Body of a snapshot: records in order of key (count 8; key, value, create revision, mod revision).
 // Body of a log: events (count 8; revision 8, wall clock 8, changes: 1 key value, or 2 key).
 
 import Checksum
 import Compression
+import DataBackup
 import KVBase
 
 /// What an object's name tells: enough to plan a restore from a listing alone.
@@ -103,6 +106,7 @@ public struct BackupObject: Hashable, Sendable {
 
     static let headerByteCount = 57
     private static let magic: UInt64 = 0x3130_504B_4242_4B52  // "RKBBKP01"
+    private static let encryptedMagic: UInt64 = 0x3230_504B_4242_4B52  // "RKBBKP02"
     /// More than any snapshot of a metadata store: a damaged length must not exhaust the memory.
     static let bodyBytesMax: UInt64 = 16 << 30
     /// Between two words on the progress.
@@ -121,7 +125,9 @@ public struct BackupObject: Hashable, Sendable {
     }
 
     /// `progress`: how many records of a snapshot were taken in.
-    public func encoded(progress: (Int) -> Void = { _ in }) throws(DatabaseError) -> Bytes {
+    public func encoded(keys: ArchiveKeys = .none, progress: (Int) -> Void = { _ in })
+        throws(DatabaseError) -> Bytes
+    {
         var body = ByteWriter()
         switch contents {
         case .snapshot(let records):
@@ -138,15 +144,16 @@ public struct BackupObject: Hashable, Sendable {
             for event in events { Self.encode(event, into: &body) }
         }
         let bodyByteCount = body.bytes.count
-        let stored = try Zstd.compress(body.take())
+        var stored = try Zstd.compress(body.take())
         var writer = ByteWriter(reserving: Self.headerByteCount + stored.count)
-        writer.write(Self.magic)
+        writer.write(keys.isEmpty ? Self.magic : Self.encryptedMagic)
         writer.write(name.kind.rawValue)
         writer.write(cluster)
         writer.write(gapFrom ?? name.from)
         writer.write(name.to)
         writer.write(name.at)
         writer.write(UInt64(bodyByteCount))
+        if !keys.isEmpty { stored = try keys.encrypt(stored, header: writer.bytes) }
         writer.write(crc32c(stored))
         writer.write(crc32c(writer.bytes))
         writer.writeRaw(stored)
@@ -154,8 +161,10 @@ public struct BackupObject: Hashable, Sendable {
     }
 
     /// Reads an object that was stored as `name`. Any change of any byte is found. Throws `.newer` for one that a
-    /// later version stored.
-    public init(_ bytes: Bytes, named name: BackupName) throws(DatabaseError) {
+    /// later version stored, and `.refused` if its key is not among `keys`.
+    public init(_ bytes: Bytes, named name: BackupName, keys: ArchiveKeys = .none)
+        throws(DatabaseError)
+    {
         guard bytes.count >= Self.headerByteCount else {
             throw Self.damaged(name, "its header is truncated after \(bytes.count) bytes")
         }
@@ -165,8 +174,9 @@ public struct BackupObject: Hashable, Sendable {
         guard header.checksum == crc32c(Bytes(bytes[..<(Self.headerByteCount - 4)])) else {
             throw Self.damaged(name, "the checksum of its header does not match")
         }
-        guard header.magic == Self.magic else {
-            throw EncodingVersion.newer(name.subject, magic: header.magic, known: Self.magic)
+        guard header.magic == Self.magic || header.magic == Self.encryptedMagic else {
+            throw EncodingVersion.newer(
+                name.subject, magic: header.magic, known: Self.encryptedMagic)
                 ?? Self.damaged(name, "the object is not in the expected format")
         }
         let closesGap = name.kind == .snapshot && header.from < name.to
@@ -178,9 +188,20 @@ public struct BackupObject: Hashable, Sendable {
                 "its name does not match the revisions it contains (\(header.from) to"
                     + " \(header.to)): it was renamed")
         }
-        let stored = Bytes(bytes[Self.headerByteCount...])
+        var stored = Bytes(bytes[Self.headerByteCount...])
         guard crc32c(stored) == header.bodyChecksum else {
             throw Self.damaged(name, "the checksum of its \(stored.count) bytes does not match")
+        }
+        if header.magic == Self.encryptedMagic {
+            switch keys.decrypt(stored, header: Bytes(bytes[..<(Self.headerByteCount - 8)])) {
+            case .plain(let plain): stored = plain
+            case .damaged: throw Self.damaged(name, "the object fails authentication")
+            case .unknownKey:
+                throw DatabaseError(
+                    .refused,
+                    "\(name.subject) is encrypted with a key that is not among those given; "
+                        + "supply it with kvctl's --key, or a controller's backup.key")
+            }
         }
         guard header.bodyByteCount <= Self.bodyBytesMax,
             let body = Zstd.decompress(stored, byteCount: Int(header.bodyByteCount))

@@ -80,7 +80,7 @@ extension BackupArchive {
                 let bytes = try destination.get(name.text)
                 result.objects += 1
                 result.bytes += UInt64(bytes.count)
-                let object = try BackupObject(bytes, named: name)
+                let object = try BackupObject(bytes, named: name, keys: keys)
                 if let cluster, cluster != object.cluster {
                     throw DatabaseError(
                         .storageFailed, "\(name.subject) belongs to another cluster")

@@ -1,6 +1,7 @@
 // A backup that kvctl reads by itself, without a controller; and times as operators write them.
 
 import AdminAPI
+import DataBackup
 import FoundationEssentials
 import KVBase
 import MetadataBackup
@@ -27,25 +28,55 @@ struct BackupSource {
             "credentials", "FILE",
             "S3 credentials file (aws_access_key_id, aws_secret_access_key); default: the environment"
         ),
+        .option("key", "FILE", "encryption key file of the backup (the daemons' backup.key)"),
     ]
+    /// For commands that read both backups.
+    static let dataFlag = Flag.option(
+        "data-from", "PLACE", "the data backup, if it has its own destination (data-backup.to)")
     static let momentFlag = Flag.option(
         "at", "REVISION|TIME",
         "a revision, a point in time (2026-03-01T12:00:00Z, 2026-03-01) or an age (10m, 7d)"
     )
 
+    /// The metadata backup; empty unless `hasMetadata`.
     let archive: BackupArchive
+    /// False if `--from` names only a data backup.
+    let hasMetadata: Bool
+    /// A directory or `s3://` URL; nil if `--from` names only a metadata backup.
+    let dataLocation: String?
+    /// The path given with `--credentials`.
+    let credentials: String?
+    let keys: ArchiveKeys
     var place: String { archive.destination.description }
 
-    /// Nil when the command line names no place.
+    /// Nil without `--from`.
     init?(_ invocation: Invocation) throws(Failure) {
-        guard let place = invocation.string("from") else { return nil }
-        archive = try failing { () throws(DatabaseError) in
+        let separateData = invocation.string("data-from")
+        guard let location = invocation.string("from") ?? separateData else { return nil }
+        let credentials = invocation.string("credentials")
+        self.credentials = credentials
+        do throws(DatabaseError) {
+            keys = try ArchiveKeys(file: invocation.string("key"), setting: "--key")
+        } catch {
+            throw Failure(.usage, error.message)
+        }
+        // Rejects an invalid location before it is searched.
+        _ = try Self.open(location, credentials: credentials)
+        let found = try failing { () throws(DatabaseError) in
+            try BackupLocations(at: location, credentials: credentials)
+        }
+        hasMetadata = found.metadata != nil
+        dataLocation = separateData ?? found.data
+        archive = BackupArchive(
+            try Self.open(found.metadata ?? location, credentials: credentials), keys: keys)
+    }
+
+    static func open(_ location: String, credentials: String?) throws(Failure) -> any ObjectStore {
+        try failing { () throws(DatabaseError) -> any ObjectStore in
             do throws(DatabaseError) {
-                return BackupArchive(
-                    try ObjectStoreLocation.open(
-                        place, credentials: invocation.string("credentials")))
+                return try ObjectStoreLocation.open(location, credentials: credentials)
             } catch {
-                // Nobody has refused anything yet: the command lacks keys.
+                // No request was sent yet: the command lacks credentials.
                 throw error.code == .unauthenticated
                     ? DatabaseError(.invalidRequest, error.message) : error
             }

@@ -1,0 +1,49 @@
+// Finds out which backups a directory or S3 prefix holds.
+
+import DataBackup
+import Glibc
+import KVBase
+import ObjectStore
+
+/// The backups at the value of `backup.destination` (both), `backup.to` or `data-backup.to`.
+public struct BackupLocations: Hashable, Sendable {
+    public var metadata: String?
+    public var data: String?
+
+    /// Only lists objects. A location without any backup counts as an empty metadata backup, and one
+    /// that has lost half of a `BackupLayout` still has both, so that reading them reports the loss.
+    public init(at location: String, credentials: String?) throws(DatabaseError) {
+        func names(in place: String, prefix: String = "") throws(DatabaseError) -> [String] {
+            if !place.hasPrefix("s3://"), access(place + "/", F_OK) != 0,
+                errno == ENOENT || errno == ENOTDIR
+            {
+                return []
+            }
+            return try ObjectStoreLocation.open(place, credentials: credentials)
+                .list(prefix: prefix, after: "")
+        }
+        func lastMetadataWrite(in place: String) throws(DatabaseError) -> UInt64? {
+            let found = try names(in: place, prefix: "snapshot-") + names(in: place, prefix: "log-")
+            return found.compactMap { BackupName($0)?.at }.max()
+        }
+        func holdsData(_ place: String) throws(DatabaseError) -> Bool {
+            try names(in: place).contains { ObjectID($0) != nil }
+        }
+
+        let layout = BackupLayout(location)
+        let direct = try lastMetadataWrite(in: location)
+        let nested = try lastMetadataWrite(in: layout.metadata)
+        // Both exist if the value of `backup.to` was reused for `backup.destination`.
+        if let direct, direct >= nested ?? 0 {
+            metadata = location
+        } else if nested != nil {
+            (metadata, data) = (layout.metadata, layout.data)
+        } else if try holdsData(layout.data) {
+            (metadata, data) = (layout.metadata, layout.data)
+        } else if try holdsData(location) {
+            data = location
+        } else {
+            metadata = location
+        }
+    }
+}
